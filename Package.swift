@@ -11,8 +11,17 @@ let targets = inOrder([
             .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
             .systemLibrary(name: "CLMDB", pkgConfig: "lmdb", providers: [.apt(["liblmdb-dev"])]),
             .systemLibrary(name: "CLuaSystem", pkgConfig: "lua5.4", providers: [.apt(["liblua5.4-dev"])]),
-            .target(name: "CSupport", linkerSettings: [.linkedLibrary("crypt")]),
+            .target(name: "CSupport", linkerSettings: [.linkedLibrary("crypt"), .linkedLibrary("resolv")]),
+            .target(name: "CTerminal"),
             .target(name: "CLua", dependencies: ["CLuaSystem"]),
+            .target(
+                name: "CBuild",
+                cSettings: [
+                    .define("MOONRAFT_COMMIT", to: "\"\(Context.environment["MOONRAFT_COMMIT"] ?? "unknown")\"")
+                ]),
+            .target(name: "CConsole", exclude: ["pages"]),
+            .target(name: "CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
+            .target(name: "CTLS", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
         ]),
 
     // Synchronous and deterministic: the simulator runs it unchanged.
@@ -24,6 +33,7 @@ let targets = inOrder([
             .target(name: "MVCC", dependencies: ["KVCodec", "CSupport"]),
             .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec"]),
             .target(name: "Storage", dependencies: ["CLMDB", "CSupport"]),
+            .target(name: "Bolt", dependencies: ["Storage"]),
             .target(name: "Replica", dependencies: ["RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec"]),
         ]),
 
@@ -31,12 +41,30 @@ let targets = inOrder([
     floor(
         "Server",
         [
+            .target(name: "Cryptography", dependencies: ["CCrypto"]),
+            .target(name: "Text"),
+            .target(name: "Progress", dependencies: ["CTerminal"]),
             .target(name: "Metrics"),
             .target(name: "Events", dependencies: ["MVCC", "KVCodec"]),
-            .target(name: "Configuration", dependencies: [logging]),
+            .target(name: "Limits"),
+            .target(name: "Configuration", dependencies: ["Limits", "Text", logging]),
             .target(name: "Wire", dependencies: [protobuf]),
-            .target(name: "RPC", dependencies: ["CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioLocks]),
-            .target(name: "Plugins", dependencies: ["CLua", "CSupport", "Configuration", crypto, cryptoExtras]),
+            .target(name: "ProtoJSON", dependencies: ["KVCodec", "Text"]),
+            .target(name: "TLS", dependencies: ["CTLS", "CSupport", nio, nioPosix, nioLocks]),
+            .target(
+                name: "RPC", dependencies: ["Limits", "Text", "CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioLocks]),
+            .target(name: "JWT", dependencies: ["Cryptography", "Text", "Configuration"]),
+            .target(
+                name: "Plugins",
+                dependencies: [
+                    "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
+                    "Configuration",
+                ]),
+            .target(
+                name: "Outbound",
+                dependencies: [
+                    "Plugins", "TLS", "Cryptography", "Text", "CSupport", nio, nioPosix, nioHTTP1,
+                ]),
             .target(
                 name: "Peering",
                 dependencies: [
@@ -46,26 +74,34 @@ let targets = inOrder([
             .target(
                 name: "Node",
                 dependencies: [
-                    "Replica", "RaftCore", "StateMachine", "MVCC", "Events", "Storage", "Metrics", "CSupport", crypto,
+                    "Replica", "RaftCore", "StateMachine", "MVCC", "Events", "Storage", "Bolt", "Metrics", "CSupport",
+                    "Cryptography", "Text",
                 ]),
             .target(
                 name: "API",
                 dependencies: [
                     "Node", "Peering", "Replica", "StateMachine", "MVCC", "Storage", "RPC", "Wire", "Plugins", "Events",
-                    "KVCodec", "Metrics", "CSupport", "Configuration", logging, nio, nioPosix, protobuf,
+                    "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "ProtoJSON", "Cryptography",
+                    logging, nio, nioPosix, protobuf,
                 ]),
             .executableTarget(
                 name: "moonraft",
                 dependencies: [
                     "API", "Node", "Peering", "Replica", "RaftCore", "StateMachine", "Events", "Plugins",
-                    "Configuration", "RPC", "CSupport", nio, nioPosix, logging,
+                    "Outbound", "Configuration", "JWT", "RPC", "TLS", "Metrics", "Progress", "Storage", "CSupport",
+                    "CBuild", nio, nioPosix, logging,
                 ]),
         ]),
 
     floor(
         "Tools",
         [
-            .executableTarget(name: "moonctl", dependencies: ["RPC", "Wire", "CSupport", nio, nioPosix, protobuf]),
+            .executableTarget(
+                name: "moonctl",
+                dependencies: [
+                    "RPC", "TLS", "Text", "Wire", "CSupport", "Plugins", "Configuration", "Progress", "CTerminal",
+                    "Bolt", "StateMachine", "KVCodec", "Cryptography", nio, nioPosix, protobuf,
+                ]),
             .target(
                 name: "Simulation",
                 dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec"]),
@@ -75,12 +111,19 @@ let targets = inOrder([
 
 // Tests mirror the targets.
 let tests: [Target] = [
+    .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"]),
+    .testTarget(name: "TextTests", dependencies: ["Text"]),
+    .testTarget(name: "ProgressTests", dependencies: ["Progress"]),
+    .testTarget(name: "JWTTests", dependencies: ["JWT", "Cryptography", "Text"]),
     .testTarget(name: "KVCodecTests", dependencies: ["KVCodec"]),
     .testTarget(name: "MetricsTests", dependencies: ["Metrics"]),
     .testTarget(name: "EventsTests", dependencies: ["Events", "MVCC", "KVCodec"]),
     .testTarget(
         name: "NodeTests",
-        dependencies: ["Node", "Replica", "RaftCore", "Storage", "Events", "MVCC", "StateMachine", "Configuration"]),
+        dependencies: [
+            "Node", "Replica", "RaftCore", "Storage", "Bolt", "Events", "MVCC", "StateMachine", "KVCodec", "CSupport",
+            "Configuration",
+        ]),
     .testTarget(name: "RaftCoreTests", dependencies: ["RaftCore"], exclude: ["testdata"]),
     .testTarget(name: "MVCCTests", dependencies: ["MVCC", "KVCodec", "CSupport"], exclude: ["testdata"]),
     .testTarget(name: "StateMachineTests", dependencies: ["StateMachine", "MVCC", "KVCodec"]),
@@ -89,13 +132,16 @@ let tests: [Target] = [
     .testTarget(
         name: "ReplicaTests",
         dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "Simulation"]),
+    .testTarget(name: "BoltTests", dependencies: ["Bolt", "Storage"]),
     .testTarget(name: "StorageTests", dependencies: ["Storage", "CSupport", "CLMDB"]),
-    .testTarget(name: "ConfigurationTests", dependencies: ["Configuration", logging]),
+    .testTarget(name: "ConfigurationTests", dependencies: ["Configuration", "Limits", logging]),
     .testTarget(name: "WireTests", dependencies: ["Wire", protobuf]),
+    .testTarget(name: "ProtoJSONTests", dependencies: ["ProtoJSON", "KVCodec", "Text"]),
     .testTarget(
         name: "PeeringTests",
-        dependencies: ["Peering", "Replica", "RaftCore", "StateMachine", "CSupport", nio, nioPosix, nioLocks]),
-    .testTarget(name: "MoonctlTests", dependencies: ["moonctl", "Wire"]),
+        dependencies: ["Peering", "TLS", "Replica", "RaftCore", "StateMachine", "CSupport", nio, nioPosix, nioLocks]),
+    .testTarget(name: "MoonctlTests", dependencies: ["moonctl", "Wire", "Configuration"]),
+    .testTarget(name: "TLSTests", dependencies: ["TLS", "RPC", nio, nioPosix, nioLocks]),
     .testTarget(name: "RPCTests", dependencies: ["RPC", "CNGHTTP2", "CZlib", nio, nioPosix, nioLocks]),
     .testTarget(
         name: "APITests",
@@ -104,7 +150,9 @@ let tests: [Target] = [
             logging,
             protobuf,
         ]),
-    .testTarget(name: "PluginsTests", dependencies: ["Plugins", "CLua", "Configuration", crypto, cryptoExtras]),
+    .testTarget(name: "OutboundTests", dependencies: ["Outbound", "Plugins", "Text", nio, nioPosix, nioHTTP1]),
+    .testTarget(
+        name: "PluginsTests", dependencies: ["Plugins", "MVCC", "JWT", "Cryptography", "Text", "CLua", "Configuration"]),
 ]
 
 let package = Package(
@@ -117,7 +165,6 @@ let package = Package(
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.0"),
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
-        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.0"),
     ],
     targets: targets + tests
@@ -130,8 +177,6 @@ var nioPosix: Target.Dependency { .product(name: "NIOPosix", package: "swift-nio
 var nioHTTP1: Target.Dependency { .product(name: "NIOHTTP1", package: "swift-nio") }
 var nioLocks: Target.Dependency { .product(name: "NIOConcurrencyHelpers", package: "swift-nio") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
-var crypto: Target.Dependency { .product(name: "Crypto", package: "swift-crypto") }
-var cryptoExtras: Target.Dependency { .product(name: "CryptoExtras", package: "swift-crypto") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }
 
 // MARK: Floors

@@ -7,6 +7,7 @@
 // functions charge for it themselves.
 #include "internal.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -71,14 +72,30 @@ static int late(moonraft_vm *vm) {
     return thread_nanoseconds() - vm->thread_start + vm->thread_used >= budget;
 }
 
+// Remembers the line of the script that runs. Functions written in C have none, so it looks for their caller.
+static void note_place(moonraft_vm *vm) {
+    lua_Debug frame;
+    for (int level = 0; lua_getstack(vm->L, level, &frame); level++) {
+        if (!lua_getinfo(vm->L, "Sl", &frame) || frame.currentline <= 0) continue;
+        snprintf(vm->place, sizeof vm->place, "%s:%d", frame.short_src, frame.currentline);
+        return;
+    }
+}
+
 static int spent(moonraft_vm *vm) {
-    if (vm->violation) return 1;
+    if (vm->violation) {
+        if (vm->violation == MOONRAFT_MEMORY && !vm->place[0]) note_place(vm);
+        return 1;
+    }
     if (vm->used > vm->limit) {
         vm_violate(vm, MOONRAFT_INSTRUCTIONS);
     } else if (late(vm)) {
         vm_violate(vm, MOONRAFT_TIME);
+    } else {
+        return 0;
     }
-    return vm->violation != 0;
+    note_place(vm);
+    return 1;
 }
 
 static void budget_hook(lua_State *L, lua_Debug *unused) {
@@ -91,6 +108,8 @@ static void budget_hook(lua_State *L, lua_Debug *unused) {
     }
     vm->since_clock = 0;
     if (spent(vm)) vm_raise_violation(L);
+    // When an allocation fails, Lua has left the script before anybody can ask for its line.
+    if (vm->bytes > vm->cap / 4 * 3) note_place(vm);
 }
 
 int vm_charge_quietly(moonraft_vm *vm, uint64_t units) {

@@ -17,6 +17,7 @@ void vm_begin(moonraft_vm *vm, int phase, moonraft_budget budget) {
     vm->deadline = vm->start + budget.nanoseconds;
     vm->thread_start = vm->thread_used = 0;
     vm->text_count = vm->code_count = 0;
+    vm->place[0] = 0;
     memset(&vm->outcome, 0, sizeof vm->outcome);
     if (vm_period(vm) != vm->armed) vm_arm(vm, vm_period(vm));
 }
@@ -42,18 +43,15 @@ static void copy_error(moonraft_vm *vm) {
 
 int32_t vm_finish(moonraft_vm *vm, int status, int base) {
     int32_t result = MOONRAFT_OK;
-    if (vm->violation) {
+    if (vm->violation || status == LUA_ERRMEM) {
         static const char *const reasons[] = {
             "", "", "the instruction budget is spent", "the time budget is spent",
             "the memory budget is spent", "", "the host stopped the call",
         };
-        result = vm->violation;
-        vm->text_count = strlen(reasons[vm->violation]);
-        memcpy(vm->text, reasons[vm->violation], vm->text_count);
-    } else if (status == LUA_ERRMEM) {
-        result = MOONRAFT_MEMORY;
-        vm->text_count = strlen("the memory budget is spent");
-        memcpy(vm->text, "the memory budget is spent", vm->text_count);
+        result = vm->violation ? vm->violation : MOONRAFT_MEMORY;
+        // The line is only near the one that asked for too much memory.
+        const char *where = !vm->place[0] ? "" : result == MOONRAFT_MEMORY ? " near " : " at ";
+        vm->text_count = (size_t)snprintf(vm->text, MAX_TEXT, "%s%s%s", reasons[result], where, vm->place);
     } else if (status != LUA_OK) {
         result = MOONRAFT_LUA_ERROR;
         copy_error(vm);
@@ -107,6 +105,9 @@ static int load_entry(lua_State *L) {
             for (int phase = MOONRAFT_PHASE_INIT; phase <= MOONRAFT_PHASE_HEALTH; phase++) {
                 if (strcmp(name, phase_names[phase]) == 0) vm->present |= 1u << phase;
             }
+            if (strcmp(name, "audit") == 0 && host_is(L, -1, "hook.records")) vm->left |= 1u << MOONRAFT_PHASE_AUDIT;
+            if (strcmp(name, "on_event") == 0 && host_is(L, -1, "hook.changes"))
+                vm->left |= 1u << MOONRAFT_PHASE_ON_EVENT;
         }
         lua_settop(L, table + 1);
     }
@@ -162,6 +163,8 @@ int32_t moonraft_vm_has_hook(const moonraft_vm *vm, int32_t phase) {
     return phase >= 0 && phase < MOONRAFT_PHASES && (vm->present >> phase) & 1;
 }
 
+int32_t moonraft_vm_leaves(const moonraft_vm *vm, int32_t phase) { return (vm->left >> phase) & 1; }
+
 int32_t moonraft_vm_hook_name(const moonraft_vm *vm, int32_t index, const char **name) {
     if (index < 0 || index >= vm->hook_name_count) return 0;
     *name = vm->hook_names[index];
@@ -184,7 +187,7 @@ static void bad_result(moonraft_vm *vm, const char *what, const char *advice) {
 
 static const char advice[] = "return true to agree, or false and a text to refuse";
 
-// Reads a refusal: its text and its code. A malformed refusal is an error, and refuses all the same.
+// Reads a refusal: its text and its code. A malformed refusal is an error, but it still refuses.
 static void take_refusal(lua_State *L, moonraft_vm *vm) {
     vm->outcome.verdict = 1;
     for (int i = 2; i <= 3; i++) {
@@ -275,10 +278,12 @@ int32_t moonraft_vm_call(
     vm->view = view;
     vm->live = (object1 ? 1u << object1 : 0) | (object2 ? 1u << object2 : 0);
     if (vm->live & (1u << MOONRAFT_HANDLE_REQ | 1u << MOONRAFT_HANDLE_REC)) vm->live |= 1u << MOONRAFT_HANDLE_OP;
+    memo_begin(vm);
     lua_State *L = vm->L;
     int base = lua_gettop(L);
     lua_pushvalue(L, 1);
     lua_pushlightuserdata(L, &r);
     int status = lua_pcall(L, 1, 0, 0);
+    memo_end(vm, status == LUA_OK && !vm->violation && vm->outcome.verdict == 0);
     return vm_finish(vm, status, base);
 }

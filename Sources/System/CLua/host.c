@@ -1,4 +1,4 @@
-// Calls of host functions: arguments on their way to Swift, and results on their way back.
+// Calls host functions: passes their arguments to Swift, and their results to the script.
 #include "internal.h"
 
 #include <stdlib.h>
@@ -63,6 +63,14 @@ static int phase_error(lua_State *L, const char *name, uint32_t phases) {
         L, "%s cannot be called in %s; it is legal in: %s", name, names[vm_of(L)->phase], lua_tostring(L, -1));
 }
 
+int host_is(lua_State *L, int index, const char *name) {
+    if (lua_tocfunction(L, index) != host_call) return 0;
+    lua_getupvalue(L, index, 2);
+    int is_same = strcmp(lua_tostring(L, -1), name) == 0;
+    lua_pop(L, 1);
+    return is_same;
+}
+
 static uint32_t tables_at(uint32_t mask, int i) { return (mask >> i) & 1; }
 
 int host_call(lua_State *L) {
@@ -70,6 +78,7 @@ int host_call(lua_State *L) {
     uintptr_t packed = (uintptr_t)lua_touserdata(L, lua_upvalueindex(1));
     int32_t id = (int32_t)(packed & 0xFF);
     uint32_t phases = (uint32_t)(packed >> 8);
+    memo_spoil(vm);
     if (!((phases >> vm->phase) & 1)) return phase_error(L, lua_tostring(L, lua_upvalueindex(2)), phases);
     int count = lua_gettop(L);
     if (count > MAX_ARGUMENTS) return luaL_error(L, "%s: too many arguments", lua_tostring(L, lua_upvalueindex(2)));

@@ -1,6 +1,6 @@
 // The VM's state, and the functions that the files of this target share. Swift does not see it.
 //
-// Functions stand here in layers: each file calls only functions declared above its own.
+// The functions are declared in layers: each file calls only functions declared above its own.
 #ifndef MOONRAFT_CLUA_INTERNAL_H
 #define MOONRAFT_CLUA_INTERNAL_H
 
@@ -37,6 +37,8 @@ enum {
     // Longest subject of a pattern.
     MAX_SUBJECT = 256 << 10,
     MAX_RESULTS = 8000,
+    // Hooks whose decisions can be remembered: authz and admit_validate.
+    MAX_PURE = 2,
     // Upvalues of the trampoline of hook calls, which are faster to read than the registry.
     UPVALUE_HOOK = 1,
     UPVALUE_OBJECT = UPVALUE_HOOK + MOONRAFT_PHASES,
@@ -46,6 +48,8 @@ typedef struct {
     void *block;
     uint8_t class;
 } big_block;
+
+typedef struct memo memo;
 
 struct moonraft_vm {
     lua_State *L;
@@ -75,6 +79,8 @@ struct moonraft_vm {
     uint64_t thread_start;
     uint64_t thread_used;
     uint64_t pending;
+    // Where the script was when it spent the budget, as FILE:LINE; empty if that is not known.
+    char place[80];
 
     int phase;
     int depth;
@@ -98,8 +104,14 @@ struct moonraft_vm {
     buffer scratch;
 
     uint32_t present;
+    // The hooks that are functions of the host.
+    uint32_t left;
     char hook_names[MAX_HOOK_NAMES][32];
     int hook_name_count;
+
+    // The hooks whose decisions are remembered, and the one that runs now.
+    memo *memos[MAX_PURE];
+    memo *noting;
 
     char *test_names[MAX_TESTS];
     int test_count;
@@ -167,6 +179,8 @@ int marshal_decode(lua_State *L, const uint8_t *bytes, size_t count);
 // Calls a host function: encodes the arguments, calls Swift, pushes the results. Upvalues: phase mask and id in one
 // value, then the name.
 int host_call(lua_State *L);
+// Whether the value at `index` is the host function with this name.
+int host_is(lua_State *L, int index, const char *name);
 
 // object_fields.c
 // The view behind an object. Raises an error if the call that received the object has ended.
@@ -176,6 +190,32 @@ int object_has_fields(int32_t kind);
 void object_push_fields(lua_State *L, int32_t kind);
 // __index of objects. Upvalue: that table, with methods added.
 int object_index(lua_State *L);
+
+// What a script reads in a field, without a script.
+typedef struct {
+    // Depends on the kind of the op.
+    int64_t type;
+    int64_t integer;
+    const uint8_t *bytes;
+    size_t count;
+} answer;
+// Returns 0 for fields whose values are not in the view.
+int object_answer(const moonraft_view *view, int32_t kind, int32_t number, int code, answer *a);
+// Whether the key (1) or the value (2) of an op has more bytes; 0 if neither has.
+int op_excess(const view_op *op, int64_t key, int64_t value);
+
+// memo.c
+void memo_free(memo *m);
+// Notes what the hook of the current phase asks, if its decisions are remembered.
+void memo_begin(moonraft_vm *vm);
+void memo_end(moonraft_vm *vm, int agreed);
+// The running call has done something that its arguments do not determine.
+void memo_spoil(moonraft_vm *vm);
+void memo_field(moonraft_vm *vm, const handle *h, int code);
+void memo_count(moonraft_vm *vm);
+void memo_range(moonraft_vm *vm, int number, int is_within, const void *prefix, size_t count, int result);
+void memo_longer(moonraft_vm *vm, int number, int64_t key, int64_t value, int result);
+void memo_caller(moonraft_vm *vm);
 
 // objects.c
 // Makes the metatable of each kind of handle. Called once for each VM, with the table of metatables on top of the
@@ -191,6 +231,9 @@ int json_encode(lua_State *L);
 int json_decode(lua_State *L);
 int json_array(lua_State *L);
 int json_is_array(lua_State *L);
+
+// json_set.c
+int json_set(lua_State *L);
 
 // shape.c
 int json_shape(lua_State *L);

@@ -98,7 +98,7 @@ static void add_table(encoder *e, int index, int depth) {
         lua_pop(L, 1);
     }
     vm_charge(L, keys);
-    // The length of a table with a hole says little: { 1, nil, 3, x = 4 } can have as many keys as its length.
+    // The length of a table with a hole is not reliable: { 1, nil, 3, x = 4 } can have as many keys as its length.
     if (keys == length && !outside && (length > 0 || array_is_marked(L, index))) {
         add(e, "[", 1);
         for (lua_Unsigned i = 1; i <= length; i++) {

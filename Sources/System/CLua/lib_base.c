@@ -64,6 +64,7 @@ static int base_tonumber(lua_State *L) {
 
 static double host_now(lua_State *L) {
     moonraft_vm *vm = vm_of(L);
+    memo_spoil(vm);
     return vm->host.now ? vm->host.now(vm->host.context) : moonraft_realtime_seconds();
 }
 

@@ -331,10 +331,8 @@ static int charged(lua_State *L) {
         units += length / 16;
     }
     vm_charge(L, units);
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_insert(L, 1);
-    lua_call(L, count, LUA_MULTRET);
-    return lua_gettop(L);
+    // It has no upvalues of its own. Without a call between, its errors name the line of the script.
+    return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
 
 // A conversion can turn a few bytes of the format into some 400 bytes, so the length of the format is limited.

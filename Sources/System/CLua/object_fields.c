@@ -154,6 +154,59 @@ static int push_op_field(lua_State *L, moonraft_view *view, int index, int code)
     return 1;
 }
 
+int op_excess(const view_op *op, int64_t key, int64_t value) {
+    if (key >= 0 && op->key.count > (uint64_t)key) return 1;
+    return value >= 0 && op->op.value_size > (uint64_t)value ? 2 : 0;
+}
+
+static void answer_text(const moonraft_view *view, slice s, answer *a) {
+    a->bytes = view_at(view, s);
+    a->count = s.count;
+}
+
+int object_answer(const moonraft_view *view, int32_t kind, int32_t number, int code, answer *a) {
+    *a = (answer){0};
+    if (kind != MOONRAFT_HANDLE_REQ && kind != MOONRAFT_HANDLE_ID && kind != MOONRAFT_HANDLE_OP) return 0;
+    int index = kind == MOONRAFT_HANDLE_OP ? number : 0;
+    int has_op = index < view->op_count;
+    if (code < FIELD_INT) {
+        answer_text(view, view->texts[code], a);
+        return 1;
+    }
+    if (code < FIELD_OTHER) {
+        a->integer = view->integers[code < FIELD_BOOL ? code - FIELD_INT : code - FIELD_BOOL];
+        if (code == INTEGER(LEASE) && has_op && view->ops[0].op.kind == MOONRAFT_OP_PUT) {
+            a->type = 1;
+            a->integer = view->ops[0].op.lease;
+        }
+        return 1;
+    }
+    if (code == FIELD_LEASE_KEYS) {
+        a->integer = view->integers[MOONRAFT_INT_LEASE_KEYS];
+        return 1;
+    }
+    if (code < FIELD_OP) return 0;
+    if (!has_op) return 1;
+    const view_op *op = &view->ops[index];
+    a->type = op->op.kind + 1;
+    switch (code) {
+    case OP_KIND:
+    case OP_WRITE: return 1;
+    case OP_PATH: answer_text(view, op->path, a); return 1;
+    case OP_KEY: answer_text(view, op->key, a); return 1;
+    case OP_RANGE_END: answer_text(view, op->range_end, a); return 1;
+    case OP_VALUE: return 0;
+    case OP_VALUE_SIZE: a->integer = (int64_t)op->op.value_size; return 1;
+    case OP_LEASE: a->integer = op->op.lease; return 1;
+    case OP_LIMIT: a->integer = op->op.limit; return 1;
+    case OP_REVISION: a->integer = op->op.revision; return 1;
+    case OP_TARGET: a->integer = op->op.target; return 1;
+    case OP_RESULT: a->integer = op->op.result; return 1;
+    case OP_NUMBER: a->integer = op->op.number; return 1;
+    default: a->integer = op->op.flags & (code - OP_FLAG); return 1;
+    }
+}
+
 // Upvalues: a table from field name to its code (light userdata, cheaper to read than an integer) or method
 // (function).
 int object_index(lua_State *L) {
@@ -166,6 +219,12 @@ int object_index(lua_State *L) {
         return luaL_error(L, "%s has no field '%s'", handle_kind_name(h->kind), lua_tostring(L, 2));
     int code = (int)(uintptr_t)lua_touserdata(L, -1);
     moonraft_view *view = object_view(L, h);
+    if (vm_of(L)->noting) {
+        if (code == FIELD_ROLES)
+            memo_caller(vm_of(L));
+        else
+            memo_field(vm_of(L), h, code);
+    }
     if (code >= FIELD_OP) return push_op_field(L, view, h->kind == MOONRAFT_HANDLE_OP ? h->number : 0, code);
     if (code < FIELD_INT) return push_slice(L, view, view->texts[code]);
     if (code < FIELD_BOOL) {
@@ -223,6 +282,18 @@ static const field *fields_of(int32_t kind) {
     case MOONRAFT_HANDLE_OP: return op_fields;
     default: return NULL;
     }
+}
+
+const char *moonraft_object_field(const char *kind, int32_t index) {
+    for (int32_t k = MOONRAFT_HANDLE_REQ; k < MOONRAFT_HANDLES; k++) {
+        const field *f = strcmp(handle_kind_name(k), kind) == 0 ? fields_of(k) : NULL;
+        while (f && f->name && index > 0) {
+            f++;
+            index--;
+        }
+        if (f) return f->name;
+    }
+    return NULL;
 }
 
 int object_has_fields(int32_t kind) { return fields_of(kind) != NULL; }

@@ -15,8 +15,15 @@ static handle *check_object(lua_State *L, int32_t kind1, int32_t kind2) {
     return h;
 }
 
+// The request or record at index 1, whose number of ops the script learns.
+static moonraft_view *counted_view(lua_State *L) {
+    moonraft_view *view = object_view(L, check_object(L, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_REC));
+    if (vm_of(L)->noting) memo_count(vm_of(L));
+    return view;
+}
+
 static int object_length(lua_State *L) {
-    lua_pushinteger(L, object_view(L, check_object(L, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_REC))->op_count);
+    lua_pushinteger(L, counted_view(L)->op_count);
     return 1;
 }
 
@@ -37,7 +44,7 @@ static void push_op(lua_State *L, int index) {
 }
 
 static int object_op(lua_State *L) {
-    moonraft_view *view = object_view(L, check_object(L, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_REC));
+    moonraft_view *view = counted_view(L);
     lua_Integer i = luaL_checkinteger(L, 2);
     if (i < 1 || i > view->op_count) {
         lua_pushnil(L);
@@ -48,7 +55,7 @@ static int object_op(lua_State *L) {
 }
 
 static int next_op(lua_State *L) {
-    moonraft_view *view = object_view(L, check_object(L, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_REC));
+    moonraft_view *view = counted_view(L);
     lua_Integer i = luaL_checkinteger(L, 2);
     if (i < 0 || i >= view->op_count) {
         lua_pushnil(L);
@@ -69,6 +76,7 @@ static int object_ops(lua_State *L) {
 
 static int object_has_role(lua_State *L) {
     moonraft_view *view = object_view(L, check_object(L, MOONRAFT_HANDLE_ID, MOONRAFT_HANDLE_REC));
+    if (vm_of(L)->noting) memo_caller(vm_of(L));
     size_t count;
     const char *name = luaL_checklstring(L, 2, &count);
     int found = 0;
@@ -96,6 +104,7 @@ static int contains(lua_State *L, int index, const uint8_t *text, size_t count) 
 // matches(users, roles): see docs/plugin-api.md 5.3.
 static int object_matches(lua_State *L) {
     moonraft_view *view = object_view(L, check_object(L, MOONRAFT_HANDLE_ID, MOONRAFT_HANDLE_REC));
+    if (vm_of(L)->noting) memo_caller(vm_of(L));
     lua_settop(L, 3);
     int has_users = lua_istable(L, 2), has_roles = lua_istable(L, 3);
     if (!has_users && !lua_isnil(L, 2)) return luaL_error(L, "users must be an array or nil");
@@ -119,27 +128,31 @@ static const view_op *checked_op(lua_State *L, moonraft_view **view) {
     return &(*view)->ops[h->number];
 }
 
-static int op_within(lua_State *L) {
+// within(prefix) and touches(prefix)
+static int op_compare(lua_State *L, int is_within) {
     moonraft_view *view;
     const view_op *op = checked_op(L, &view);
     size_t count;
     const char *prefix = luaL_checklstring(L, 2, &count);
-    lua_pushboolean(
-        L, range_within(
-               view_at(view, op->key), op->key.count, view_at(view, op->range_end), op->range_end.count,
-               (const uint8_t *)prefix, count));
+    int result = (is_within ? range_within : range_touches)(
+        view_at(view, op->key), op->key.count, view_at(view, op->range_end), op->range_end.count,
+        (const uint8_t *)prefix, count);
+    if (vm_of(L)->noting) memo_range(vm_of(L), (int)(op - view->ops), is_within, prefix, count, result);
+    lua_pushboolean(L, result);
     return 1;
 }
 
-static int op_touches(lua_State *L) {
+static int op_within(lua_State *L) { return op_compare(L, 1); }
+static int op_touches(lua_State *L) { return op_compare(L, 0); }
+
+// exceeds(key_bytes, value_bytes): "key", "value" or nil. A limit that is nil is none.
+static int op_exceeds(lua_State *L) {
     moonraft_view *view;
     const view_op *op = checked_op(L, &view);
-    size_t count;
-    const char *prefix = luaL_checklstring(L, 2, &count);
-    lua_pushboolean(
-        L, range_touches(
-               view_at(view, op->key), op->key.count, view_at(view, op->range_end), op->range_end.count,
-               (const uint8_t *)prefix, count));
+    lua_Integer key = luaL_optinteger(L, 2, -1), value = luaL_optinteger(L, 3, -1);
+    int result = op_excess(op, key, value);
+    if (vm_of(L)->noting) memo_longer(vm_of(L), (int)(op - view->ops), key, value, result);
+    lua_pushstring(L, result == 0 ? NULL : result == 1 ? "key" : "value");
     return 1;
 }
 
@@ -178,6 +191,7 @@ void objects_open(lua_State *L) {
         case MOONRAFT_HANDLE_OP:
             set_method(L, "within", op_within);
             set_method(L, "touches", op_touches);
+            set_method(L, "exceeds", op_exceeds);
             break;
         default: break;
         }

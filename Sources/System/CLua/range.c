@@ -1,4 +1,4 @@
-// Compares the range of an operation with a prefix of keys. The same rules stand in KeyMatch.swift.
+// Compares the range of an operation with a prefix of keys. KeyMatch.swift has the same rules.
 #include "view.h"
 
 #include <string.h>

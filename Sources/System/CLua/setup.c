@@ -34,6 +34,7 @@ static lua_CFunction native_find(const char *module, const char *name) {
         {"json", "array", json_array},
         {"json", "is_array", json_is_array},
         {"json", "shape", json_shape},
+        {"json", "set", json_set},
         {"base64", "encode", text_base64_encode},
         {"base64", "decode", text_base64_decode},
         {"hex", "encode", text_hex_encode},

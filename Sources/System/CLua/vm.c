@@ -48,6 +48,7 @@ void moonraft_vm_destroy(moonraft_vm *vm) {
         lua_close(vm->L);
     }
     for (int i = 0; i < vm->test_count; i++) free(vm->test_names[i]);
+    for (int i = 0; i < MAX_PURE; i++) memo_free(vm->memos[i]);
     buffer_free(&vm->results);
     buffer_free(&vm->encoded);
     buffer_free(&vm->scratch);

@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -79,6 +80,11 @@ int moonraft_thread_set_nice(int nice) {
     // 0 means the calling thread and not the process, contrary to POSIX (setpriority(2), "C library/kernel
     // differences").
     return setpriority(PRIO_PROCESS, 0, nice) == 0 ? 0 : errno;
+}
+
+int moonraft_thread_set_batch(void) {
+    struct sched_param none = {0};
+    return sched_setscheduler(0, SCHED_BATCH, &none) == 0 ? 0 : errno;
 }
 
 int moonraft_open(const char *path, int flags, unsigned int mode) {

@@ -188,12 +188,20 @@ int32_t moonraft_vm_set_global(
 int32_t moonraft_vm_has_hook(const moonraft_vm *vm, int32_t phase);
 int32_t moonraft_vm_hook_name(const moonraft_vm *vm, int32_t index, const char **name);
 
+// After a load: 1 if a hook is a function of the host itself (hook.records, hook.changes), so that no script need run.
+int32_t moonraft_vm_leaves(const moonraft_vm *vm, int32_t phase);
+
 // Runs a hook. `object1` and `object2` are the kinds of handles (REQ, ID, REC, CRED, PEER) that the hook receives; they
 // read from `view`. If data_count > 0, `data` is an encoded value that is passed first. If the hook does not exist,
 // the result is MOONRAFT_OK with verdict 0.
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
     const uint8_t *data, size_t data_count, moonraft_budget budget);
+
+// Remembers the decisions of a hook that depends on nothing but its arguments and the configuration.
+void moonraft_vm_remember(moonraft_vm *vm, int32_t phase);
+// Whether such a hook is known to agree with the request in the view, so that it need not be called.
+int32_t moonraft_vm_recall(moonraft_vm *vm, int32_t phase, const moonraft_view *view);
 
 // The functions that a driver chunk registered with test(name, fn), by number.
 int32_t moonraft_vm_test_count(const moonraft_vm *vm);
@@ -317,6 +325,9 @@ void moonraft_view_update_op(
     const uint8_t *range_end, size_t range_end_count);
 
 // ---- without a VM ----
+
+// The name of field `index` of the objects of a kind ("req", "op"), or NULL after the last one.
+const char *moonraft_object_field(const char *kind, int32_t index);
 
 // Whether a Lua pattern matches somewhere in the text: 1 or 0. Returns -1 with a message if the pattern is
 // malformed or takes more than `steps`.

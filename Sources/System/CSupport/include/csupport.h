@@ -1,5 +1,6 @@
 // Small C helpers for what Swift cannot do portably or cheaply: CRC32C, event descriptors, thread names, bcrypt,
-// process statistics, arguments and messages to systemd. Every function is thread-safe.
+// process statistics, arguments, DNS and messages to systemd. Every function is thread-safe unless it says
+// otherwise.
 #ifndef MOONRAFT_CSUPPORT_H
 #define MOONRAFT_CSUPPORT_H
 
@@ -7,7 +8,7 @@
 #include <stdint.h>
 
 // The version of Moonraft. The server and the command line client report it.
-#define MOONRAFT_VERSION "0.3.0"
+#define MOONRAFT_VERSION "0.4.0"
 
 // ---- CRC32C (Castagnoli, reflected polynomial 0x82f63b78) ----
 
@@ -47,6 +48,10 @@ int moonraft_thread_set_name(const char *_Nonnull name);
 // Sets the calling thread's nice value; Linux keeps one for each thread. Returns 0 or an errno. Any process may
 // raise the value; lowering it again needs a privilege.
 int moonraft_thread_set_nice(int nice);
+
+// Gives the calling thread a normal share of the processor, but it interrupts no other thread when it wakes up
+// (SCHED_BATCH, sched(7)). Returns 0 or an errno.
+int moonraft_thread_set_batch(void);
 
 // ---- files ----
 
@@ -103,10 +108,34 @@ int moonraft_process_statistics_read(struct moonraft_process_statistics *_Nonnul
 // library has changed the environment (swiftlang/swift issue 76080).
 char *_Nullable const *_Nonnull moonraft_arguments(void);
 
+// ---- DNS ----
+
+// A server of a service (RFC 2782).
+struct moonraft_srv {
+    uint16_t priority;
+    uint16_t weight;
+    uint16_t port;
+    char target[256];
+};
+
+// Asks the system's name servers for SRV records. Returns the length of the answer, or -1 if there are none.
+int moonraft_srv_query(const char *_Nonnull name, uint8_t *_Nonnull answer, int capacity);
+
+// Reads up to `capacity` records from an answer. Returns their number, or -1 if the answer is malformed.
+int moonraft_srv_parse(
+    const uint8_t *_Nonnull answer, int length, struct moonraft_srv *_Nonnull records, int capacity);
+
 // ---- systemd ----
 
 // Sends a state such as "READY=1" to the service manager's socket, whose path is the value of NOTIFY_SOCKET.
 // Returns 0 or an errno.
 int moonraft_notify(const char *_Nonnull socket_path, const char *_Nonnull state);
+
+// ---- The key index ----
+
+// Asks the processor to load these bytes into its cache, and does not wait for them.
+static inline void moonraft_prefetch(const void *_Nullable start, size_t length) {
+    for (size_t offset = 0; offset < length; offset += 64) __builtin_prefetch((const char *)start + offset);
+}
 
 #endif

@@ -1,0 +1,93 @@
+import Cryptography
+import Text
+
+/// What a token says about its bearer.
+package struct TokenClaims: Equatable, Sendable {
+    package let user: String
+    /// etcd's auth revision when the token was made.
+    package let revision: UInt64
+    /// In seconds since 1970. Nil if the token never expires; etcd accepts such tokens from others.
+    package let expires: Double?
+}
+
+/// Signs and verifies the tokens of users, in the same form as etcd: each accepts the tokens of the other.
+package struct TokenSigner: Sendable {
+    private let algorithm: JWTAlgorithm
+    private let lifetime: Double
+    /// Nil if there is only a public key.
+    private let signingKey: JWTSigningKey?
+    private let verifier: JWTKeySet
+
+    /// - Parameter read: reads a key file.
+    package init(_ options: TokenOptions, read: (String) throws(JWTError) -> [UInt8]) throws(JWTError) {
+        algorithm = options.algorithm
+        lifetime = Double(options.lifetime.components.seconds) + Double(options.lifetime.components.attoseconds) / 1e18
+        let material: JWTKeySet.Material
+        if options.algorithm.isSymmetric {
+            guard let file = options.privateKeyFile else { throw JWTError("\(algorithm.rawValue) needs priv-key") }
+            let secret = try read(file)
+            guard !secret.isEmpty else { throw JWTError("\(file): the secret is empty") }
+            material = .secret(secret)
+            signingKey = .secret(secret)
+        } else {
+            let privateKey = try options.privateKeyFile.map { file throws(JWTError) in
+                guard let key = PrivateKey(pem: try read(file)) else {
+                    throw JWTError("\(file): not a private key in PEM without a password")
+                }
+                return key
+            }
+            let publicKey = try options.publicKeyFile.map { file throws(JWTError) in
+                guard let key = PublicKey(pem: try read(file)) else {
+                    throw JWTError("\(file): neither a public key nor a certificate in PEM")
+                }
+                return key
+            }
+            guard let key = publicKey ?? privateKey?.publicKey else {
+                throw JWTError("\(algorithm.rawValue) needs pub-key, priv-key or both")
+            }
+            if let privateKey, privateKey.publicKey.numbers != key.numbers {
+                throw JWTError("pub-key and priv-key do not belong together")
+            }
+            guard key.kind == algorithm.keyKind else { throw JWTError("the key is not for \(algorithm.rawValue)") }
+            material = .key(try JWTKeySet.checked(key))
+            signingKey = privateKey.map(JWTSigningKey.key)
+        }
+        verifier = try JWTKeySet(
+            keys: [JWTKeySet.Key(id: nil, algorithm: algorithm, material: material)], algorithms: [algorithm])
+    }
+
+    /// Whether this member can make tokens. With only a public key it can just verify them.
+    package var canSign: Bool { signingKey != nil }
+
+    /// A token for a user. `now` is in seconds since 1970.
+    package func sign(user: String, revision: UInt64, now: Double) throws(JWTError) -> String {
+        guard let signingKey else { throw JWTError("without priv-key, tokens can be verified but not signed") }
+        let claims = TextBuffer(capacity: 128)
+        claims.add("{\"exp\":")
+        claims.add(decimal: Int64(now + lifetime))
+        claims.add(",\"revision\":")
+        claims.add(decimal: revision)
+        claims.add(",\"username\":")
+        claims.add(json: user)
+        claims.add("}")
+        let token = signingKey.token(
+            header: "{\"alg\":\"\(algorithm.rawValue)\",\"typ\":\"JWT\"}",
+            claims: String(decoding: claims.copy, as: UTF8.self), algorithm: algorithm)
+        guard let token else { throw JWTError("the token cannot be signed") }
+        return token
+    }
+
+    /// The claims of a token that this key signed and that has not expired. Throws the reason to refuse any other.
+    package func verify(_ token: [UInt8], now: Double) throws(JWTError) -> TokenClaims {
+        var options = JWTOptions()
+        options.required = ["username", "revision"]
+        // etcd allows for no difference of clocks.
+        options.leeway = 0
+        let claims = try verifier.verify(token, options, now: now)
+        guard let user = claims["username"]?.string else { throw JWTError("the claim username is not a text") }
+        guard let revision = claims["revision"]?.number.flatMap({ UInt64(exactly: $0.rounded(.down)) }) else {
+            throw JWTError("the claim revision is not a revision")
+        }
+        return TokenClaims(user: user, revision: revision, expires: claims["exp"]?.number)
+    }
+}

@@ -1,0 +1,111 @@
+// Base64 between buffers, without a String or an array for each text. The JSON gateway does this for every key and value.
+
+extension Base64 {
+    private static let digits = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
+
+    /// The value of each character in its low six bits. The two digits that differ between the alphabets are marked with
+    /// bit 6 (standard) or bit 7 (URL), and other characters have both bits. So the marks of a whole text, combined, say
+    /// whether it is sound.
+    private static let values: [UInt8] = {
+        var values = [UInt8](repeating: 0xC0, count: 256)
+        for (value, digit) in digits.enumerated() { values[Int(digit)] = UInt8(value) }
+        values[Int(UInt8(ascii: "+"))] = 62 | 0x40
+        values[Int(UInt8(ascii: "/"))] = 63 | 0x40
+        values[Int(UInt8(ascii: "-"))] = 62 | 0x80
+        values[Int(UInt8(ascii: "_"))] = 63 | 0x80
+        return values
+    }()
+
+    /// The number of digits of a text, without its padding. Nil for a length that no text has.
+    private static func digitCount(_ text: UnsafeRawBufferPointer) -> Int? {
+        var count = text.count
+        if count % 4 == 0, count > 0 {
+            if text[count - 1] == UInt8(ascii: "=") { count -= 1 }
+            if text[count - 1] == UInt8(ascii: "=") { count -= 1 }
+        }
+        return count % 4 == 1 ? nil : count
+    }
+
+    /// The number of bytes that a text stands for, if its characters are sound.
+    package static func decodedCount(_ text: UnsafeRawBufferPointer) -> Int? {
+        digitCount(text).map { $0 * 3 / 4 }
+    }
+
+    /// Appends the bytes of a text in the standard or the URL alphabet, with or without padding.
+    ///
+    /// - Parameter count: what ``decodedCount(_:)`` said.
+    /// - Returns: false if a character is not allowed. The array has grown then, too.
+    package static func decode(
+        _ text: UnsafeRawBufferPointer, count: Int, appendingTo bytes: inout [UInt8]
+    ) -> Bool {
+        guard let digits = digitCount(text), count == digits * 3 / 4 else { return false }
+        let start = bytes.count
+        bytes.append(contentsOf: repeatElement(0, count: count))
+        return bytes.withUnsafeMutableBytes { all in
+            values.withUnsafeBufferPointer { values in
+                var marks: UInt8 = 0
+                var from = 0
+                var to = start
+                while from + 4 <= digits {
+                    let a = values[Int(text[from])]
+                    let b = values[Int(text[from + 1])]
+                    let c = values[Int(text[from + 2])]
+                    let d = values[Int(text[from + 3])]
+                    marks |= a | b | c | d
+                    let bits =
+                        UInt32(a & 63) << 18 | UInt32(b & 63) << 12 | UInt32(c & 63) << 6 | UInt32(d & 63)
+                    all[to] = UInt8(truncatingIfNeeded: bits >> 16)
+                    all[to + 1] = UInt8(truncatingIfNeeded: bits >> 8)
+                    all[to + 2] = UInt8(truncatingIfNeeded: bits)
+                    from += 4
+                    to += 3
+                }
+                if from + 2 <= digits {
+                    let a = values[Int(text[from])]
+                    let b = values[Int(text[from + 1])]
+                    let c = from + 2 < digits ? values[Int(text[from + 2])] : 0
+                    marks |= a | b | c
+                    all[to] = a << 2 | (b & 63) >> 4
+                    if from + 2 < digits { all[to + 1] = b << 4 | (c & 63) >> 2 }
+                }
+                return marks & 0xC0 != 0xC0
+            }
+        }
+    }
+
+    /// Writes a padded text of `(bytes.count + 2) / 3 * 4` characters.
+    static func write(_ bytes: UnsafeRawBufferPointer, to out: UnsafeMutablePointer<UInt8>) {
+        digits.withUnsafeBufferPointer { digits in
+            var from = 0
+            var to = out
+            func add(_ bits: UInt32, _ count: Int) {
+                to[0] = digits[Int(bits >> 18 & 63)]
+                to[1] = digits[Int(bits >> 12 & 63)]
+                to[2] = count > 1 ? digits[Int(bits >> 6 & 63)] : UInt8(ascii: "=")
+                to[3] = count > 2 ? digits[Int(bits & 63)] : UInt8(ascii: "=")
+                to += 4
+            }
+            while from + 3 <= bytes.count {
+                add(UInt32(bytes[from]) << 16 | UInt32(bytes[from + 1]) << 8 | UInt32(bytes[from + 2]), 3)
+                from += 3
+            }
+            switch bytes.count - from {
+            case 1: add(UInt32(bytes[from]) << 16, 1)
+            case 2: add(UInt32(bytes[from]) << 16 | UInt32(bytes[from + 1]) << 8, 2)
+            default: break
+            }
+        }
+    }
+}
+
+extension TextBuffer {
+    /// Bytes in Base64, as a JSON string with its quotes.
+    package func add(base64 bytes: UnsafeRawBufferPointer) {
+        let size = (bytes.count + 2) / 3 * 4 + 2
+        let out = room(for: size)
+        out[0] = UInt8(ascii: "\"")
+        Base64.write(bytes, to: out + 1)
+        out[size - 1] = UInt8(ascii: "\"")
+        length += size
+    }
+}

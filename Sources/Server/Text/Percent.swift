@@ -1,0 +1,44 @@
+/// Percent-encoded text, as in URLs and in the messages of gRPC.
+package enum Percent {
+    /// Keeps printable ASCII characters except `%`. Every other byte of the UTF-8 form becomes `%XX`.
+    package static func encode(_ text: String) -> [UInt8] {
+        var out: [UInt8] = []
+        out.reserveCapacity(text.utf8.count)
+        for byte in text.utf8 {
+            if byte >= 0x20, byte <= 0x7E, byte != UInt8(ascii: "%") {
+                out.append(byte)
+            } else {
+                out.append(UInt8(ascii: "%"))
+                out.append(upperDigit(byte >> 4))
+                out.append(upperDigit(byte & 15))
+            }
+        }
+        return out
+    }
+
+    /// Reverses `encode`. Sequences that are not `%XX` are kept, and invalid UTF-8 is repaired.
+    ///
+    /// - Parameter plusIsSpace: the rule of queries in URLs.
+    package static func decode(_ text: [UInt8], plusIsSpace: Bool = false) -> String {
+        var out: [UInt8] = []
+        out.reserveCapacity(text.count)
+        var index = 0
+        while index < text.count {
+            let byte = text[index]
+            if byte == UInt8(ascii: "%"), index + 2 < text.count, let high = Hex.value(text[index + 1]),
+                let low = Hex.value(text[index + 2])
+            {
+                out.append(high << 4 | low)
+                index += 3
+            } else {
+                out.append(plusIsSpace && byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
+                index += 1
+            }
+        }
+        return String(decoding: out, as: UTF8.self)
+    }
+
+    private static func upperDigit(_ value: UInt8) -> UInt8 {
+        value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "A") + value - 10
+    }
+}

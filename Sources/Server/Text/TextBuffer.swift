@@ -1,0 +1,212 @@
+// Builds lines of text as bytes on paths that run for every request. It makes no String and no array, and keeps its
+// memory from line to line.
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// Text under construction, as UTF-8. Confined to its owner's thread.
+///
+/// It grows without a limit of its own. The owner limits what it adds, and calls ``clear(keeping:)`` between lines or
+/// batches.
+package final class TextBuffer {
+    // Other modules compile the short functions into their own code, which needs these three.
+    @usableFromInline var start: UnsafeMutablePointer<UInt8>
+    @usableFromInline var capacity: Int
+    @usableFromInline var length = 0
+
+    package init(capacity: Int = 1024) {
+        self.capacity = max(64, capacity)
+        start = .allocate(capacity: self.capacity)
+    }
+
+    deinit { start.deallocate() }
+
+    /// Bytes so far.
+    @inlinable package var count: Int { length }
+
+    /// The text from `offset` on. Valid until the next call that adds.
+    package func bytes(from offset: Int = 0) -> UnsafeRawBufferPointer {
+        precondition(offset >= 0 && offset <= count, "offset \(offset) of \(count) bytes")
+        return UnsafeRawBufferPointer(start: start + offset, count: count - offset)
+    }
+
+    /// A copy of the text.
+    package var copy: [UInt8] { Array(UnsafeRawBufferPointer(start: start, count: count)) }
+
+    /// Empties it, and frees memory beyond `keeping` bytes.
+    package func clear(keeping: Int = .max) {
+        length = 0
+        guard capacity > keeping else { return }
+        start.deallocate()
+        capacity = max(64, keeping)
+        start = .allocate(capacity: capacity)
+    }
+
+    /// Where the next byte goes, with room for `more` of them.
+    @inlinable @inline(__always)
+    func room(for more: Int) -> UnsafeMutablePointer<UInt8> {
+        if capacity - count < more { grow(by: more) }
+        return start + count
+    }
+
+    @usableFromInline @inline(never)
+    func grow(by more: Int) {
+        capacity = max(capacity * 2, count + more)
+        let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
+        larger.update(from: start, count: count)
+        start.deallocate()
+        start = larger
+    }
+
+    // MARK: - Text
+
+    @inlinable @inline(__always)
+    package func add(byte: UInt8) {
+        room(for: 1).pointee = byte
+        length += 1
+    }
+
+    @inlinable @inline(__always)
+    package func add(_ text: StaticString) {
+        let size = text.utf8CodeUnitCount
+        memcpy(room(for: size), text.utf8Start, size)
+        length += size
+    }
+
+    @inlinable @inline(__always)
+    package func add(_ bytes: UnsafeRawBufferPointer) {
+        guard let base = bytes.baseAddress else { return }
+        memcpy(room(for: bytes.count), base, bytes.count)
+        length += bytes.count
+    }
+
+    package func add(_ bytes: [UInt8]) { bytes.withUnsafeBytes { add($0) } }
+
+    // Literals use the function for StaticString.
+    @_disfavoredOverload
+    package func add(_ text: String) {
+        var text = text
+        text.withUTF8 { add(UnsafeRawBufferPointer($0)) }
+    }
+
+    // MARK: - Numbers
+
+    package func add(decimal value: Int64) {
+        if value < 0 { add(byte: UInt8(ascii: "-")) }
+        add(decimal: value.magnitude)
+    }
+
+    package func add(decimal value: UInt64) {
+        var digits = 1
+        var bound: UInt64 = 10
+        while value >= bound && digits < 20 {
+            digits += 1
+            bound = digits == 20 ? .max : bound &* 10
+        }
+        put(value, digits)
+    }
+
+    /// Exactly `width` digits. A longer number loses its first ones.
+    package func add(padded value: Int64, _ width: Int) { put(value.magnitude, width) }
+
+    /// The last `width` decimal digits of a number.
+    @inline(__always)
+    private func put(_ value: UInt64, _ width: Int) {
+        let out = room(for: width)
+        var rest = value
+        var i = width
+        while i > 0 {
+            i -= 1
+            out[i] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10)
+            rest /= 10
+        }
+        length += width
+    }
+
+    /// Lower-case hexadecimal without leading zeros.
+    package func add(hexadecimal value: UInt64) {
+        let digits = max(1, (64 - value.leadingZeroBitCount + 3) / 4)
+        let out = room(for: digits)
+        for i in 0..<digits {
+            out[i] = Hex.digit(UInt8(truncatingIfNeeded: value >> UInt64(4 * (digits - 1 - i))) & 15)
+        }
+        length += digits
+    }
+
+    /// Lower-case hexadecimal, two digits a byte.
+    package func add(hex bytes: UnsafeRawBufferPointer) {
+        Hex.write(bytes, to: room(for: bytes.count * 2))
+        length += bytes.count * 2
+    }
+
+    // MARK: - JSON
+
+    /// A JSON string with its quotes. The text must be UTF-8.
+    package func add(json text: UnsafeBufferPointer<UInt8>) {
+        // Every byte may become six: `\u001f`.
+        let first = room(for: text.count * 6 + 2)
+        var out = first
+        out.pointee = UInt8(ascii: "\"")
+        out += 1
+        for byte in text {
+            if byte >= 0x20 && byte != 0x22 && byte != 0x5C && byte != 0x7F {
+                out.pointee = byte
+                out += 1
+            } else {
+                out = Self.escape(byte, out)
+            }
+        }
+        out.pointee = UInt8(ascii: "\"")
+        length += out + 1 - first
+    }
+
+    @inline(never)
+    private static func escape(_ byte: UInt8, _ out: UnsafeMutablePointer<UInt8>) -> UnsafeMutablePointer<UInt8> {
+        out[0] = UInt8(ascii: "\\")
+        switch byte {
+        case 0x22, 0x5C: out[1] = byte
+        case 0x0A: out[1] = UInt8(ascii: "n")
+        case 0x0D: out[1] = UInt8(ascii: "r")
+        case 0x09: out[1] = UInt8(ascii: "t")
+        default:
+            out[1] = UInt8(ascii: "u")
+            out[2] = UInt8(ascii: "0")
+            out[3] = UInt8(ascii: "0")
+            out[4] = Hex.digit(byte >> 4)
+            out[5] = Hex.digit(byte & 15)
+            return out + 6
+        }
+        return out + 2
+    }
+
+    package func add(json text: String) {
+        var text = text
+        text.withUTF8 { add(json: $0) }
+    }
+
+    package func add(json text: StaticString) {
+        add(json: UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
+    }
+}
+
+extension [UInt8] {
+    /// Whether the bytes are well-formed UTF-8; plain ASCII is decided without a decoder.
+    package var isUTF8: Bool {
+        allSatisfy { $0 < 0x80 } || String(validating: self, as: UTF8.self) != nil
+    }
+}
+
+extension String {
+    /// The text as a JSON string with its quotes.
+    package var quotedForJSON: String {
+        let out = TextBuffer(capacity: utf8.count + 8)
+        out.add(json: self)
+        return String(decoding: out.copy, as: UTF8.self)
+    }
+
+    /// The first `maximum` bytes.
+    package func cut(to maximum: Int) -> String {
+        utf8.count <= maximum ? self : String(decoding: utf8.prefix(maximum), as: UTF8.self)
+    }
+}

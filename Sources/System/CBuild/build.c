@@ -1,0 +1,3 @@
+#include "cbuild.h"
+
+const char *moonraft_commit(void) { return MOONRAFT_COMMIT; }

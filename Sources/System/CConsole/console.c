@@ -1,0 +1,91 @@
+#include "cconsole.h"
+
+// `#embed` is from C23, and the compiler knows it in every mode.
+#pragma clang diagnostic ignored "-Wc23-extensions"
+
+static const unsigned char index_html[] = {
+#embed "pages/index.html"
+};
+static const unsigned char activity_js[] = {
+#embed "pages/activity.js"
+};
+static const unsigned char app_js[] = {
+#embed "pages/app.js"
+};
+static const unsigned char base_css[] = {
+#embed "pages/base.css"
+};
+static const unsigned char bytes_js[] = {
+#embed "pages/bytes.js"
+};
+static const unsigned char chart_js[] = {
+#embed "pages/chart.js"
+};
+static const unsigned char cluster_js[] = {
+#embed "pages/cluster.js"
+};
+static const unsigned char dom_js[] = {
+#embed "pages/dom.js"
+};
+static const unsigned char format_js[] = {
+#embed "pages/format.js"
+};
+static const unsigned char forms_css[] = {
+#embed "pages/forms.css"
+};
+static const unsigned char gateway_js[] = {
+#embed "pages/gateway.js"
+};
+static const unsigned char icon_svg[] = {
+#embed "pages/icon.svg"
+};
+static const unsigned char key_js[] = {
+#embed "pages/key.js"
+};
+static const unsigned char keys_js[] = {
+#embed "pages/keys.js"
+};
+static const unsigned char operation_js[] = {
+#embed "pages/operation.js"
+};
+static const unsigned char operations_js[] = {
+#embed "pages/operations.js"
+};
+static const unsigned char overview_js[] = {
+#embed "pages/overview.js"
+};
+static const unsigned char parts_css[] = {
+#embed "pages/parts.css"
+};
+static const unsigned char replace_js[] = {
+#embed "pages/replace.js"
+};
+
+#define PAGE(path, type, bytes) {path, type "; charset=utf-8", bytes, sizeof bytes}
+
+static const struct moonraft_console_file files[] = {
+    PAGE("", "text/html", index_html),
+    PAGE("activity.js", "text/javascript", activity_js),
+    PAGE("app.js", "text/javascript", app_js),
+    PAGE("base.css", "text/css", base_css),
+    PAGE("bytes.js", "text/javascript", bytes_js),
+    PAGE("chart.js", "text/javascript", chart_js),
+    PAGE("cluster.js", "text/javascript", cluster_js),
+    PAGE("dom.js", "text/javascript", dom_js),
+    PAGE("format.js", "text/javascript", format_js),
+    PAGE("forms.css", "text/css", forms_css),
+    PAGE("gateway.js", "text/javascript", gateway_js),
+    PAGE("icon.svg", "image/svg+xml", icon_svg),
+    PAGE("key.js", "text/javascript", key_js),
+    PAGE("keys.js", "text/javascript", keys_js),
+    PAGE("operation.js", "text/javascript", operation_js),
+    PAGE("operations.js", "text/javascript", operations_js),
+    PAGE("overview.js", "text/javascript", overview_js),
+    PAGE("parts.css", "text/css", parts_css),
+    PAGE("replace.js", "text/javascript", replace_js),
+};
+
+struct moonraft_console_file moonraft_console_file_at(size_t position) {
+    if (position < sizeof files / sizeof files[0]) return files[position];
+    return (struct moonraft_console_file){NULL, NULL, NULL, 0};
+}

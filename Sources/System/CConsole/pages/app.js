@@ -1,0 +1,200 @@
+// Starts the console: login, streams, and the change between views.
+
+import { call, session, Stream } from "./gateway.js";
+import { cluster } from "./cluster.js";
+import { byID, element, fill, setText } from "./dom.js";
+import { refuseDetails, showDetails, showFigures, showMembers } from "./overview.js";
+import { refuseActivity, showActivity } from "./activity.js";
+import { openKeys } from "./keys.js";
+import { showOperations } from "./operations.js";
+
+const views = ["overview", "keys", "activity", "operations"];
+let connection = "connecting";
+let isOpenToAll = false;
+/** Why the server ended the connection for good. */
+let refusal = "";
+
+const figures = new Stream("console/figures", () => ({}), {
+  message(now) {
+    cluster.take(now);
+    showFigures(now);
+    showOperations();
+    showState();
+  },
+  state(state, error) {
+    connection = state;
+    refusal = state === "refused" ? error.message : "";
+    showState();
+  },
+});
+
+const activity = new Stream("console/activity", () => ({}), {
+  message(now) {
+    showDetails(now);
+    showActivity(now);
+  },
+  state(state, error) {
+    if (state !== "refused") return;
+    const text = error.isForbidden && session.user ? "Only root may see this." : error.message;
+    refuseDetails(text);
+    refuseActivity(text);
+  },
+});
+
+cluster.onMembers = () => {
+  showMembers();
+  showOperations(true);
+  showState();
+};
+
+cluster.onProblem = (error) => {
+  if (cluster.members.length === 0) fill(byID("members").tBodies[0], [], error.message);
+};
+
+// MARK: The state above all views
+
+function showState() {
+  const state = byID("connection");
+  const texts = { connecting: "Connecting", open: "Live", lost: "Connection lost, trying again", refused: "Not connected" };
+  setText(state, texts[connection]);
+  state.className = `connection ${{ open: "good", lost: "bad", refused: "bad" }[connection] ?? ""}`;
+  if (connection === "open" && cluster.figures) showAlerts(problems());
+  else if (refusal) showAlerts([`bad|${refusal}`]);
+  else if (connection === "lost") showAlerts(["bad|This member does not answer. The page shows what was true before."]);
+  setText(byID("where"), cluster.members.length ? cluster.name(cluster.own) : "");
+  document.title = cluster.members.length ? `${cluster.name(cluster.own)} · Moonraft` : "Moonraft";
+}
+
+function problems() {
+  const found = [];
+  if (!cluster.leader) found.push("bad|This member knows no leader. Nobody can write until a majority of the members is connected.");
+  for (const alarm of cluster.figures.alarms ?? []) {
+    const who = cluster.name(alarm.memberID);
+    if (alarm.alarm === "NOSPACE") found.push(`bad|The database of ${who} is full. Writes that add data are refused: compact, then disarm the alarm.`);
+    else found.push(`bad|The data of ${who} differs from the others'. All writes are refused: replace the member, then disarm the alarm.`);
+  }
+  const away = cluster.members.filter((member) => member.name && !cluster.reaches(member.ID)).map((member) => member.name);
+  if (away.length) found.push(`warn|${cluster.name(cluster.own)} cannot reach ${away.join(" and ")}.`);
+  return found;
+}
+
+let shownAlerts = "";
+
+/** Leaves the region alone if nothing has changed, because screen readers announce every change. */
+function showAlerts(found) {
+  if (found.join() === shownAlerts) return;
+  shownAlerts = found.join();
+  byID("alerts").replaceChildren(
+    ...found.map((line) => element("p", { class: line.slice(0, line.indexOf("|")) }, line.slice(line.indexOf("|") + 1))),
+  );
+}
+
+// MARK: Views
+
+function showView() {
+  if (!byID("login").hidden) return;
+  const wanted = location.hash.slice(1).split("/")[0];
+  const view = views.includes(wanted) ? wanted : "overview";
+  const isChange = byID(view).hidden;
+  for (const each of views) {
+    byID(each).hidden = each !== view;
+    const link = document.querySelector(`header nav a[href="#${each}"]`);
+    if (each === view) link.setAttribute("aria-current", "page");
+    else link.removeAttribute("aria-current");
+  }
+  if (isChange) scrollTo(0, 0);
+  if (view === "keys") openKeys();
+  if (view === "operations") showOperations();
+}
+
+// MARK: Login
+
+function enter() {
+  byID("login").hidden = true;
+  byID("navigation").hidden = false;
+  setText(byID("user"), session.user ?? "");
+  setText(byID("sign"), session.user ? "Sign out" : "Sign in");
+  byID("sign").hidden = false;
+  figures.start();
+  activity.start();
+  showView();
+}
+
+function leave(text = "") {
+  figures.stop();
+  activity.stop();
+  session.end();
+  connection = "connecting";
+  cluster.figures = undefined;
+  cluster.members = [];
+  showAlerts([]);
+  setText(byID("connection"), "");
+  setText(byID("where"), "");
+  setText(byID("user"), "");
+  byID("sign").hidden = true;
+  byID("navigation").hidden = true;
+  for (const view of views) byID(view).hidden = true;
+  byID("login").hidden = false;
+  byID("back").hidden = !isOpenToAll;
+  setText(document.querySelector("#login .problem"), text);
+  byID("login-form").elements.user.focus();
+}
+
+session.onExpired = () => {
+  if (byID("login").hidden) leave(session.token ? "The session has ended. Please sign in again." : "");
+};
+
+byID("sign").addEventListener("click", () => leave());
+byID("back").addEventListener("click", () => enter());
+
+byID("login-form").addEventListener("submit", async (event) => {
+  event.preventDefault();
+  const form = event.target;
+  const [name, password] = [form.elements.user.value, form.elements.password.value];
+  const problem = form.querySelector(".problem");
+  const button = form.querySelector("button");
+  problem.textContent = "";
+  button.disabled = true;
+  try {
+    const answer = await call("auth/authenticate", { name, password });
+    session.begin(name, answer.token);
+    form.reset();
+    enter();
+  } catch (error) {
+    problem.textContent = error.message;
+    form.elements.password.focus();
+  } finally {
+    button.disabled = false;
+  }
+});
+
+// MARK: Start
+
+/** Small screens show table rows as blocks, which takes away the roles that tables have by themselves. */
+function prepareTables() {
+  for (const table of document.querySelectorAll("table")) {
+    table.setAttribute("role", "table");
+    table.querySelector("thead").setAttribute("role", "rowgroup");
+    table.querySelector("tbody").setAttribute("role", "rowgroup");
+    table.querySelector("thead tr").setAttribute("role", "row");
+    for (const header of table.querySelectorAll("thead th")) header.setAttribute("role", "columnheader");
+    fill(table.tBodies[0], [], "Loading…");
+  }
+}
+
+async function start() {
+  prepareTables();
+  addEventListener("hashchange", showView);
+  try {
+    const status = await call("auth/status");
+    // Plugins can ask for a user, too, so there is a way to sign in anyway.
+    isOpenToAll = !status.enabled;
+    if (status.enabled && !session.token) return leave();
+  } catch (error) {
+    if (error.needsLogin) return;
+    // The streams try again by themselves.
+  }
+  enter();
+}
+
+start();

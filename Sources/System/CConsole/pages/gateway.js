@@ -1,0 +1,161 @@
+// The JSON gateway of this server: single calls, and streams over WebSockets.
+
+const base = new URL("../v3/", document.baseURI);
+const storageName = "moonraft-session";
+const unauthenticated = ["etcdserver: invalid auth token", "etcdserver: user name is empty", "etcdserver: revision of auth store is old"];
+
+export class CallError extends Error {
+  /** @param {number} code the code of gRPC; 0 if the server did not answer. */
+  constructor(message, code) {
+    super(message);
+    this.code = code;
+  }
+
+  get needsLogin() {
+    return this.code === 16 || unauthenticated.includes(this.message);
+  }
+
+  get isForbidden() {
+    return this.code === 7;
+  }
+}
+
+/** The user and token of this tab. They end with it. */
+export const session = {
+  ...JSON.parse(sessionStorage.getItem(storageName) ?? "{}"),
+  /** Called when the server no longer accepts the token. */
+  onExpired: () => {},
+
+  begin(user, token) {
+    Object.assign(this, { user, token });
+    sessionStorage.setItem(storageName, JSON.stringify({ user, token }));
+  },
+
+  end() {
+    Object.assign(this, { user: undefined, token: undefined });
+    sessionStorage.removeItem(storageName);
+  },
+};
+
+function failed(error) {
+  if (error.needsLogin) session.onExpired(error);
+  return error;
+}
+
+/** Makes a call and returns the answer. Numbers of 64 bits are texts in it, and fields that are zero are missing. */
+export async function call(path, message = {}) {
+  const headers = { "Content-Type": "application/json" };
+  if (session.token) headers.Authorization = session.token;
+  let response;
+  let answer;
+  try {
+    response = await fetch(new URL(path, base), { method: "POST", headers, body: JSON.stringify(message) });
+    answer = await response.json();
+  } catch {
+    throw new CallError(response ? `The server answered with status ${response.status}.` : "The server does not answer.", 0);
+  }
+  if (response.ok) return answer;
+  const error = new CallError(answer.message ?? answer.error, answer.code);
+  throw path === "auth/authenticate" ? error : failed(error);
+}
+
+/** Why the server refuses a WebSocket, which browsers do not tell. Nothing if it does not refuse. */
+async function refusal(path) {
+  const asking = new AbortController();
+  try {
+    const headers = session.token ? { Authorization: session.token } : {};
+    const response = await fetch(new URL(path, base), { method: "POST", headers, body: "{}", signal: asking.signal });
+    if (response.ok) return undefined;
+    const answer = await response.json();
+    return new CallError(answer.message, answer.code);
+  } catch {
+    return undefined;
+  } finally {
+    // An answer without an error is a stream that would go on.
+    asking.abort();
+  }
+}
+
+/**
+ * A stream that comes back after an interruption, and that rests while nobody sees the page.
+ */
+export class Stream {
+  /**
+   * @param {string} path
+   * @param {() => object} request makes the first message of each connection
+   * @param {{message: (result: object) => void, state?: (state: string, error?: CallError) => void}} handlers
+   *   the states are "open", "lost" and "refused"; after the last one the stream stays closed
+   */
+  constructor(path, request, handlers) {
+    Object.assign(this, { path, request, handlers, attempts: 0, isWanted: false });
+    this.seen = () => this.refresh();
+  }
+
+  start() {
+    if (this.isWanted) return;
+    this.isWanted = true;
+    document.addEventListener("visibilitychange", this.seen);
+    this.refresh();
+  }
+
+  stop() {
+    this.isWanted = false;
+    document.removeEventListener("visibilitychange", this.seen);
+    this.refresh();
+  }
+
+  refresh() {
+    const isNeeded = this.isWanted && !document.hidden;
+    if (isNeeded && !this.socket && !this.timer) this.connect();
+    if (isNeeded) return;
+    clearTimeout(this.timer);
+    this.timer = undefined;
+    const socket = this.socket;
+    this.socket = undefined;
+    socket?.close();
+  }
+
+  connect() {
+    this.timer = undefined;
+    const url = new URL(this.path, base);
+    url.protocol = url.protocol.replace("http", "ws");
+    // A browser cannot set headers here, so the token is the second protocol.
+    const socket = new WebSocket(url, session.token ? ["Bearer", session.token] : []);
+    this.socket = socket;
+    let error;
+    socket.addEventListener("open", () => socket.send(JSON.stringify(this.request())));
+    socket.addEventListener("message", (event) => {
+      if (this.socket !== socket) return;
+      const message = JSON.parse(event.data);
+      if (message.error) {
+        error = new CallError(message.error.message, message.error.grpc_code);
+        return;
+      }
+      if (this.attempts !== 0 || !this.isOpen) this.handlers.state?.("open");
+      Object.assign(this, { attempts: 0, isOpen: true });
+      this.handlers.message(message.result);
+    });
+    socket.addEventListener("close", async () => {
+      if (this.socket !== socket) return;
+      if (!error && !this.isOpen && this.attempts === 0) error = await refusal(this.path);
+      if (this.socket !== socket) return;
+      Object.assign(this, { socket: undefined, isOpen: false });
+      this.ended(error);
+    });
+  }
+
+  ended(error) {
+    // The server is stopping, or it has no leader now. It may be back soon.
+    const mayReturn = !error || error.code === 14 || error.code === 4;
+    if (error) failed(error);
+    if (!mayReturn) {
+      this.stop();
+      this.handlers.state?.("refused", error);
+      return;
+    }
+    this.attempts += 1;
+    this.handlers.state?.("lost", error);
+    const pause = Math.min(10_000, 500 * 2 ** this.attempts) * (0.75 + Math.random() / 2);
+    this.timer = setTimeout(() => this.connect(), pause);
+  }
+}

@@ -1,0 +1,83 @@
+// One operation: a form, the command that does the same, a question before it begins, and its result.
+
+import { byID, copyButton, element, setCommand, setText } from "./dom.js";
+
+/** Asks before a change. The command stands in the question, so one sees exactly what will happen. */
+export function confirm({ title, warning, command, action }) {
+  const dialog = byID("confirm");
+  setText(byID("confirm-title"), title);
+  setText(byID("confirm-text"), warning);
+  setCommand(byID("confirm-command"), command);
+  setText(byID("confirm-yes"), action);
+  dialog.returnValue = "";
+  dialog.showModal();
+  return new Promise((resolve) => {
+    dialog.addEventListener("close", () => resolve(dialog.returnValue === "yes"), { once: true });
+  });
+}
+
+export class Operation {
+  /**
+   * @param {object} parts
+   *   title, text: what it is for; action: the button's text; inputs: elements of the form;
+   *   command(): the command for the present input; problem(): why it cannot begin now, or nothing;
+   *   choice(): what exactly is asked for, because the form can change while the question is open;
+   *   warning(choice): what to know before it begins; run(choice): does just that and returns what to tell
+   */
+  constructor(parts) {
+    Object.assign(this, parts);
+    const id = `operation-${this.title.toLowerCase().replaceAll(" ", "-")}`;
+    this.code = element("code", {});
+    this.button = element("button", {}, this.action);
+    this.result = element("p", { role: "status" });
+    this.hint = element("p", { class: "hint", id: `${id}-hint` });
+    this.button.setAttribute("aria-describedby", this.hint.id);
+    this.form = element(
+      "form",
+      { onsubmit: (event) => this.submit(event), oninput: () => this.refresh() },
+      this.inputs,
+      element("div", { class: "command" }, element("pre", { "aria-label": "Command" }, this.code), copyButton(() => this.code.textContent)),
+      element("div", { class: "row" }, this.button, this.hint),
+      this.result,
+    );
+    this.panel = element(
+      "section",
+      { class: "panel", "aria-labelledby": id },
+      element("h2", { id }, this.title),
+      element("p", { class: "hint" }, this.text),
+      this.form,
+    );
+    byID("operations").append(this.panel);
+  }
+
+  refresh() {
+    if (this.isRunning) return;
+    setCommand(this.code, this.command());
+    const problem = this.problem?.() ?? "";
+    setText(this.hint, problem);
+    this.button.disabled = problem !== "";
+  }
+
+  async submit(event) {
+    event.preventDefault();
+    const command = this.command();
+    const choice = this.choice?.();
+    if (!(await confirm({ title: `${this.title}?`, warning: this.warning(choice), command, action: this.action }))) return;
+    this.isRunning = true;
+    this.button.disabled = true;
+    this.tell("Working…");
+    try {
+      this.tell(await this.run(choice));
+    } catch (error) {
+      this.tell(error.message, "problem");
+    } finally {
+      this.isRunning = false;
+      this.refresh();
+    }
+  }
+
+  tell(text, kind = "") {
+    this.result.className = kind;
+    setText(this.result, text);
+  }
+}

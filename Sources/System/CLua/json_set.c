@@ -1,0 +1,242 @@
+// json.set: changes one field of a JSON text and keeps every other byte.
+//
+// json.decode checks the whole text first. So the functions that look for the field can trust it: they need no end of
+// the text, because Lua ends every string with a zero byte and a document has none.
+#include "internal.h"
+
+#include <string.h>
+
+static const char *skip_space(const char *p) {
+    while (*p == ' ' || *p == '\t' || *p == '\n' || *p == '\r') p++;
+    return p;
+}
+
+// From the opening quote to the byte after the closing one.
+static const char *skip_string(const char *p) {
+    for (p++; *p != '"'; p++)
+        if (*p == '\\') p++;
+    return p + 1;
+}
+
+static const char *skip_value(const char *p) {
+    int depth = 0;
+    if (*p != '{' && *p != '[' && *p != '"') {
+        while (*p && !strchr(",]} \t\n\r", *p)) p++;
+        return p;
+    }
+    do {
+        if (*p == '"') {
+            p = skip_string(p);
+            continue;
+        }
+        if (*p == '{' || *p == '[') depth++;
+        if (*p == '}' || *p == ']') depth--;
+        p++;
+    } while (depth);
+    return p;
+}
+
+// A member of an object, or an item of an array. The item has no key; then all pointers but the last are the same.
+typedef struct {
+    const char *lead; // after the '{', '[' or ','
+    const char *key;
+    const char *key_end;
+    const char *value;
+    const char *end;
+} member;
+
+// Reads the member at `p`, which stands after '{', '[' or ','.
+static member read_member(const char *p, int is_object) {
+    member m = {.lead = p};
+    m.key = m.key_end = m.value = skip_space(p);
+    if (is_object) {
+        m.key_end = skip_string(m.key);
+        m.value = skip_space(skip_space(m.key_end) + 1);
+    }
+    m.end = skip_value(m.value);
+    return m;
+}
+
+// Whether the member has the name on top of the stack. A key with escapes is decoded first.
+static int is_named(lua_State *L, const member *m) {
+    size_t count = (size_t)(m->key_end - m->key);
+    if (!memchr(m->key, '\\', count)) {
+        size_t length;
+        const char *name = lua_tolstring(L, -1, &length);
+        return length == count - 2 && memcmp(name, m->key + 1, length) == 0;
+    }
+    lua_pushcfunction(L, json_decode);
+    lua_pushlstring(L, m->key, count);
+    lua_call(L, 1, 1);
+    int same = lua_rawequal(L, -1, -2);
+    lua_pop(L, 1);
+    return same;
+}
+
+// The place of the change: the bytes from `start` to `end` are replaced by the new text, which stands between two
+// others.
+typedef struct {
+    const char *start;
+    const char *end;
+} gap;
+
+enum { TEXT = 1, PATH, VALUE, STEPS };
+
+// Pushes step `i` of the path, which is a name or the number of an item.
+static int push_step(lua_State *L, lua_Integer i) {
+    lua_rawgeti(L, PATH, i);
+    if (lua_type(L, -1) == LUA_TSTRING || lua_isinteger(L, -1)) return lua_type(L, -1);
+    return luaL_error(L, "json.set: a path has names and the numbers of items");
+}
+
+// Splits "a.b.c" into an array at PATH.
+static void split_path(lua_State *L) {
+    size_t count;
+    const char *p = lua_tolstring(L, PATH, &count), *end = p + count;
+    lua_newtable(L);
+    for (lua_Integer i = 1; count; i++) {
+        const char *dot = memchr(p, '.', (size_t)(end - p));
+        lua_pushlstring(L, p, (size_t)((dot ? dot : end) - p));
+        lua_rawseti(L, -2, i);
+        if (!dot) break;
+        p = dot + 1;
+    }
+    lua_replace(L, PATH);
+}
+
+static int fail(lua_State *L, lua_Integer step, const char *problem) {
+    lua_settop(L, STEPS);
+    luaL_Buffer b;
+    luaL_buffinit(L, &b);
+    for (lua_Integer i = 1; i <= step; i++) {
+        if (i > 1) luaL_addchar(&b, '.');
+        lua_rawgeti(L, PATH, i);
+        luaL_tolstring(L, -1, NULL);
+        lua_remove(L, -2);
+        luaL_addvalue(&b);
+    }
+    luaL_pushresult(&b);
+    luaL_pushfail(L);
+    lua_pushfstring(L, "%s %s", step ? lua_tostring(L, -2) : "the document", problem);
+    return 2;
+}
+
+// Pushes the JSON text of the value, inside objects for the steps of the path that do not exist yet.
+static void push_nested(lua_State *L, lua_Integer first, lua_Integer last) {
+    lua_pushvalue(L, VALUE);
+    for (lua_Integer i = last; i >= first; i--) {
+        if (push_step(L, i) != LUA_TSTRING) luaL_error(L, "json.set: the array of item %d does not exist", (int)lua_tointeger(L, -1));
+        lua_newtable(L);
+        lua_insert(L, -3);
+        lua_insert(L, -2);
+        lua_rawset(L, -3);
+    }
+    lua_pushcfunction(L, json_encode);
+    lua_insert(L, -2);
+    lua_call(L, 1, 1);
+}
+
+static void push_slice(lua_State *L, const char *start, const char *end) {
+    lua_pushlstring(L, start, (size_t)(end - start));
+}
+
+// Pushes the text of a new member, written like the last one. `last` is NULL in an empty object or array.
+static void push_member(lua_State *L, const member *last, lua_Integer step, lua_Integer steps) {
+    int is_object = push_step(L, step) == LUA_TSTRING;
+    int name = lua_gettop(L);
+    lua_pushliteral(L, "");
+    if (last) {
+        lua_pushliteral(L, ",");
+        push_slice(L, last->lead, last->key);
+        lua_concat(L, 3);
+    }
+    if (is_object) {
+        lua_pushcfunction(L, json_encode);
+        lua_pushvalue(L, name);
+        lua_call(L, 1, 1);
+        if (last) push_slice(L, last->key_end, last->value);
+        else lua_pushliteral(L, ":");
+        lua_concat(L, 3);
+    }
+    push_nested(L, step + 1, steps);
+    lua_concat(L, 2);
+    lua_remove(L, name);
+}
+
+// The bytes of a member that is removed, with one comma.
+static gap without(const member *m, const member *previous, const char *open) {
+    if (*skip_space(m->end) == ',') {
+        const char *comma = skip_space(m->end);
+        return (gap){m->key, skip_space(comma + 1)};
+    }
+    return previous ? (gap){previous->end, m->end} : (gap){open, m->end};
+}
+
+// json.set(text, path [, value])
+int json_set(lua_State *L) {
+    size_t count;
+    const char *text = luaL_checklstring(L, TEXT, &count);
+    lua_settop(L, VALUE);
+    int removes = lua_isnil(L, VALUE);
+    if (lua_type(L, PATH) == LUA_TSTRING) split_path(L);
+    luaL_argexpected(L, lua_istable(L, PATH), PATH, "string or table");
+    lua_Integer steps = (lua_Integer)lua_rawlen(L, PATH);
+    if (steps > MAX_DEPTH) return luaL_error(L, "json.set: the path has more than %d steps", MAX_DEPTH);
+    lua_pushcfunction(L, json_decode);
+    lua_pushvalue(L, TEXT);
+    lua_call(L, 1, 2);
+    if (lua_type(L, -1) == LUA_TSTRING && lua_isnil(L, -2)) return 2;
+    lua_settop(L, VALUE);
+    lua_pushinteger(L, steps); // keeps slot STEPS
+    vm_charge(L, count / 32);
+
+    const char *p = skip_space(text);
+    gap change = {p, skip_value(p)};
+    lua_Integer step = 0;
+    while (step < steps) {
+        step++;
+        int is_object = push_step(L, step) == LUA_TSTRING;
+        lua_Integer wanted = is_object ? 0 : lua_tointeger(L, -1), number = 0;
+        if (*p != (is_object ? '{' : '[')) return fail(L, step - 1, is_object ? "is no object" : "is no array");
+        const char *open = p + 1;
+        member m = {0}, previous = {0};
+        int found = 0, any = *skip_space(open) != '}' && *skip_space(open) != ']';
+        for (const char *next = open; any && !found; next = skip_space(m.end) + 1) {
+            previous = m;
+            m = read_member(next, is_object);
+            number++;
+            found = is_object ? is_named(L, &m) : number == wanted;
+            if (!found && *skip_space(m.end) != ',') break;
+        }
+        lua_pop(L, 1);
+        if (found) {
+            p = m.value;
+            change = (gap){m.value, m.end};
+            if (removes && step == steps) change = without(&m, previous.end ? &previous : NULL, open);
+            continue;
+        }
+        if (removes) {
+            lua_settop(L, TEXT);
+            return 1;
+        }
+        if (!is_object && wanted != number + 1) return fail(L, step, "does not exist");
+        push_member(L, any ? &m : NULL, step, steps);
+        change = any ? (gap){m.end, m.end} : (gap){open, open};
+        break;
+    }
+    if (lua_gettop(L) == STEPS) {
+        if (removes) {
+            if (!steps) return luaL_error(L, "json.set: the document itself cannot be removed");
+            lua_pushliteral(L, "");
+        } else {
+            push_nested(L, 1, 0);
+        }
+    }
+    int fresh = lua_gettop(L);
+    if (count + lua_rawlen(L, fresh) > vm_longest_text(vm_of(L))) return luaL_error(L, "json.set: the text becomes too long");
+    push_slice(L, text, change.start);
+    lua_pushvalue(L, fresh);
+    push_slice(L, change.end, text + count);
+    lua_concat(L, 3);
+    return 1;
+}

@@ -1,0 +1,106 @@
+// Checks of the peer's certificate, besides those of OpenSSL: revocation, allowed names and hosts.
+
+#include <openssl/x509v3.h>
+#include <string.h>
+
+#include "internal.h"
+
+int ctls_host_matches(X509 *certificate, const char *host) {
+    // As in Go, the common name is no host name, and a wildcard stands for one whole label.
+    unsigned int rules = X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS | X509_CHECK_FLAG_NEVER_CHECK_SUBJECT;
+    return X509_check_ip_asc(certificate, host, 0) == 1 || X509_check_host(certificate, host, 0, rules, NULL) == 1;
+}
+
+unsigned char *ctls_common_name(X509 *certificate, size_t *count) {
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    int last = -1;
+    for (int next = -1; (next = X509_NAME_get_index_by_NID(subject, NID_commonName, next)) >= 0;) last = next;
+    if (last < 0) return NULL;
+    unsigned char *text = NULL;
+    int length = ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, last)));
+    if (length < 0) return NULL;
+    *count = (size_t)length;
+    return text;
+}
+
+static int is_allowed_name(const ctls_context *context, X509 *leaf) {
+    size_t count = 0;
+    unsigned char *name = ctls_common_name(leaf, &count);
+    int is_allowed = 0;
+    for (size_t i = 0; name && i < context->name_count; i++)
+        is_allowed |= strlen(context->names[i]) == count && memcmp(context->names[i], name, count) == 0;
+    OPENSSL_free(name);
+    return is_allowed;
+}
+
+static int is_allowed_host(const ctls_context *context, X509 *leaf) {
+    for (size_t i = 0; i < context->host_count; i++)
+        if (ctls_host_matches(leaf, context->hosts[i])) return 1;
+    return 0;
+}
+
+const char *ctls_check_certificate(const ctls_context *context, X509 *certificate, int is_leaf) {
+    for (int i = 0; context->revocations && i < sk_X509_CRL_num(context->revocations); i++) {
+        X509_REVOKED *entry = NULL;
+        // 2 means "removed from the list".
+        if (X509_CRL_get0_by_cert(sk_X509_CRL_value(context->revocations, i), &entry, certificate) == 1)
+            return "certificate revoked";
+    }
+    if (is_leaf && context->name_count > 0 && !is_allowed_name(context, certificate))
+        return "the common name of the certificate is not allowed";
+    if (is_leaf && context->host_count > 0 && !is_allowed_host(context, certificate))
+        return "the certificate is valid for none of the allowed hosts";
+    return NULL;
+}
+
+int ctls_verify_chain(X509_STORE_CTX *store, void *argument) {
+    const ctls_context *context = argument;
+    if (X509_verify_cert(store) != 1) return 0;
+    STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        const char *refusal = ctls_check_certificate(context, sk_X509_value(chain, i), i == 0);
+        if (!refusal) continue;
+        SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+        ctls_session *session = ssl ? SSL_get_app_data(ssl) : NULL;
+        if (session) {
+            session->refused_certificate = 1;
+            snprintf(session->failure, sizeof session->failure, "%s", refusal);
+        }
+        // Tells OpenSSL to send the alert "bad certificate".
+        X509_STORE_CTX_set_error(store, X509_V_ERR_CERT_REJECTED);
+        return 0;
+    }
+    return 1;
+}
+
+// ---- names in the peer's certificate ----
+
+int ctls_peer_has_hosts(const ctls_session *session) {
+    X509 *leaf = SSL_get0_peer_certificate(session->ssl);
+    GENERAL_NAMES *names = leaf ? X509_get_ext_d2i(leaf, NID_subject_alt_name, NULL, NULL) : NULL;
+    int found = 0;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        int type = sk_GENERAL_NAME_value(names, i)->type;
+        found |= type == GEN_DNS || type == GEN_IPADD;
+    }
+    GENERAL_NAMES_free(names);
+    return found;
+}
+
+int ctls_peer_is_valid_for(const ctls_session *session, const char *host) {
+    X509 *leaf = SSL_get0_peer_certificate(session->ssl);
+    return leaf ? ctls_host_matches(leaf, host) : 0;
+}
+
+void ctls_peer_dns_names(
+    const ctls_session *session, void *user, void (*found)(void *user, const char *name, size_t length)) {
+    X509 *leaf = SSL_get0_peer_certificate(session->ssl);
+    GENERAL_NAMES *names = leaf ? X509_get_ext_d2i(leaf, NID_subject_alt_name, NULL, NULL) : NULL;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        if (name->type != GEN_DNS) continue;
+        const ASN1_IA5STRING *text = name->d.dNSName;
+        found(user, (const char *)ASN1_STRING_get0_data(text), (size_t)ASN1_STRING_length(text));
+    }
+    GENERAL_NAMES_free(names);
+}
