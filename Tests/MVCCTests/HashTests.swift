@@ -1,6 +1,7 @@
 // HashKV must be what etcd computes for the same history, and must not depend on how far physical
 // compaction has come: checked against numbers taken from etcd 3.5.1 with the commands in comments.
 
+import KVCodec
 import Testing
 
 @testable import MVCC
@@ -66,6 +67,39 @@ import Testing
         try compact(8, 1_084_519_789)
         put("z", "z")
         try expect(322_889_652)
+    }
+
+    /// Records of another cluster arrive in pieces that do not end where a transaction ends.
+    @Test func aTransactionCanBePartlyInMemory() throws {
+        store.transact(records) { for number in 0..<20 { $0.put(bytes("k\(number)"), bytes("v")) } }
+        let expected = try store.hash(revision: 0, reader: records.reader()).hash
+        var moved: [(Revision, Bytes)] = []
+        store.flush(records)
+        let reader = records.reader()
+        reader.begin()
+        reader.scan(from: Revision(main: 0, sub: 0)) { revision, _, record in
+            moved.append((revision, Bytes(record)))
+            return true
+        }
+        reader.end()
+        #expect(moved.count == 20)
+
+        var configuration = MVCCConfiguration()
+        configuration.recentRecordBytes = 0
+        configuration.rangeChunkKeys = 3
+        let copy = MVCCStore(configuration: configuration)
+        let copied = InMemoryRecords()
+        for part in [moved[..<10], moved[10...]] {
+            copy.flush(copied)
+            copy.beginBatch()
+            for (revision, record) in part {
+                try record.withUnsafeBytes {
+                    copy.adopt(revision, isTombstone: false, try KeyValueView($0), record: $0)
+                }
+            }
+            copy.endBatch()
+        }
+        #expect(try copy.hash(revision: 0, reader: copied.reader()).hash == expected)
     }
 
     @Test func refusesWhatItCannotKnow() throws {

@@ -34,7 +34,7 @@ extension KeyIndex {
         return removed
     }
 
-    fileprivate func keys() -> [Bytes] { checked().map { Bytes($0.key) } }
+    fileprivate func keys() -> [Bytes] { checked().map(\.key) }
 }
 
 private func sorted(_ keys: some Sequence<Bytes>) -> [Bytes] {
@@ -106,7 +106,7 @@ enum KeyShape: String, CaseIterable {
         let all = sorted(live)
         #expect(index.keys() == all)
         for key in all {
-            must(key.withUnsafeBytes { index.find($0).map { Bytes($0.key) } } == key)
+            must(key.withUnsafeBytes { index.find($0) != nil && index.lowerBound($0).place.key == key })
             let absent = key + [0x55]
             must(absent.withUnsafeBytes { index.find($0) } == nil || live.contains(absent))
         }
@@ -172,10 +172,10 @@ enum KeyShape: String, CaseIterable {
                     index.walk(
                         nothing, end, after: after, revision: 2, isCurrent: step % 2 == 0,
                         maximumEntries: step
-                    ) { entry, _ in
-                        seen.append(Bytes(entry.key))
+                    ) { place, _ in
+                        seen.append(place.key)
                         return true
-                    }.map { Bytes($0.key) }
+                    }.map(\.key)
                 }
             } while after != nil
             #expect(seen == keys, "step \(step)")
@@ -203,10 +203,40 @@ enum KeyShape: String, CaseIterable {
         #expect(index.compactAll(5_009).map(\.main) == Array(5_001...5_008))
         #expect(index.compactAll(9_999).count == 4_990)
         index.checked()
-        #expect(key.withUnsafeBytes { index.find($0) }?.olderCount == 1)
+        #expect(key.withUnsafeBytes { index.find($0) }?.older.count == 1)
         #expect(index.compactAll(10_000).map(\.main) == [9_999])
         #expect(index.compactAll(10_001).map(\.main) == [10_000])
         #expect(index.usage.arenaBytes == 0)
+    }
+
+    @Test func aLongHistoryIsCompactedInShortSteps() {
+        let index = KeyIndex(chunkBytes: 1 << 16)
+        let last = Int64(KeyIndex.versionsPerStep * 5 / 2)
+        for main in 2...last { index.write(bytes("hot"), main, version: main == last ? 0 : 1) }
+        index.write(bytes("later"), last + 1, version: 0)
+        var removed: [Revision] = []
+        #expect(index.compactLeaf(at: [], revision: last + 2, removed: &removed).next == bytes("hot"))
+        #expect(removed.count == KeyIndex.versionsPerStep)
+        // The tombstone goes last. Otherwise a crash between two steps would bring the key back.
+        must((removed + index.compactAll(last + 2)).map(\.main) == Array(2...last + 1))
+        #expect(index.keys() == [])
+    }
+
+    @Test func aHistoryReusesTheRoomThatCompactionLeaves() {
+        let index = KeyIndex(chunkBytes: 1 << 16)
+        for main in Int64(1)...2_000 {
+            index.write(bytes("hot"), main)
+            if main > 21 { must(index.compactAll(main - 20).map(\.main) == [main - 21]) }
+            must(index.usage.arenaBytes < 700)
+        }
+    }
+
+    @Test(arguments: [KeyShape.rising, .falling, .longCommonPrefix, .twoStreams])
+    func keysWithCommonPrefixesTakeLittleMemory(_ shape: KeyShape) {
+        var random = SeededGenerator(3)
+        let index = KeyIndex(chunkBytes: 1 << 16)
+        for key in shape.keys(2_000, &random) { index.write(key, 1_000_000) }
+        #expect(index.usage.arenaBytes + index.usage.nodes * IndexLeaf.size < 2_000 * 30)
     }
 
     @Test func keysLargerThanAnySizeClass() {

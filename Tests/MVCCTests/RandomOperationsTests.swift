@@ -35,7 +35,6 @@ private struct RandomRun {
     var frozen: [Frozen] = []
     var deletes: [Revision] = []
     let keys: [Bytes]
-    static let prefixes = [bytes("/a"), bytes("/a/b"), bytes("k")]
 
     init(seed: UInt64, keyCount: Int) {
         self.seed = seed
@@ -47,7 +46,6 @@ private struct RandomRun {
         configuration.recordChunkBytes = 256
         configuration.maximumRecordChunkBytes = 512
         configuration.recentRecordBytes = [0, 4_000, 1 << 20].randomElement(using: &random) ?? 0
-        configuration.declaredPrefixes = Self.prefixes
         store = MVCCStore(configuration: configuration)
         reader = records.reader()
         keys = Self.makeKeys(keyCount, &random)
@@ -236,6 +234,7 @@ private struct RandomRun {
         case .compacted(let revision): .compacted(revision)
         case .futureRevision(let current): .future(current)
         case .corruptRecord(let revision): preconditionFailure("lost \(revision)")
+        case .sealed: preconditionFailure("sealed")
         }
     }
 
@@ -359,11 +358,13 @@ private struct RandomRun {
         let live = model.live([0], [0], at: .max)
         #expect(store.keyCount == live.count)
         #expect(store.statistics.recordBytes == live.reduce(0) { $0 + $1.encoded.count })
-        for prefix in Self.prefixes {
-            let below = live.filter { $0.key.starts(with: prefix) }
-            let total = store.statistics(prefix: prefix)
-            #expect(total?.keys == below.count, "seed \(seed) \(printable(prefix))")
-            #expect(total?.bytes == below.reduce(0) { $0 + $1.encoded.count })
+        for key in keys.prefix(5) {
+            for end in [[], [0], KeyRange.prefixEnd(Bytes(key.prefix(2))), keys[keys.count / 2]] {
+                let below = model.live(key, end, at: .max)
+                let bytes = below.reduce(0) { $0 + $1.key.count + $1.value.count }
+                let total = key.withUnsafeBytes { key in end.withUnsafeBytes { store.total(key: key, rangeEnd: $0) } }
+                #expect(total == LiveTotal(keys: below.count, bytes: bytes), "seed \(seed) \(printable(key))")
+            }
         }
         for pair in live.prefix(5) {
             compare(pair.key.withUnsafeBytes { store.metadata(of: $0) }, pair)

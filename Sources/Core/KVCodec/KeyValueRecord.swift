@@ -67,6 +67,29 @@ package struct RawCursor {
 
     @inlinable package init(_ pointer: UnsafeMutableRawPointer) { self.pointer = pointer }
 
+    /// Makes an array of exactly `count` bytes, which `body` must write. Unlike `ByteWriter`, it does not check the
+    /// array's capacity and uniqueness for each byte.
+    @inlinable @inline(__always)
+    package static func array(count: Int, _ body: (inout RawCursor) -> Void) -> [UInt8] {
+        // Array's initializers with a count look up type metadata at run time, which costs more than the zeros.
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(count)
+        bytes.append(contentsOf: repeatElement(0, count: count))
+        bytes.withUnsafeMutableBytes { buffer in
+            guard let start = buffer.baseAddress else { return }
+            var cursor = RawCursor(start)
+            body(&cursor)
+            precondition(cursor.pointer - start == count, "wrote \(cursor.pointer - start) bytes instead of \(count)")
+        }
+        return bytes
+    }
+
+    @inlinable package mutating func raw(_ source: UnsafeRawBufferPointer) {
+        guard let base = source.baseAddress else { return }
+        pointer.copyMemory(from: base, byteCount: source.count)
+        pointer += source.count
+    }
+
     @inlinable package mutating func byte(_ value: UInt8) {
         pointer.storeBytes(of: value, as: UInt8.self)
         pointer += 1
@@ -88,10 +111,9 @@ package struct RawCursor {
     }
 
     @inlinable package mutating func data(_ field: UInt8, _ source: UnsafeRawBufferPointer) {
-        guard let base = source.baseAddress, source.count > 0 else { return }
+        if source.isEmpty { return }
         byte(field &<< 3 | 2)
         varint(UInt64(source.count))
-        pointer.copyMemory(from: base, byteCount: source.count)
-        pointer += source.count
+        raw(source)
     }
 }

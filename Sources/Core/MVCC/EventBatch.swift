@@ -20,6 +20,27 @@ package struct EventRecord: Sendable, Equatable {
     package var record: Range<Int>
 }
 
+/// The changes of a batch. Most revisions have only one, which needs no allocation here.
+package struct EventRecords: RandomAccessCollection, Equatable, Sendable {
+    private var head: EventRecord?
+    private var tail: [EventRecord] = []
+
+    init(capacity: Int) {
+        if capacity > 1 { tail.reserveCapacity(capacity - 1) }
+    }
+
+    package var startIndex: Int { 0 }
+    package var endIndex: Int { head == nil ? 0 : tail.count + 1 }
+
+    package subscript(position: Int) -> EventRecord {
+        if position == 0, let head { head } else { tail[position - 1] }
+    }
+
+    mutating func append(_ event: EventRecord) {
+        if case .none = head { head = event } else { tail.append(event) }
+    }
+}
+
 /// All changes of one revision: immutable, encoded once, shared by reference.
 package final class EventBatch: Sendable {
     package let revision: Int64
@@ -27,9 +48,9 @@ package final class EventBatch: Sendable {
     /// All events in order of their sub-revision. Each one is field 11 of WatchResponse: tag 0x5A, length,
     /// `mvccpb.Event` {1 type, 2 kv} without prev_kv.
     package let bytes: [UInt8]
-    package let events: [EventRecord]
+    package let events: EventRecords
 
-    init(revision: Int64, reason: EventReason, bytes: [UInt8], events: [EventRecord]) {
+    init(revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords) {
         self.revision = revision
         self.reason = reason
         self.bytes = bytes

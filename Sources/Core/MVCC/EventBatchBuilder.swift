@@ -35,23 +35,16 @@ enum EventBatchBuilder {
     ) -> EventBatch {
         var total = 0
         for change in changes { total &+= sizes(change, revision).field }
-        var events: [EventRecord] = []
-        events.reserveCapacity(changes.count)
-        let bytes = [UInt8](unsafeUninitializedCapacity: total) { target, initialized in
-            guard let base = UnsafeMutableRawPointer(target.baseAddress) else { return }
-            var cursor = RawCursor(base)
-            for change in changes {
-                events.append(encode(change, revision, base, &cursor))
-            }
-            initialized = cursor.pointer - base
-            precondition(initialized == total, "events took \(initialized) of \(total) bytes")
+        var events = EventRecords(capacity: changes.count)
+        let bytes = RawCursor.array(count: total) { cursor in
+            let base = cursor.pointer
+            for change in changes { events.append(encode(change, revision, &cursor, base: base)) }
         }
         return EventBatch(revision: revision, reason: reason, bytes: bytes, events: events)
     }
 
     private static func encode(
-        _ change: Change, _ revision: Int64, _ base: UnsafeMutableRawPointer,
-        _ cursor: inout RawCursor
+        _ change: Change, _ revision: Int64, _ cursor: inout RawCursor, base: UnsafeMutableRawPointer
     ) -> EventRecord {
         let size = sizes(change, revision)
         let start = cursor.pointer - base
@@ -67,9 +60,8 @@ enum EventBatchBuilder {
         if change.isDelete {
             cursor.data(1, change.key)
             cursor.int64(modRevisionField, revision)
-        } else if let source = change.record.baseAddress {
-            cursor.pointer.copyMemory(from: source, byteCount: change.record.count)
-            cursor.pointer += change.record.count
+        } else {
+            cursor.raw(change.record)
         }
         let end = cursor.pointer - base
         let keyStart = record &+ 1 &+ varintSize(UInt64(change.key.count))

@@ -1,39 +1,35 @@
-// A node of the key index: its memory layout and the search inside it.
+// An inner node of the key index: its memory layout and the search inside it.
 //
 // Nodes are plain memory, 64-byte aligned:
 //
 //     0 count UInt16        2 isLeaf UInt8     4 prefixLength UInt16
-//     8 next leaf          16 previous leaf   24 live bits (leaf)  32 dirty bits (leaf)
-//    40 the prefix that all keys of the node share, at most 88 bytes
-//   128 heads[64]: the 8 key bytes after the prefix, big-endian, zero-padded; unused ones all ones
-//   640 slots[64]: leaf: entries; inner: separators (slot 0 has none, because it is below everything)
-//  1152 inner only: children[64]           1664 inner only: live keys below each child
+//     8 the prefix that all separators of the node share, at most 120 bytes
+//   128 heads[64]: the 8 bytes after the prefix, big-endian, zero-padded; unused ones all ones
+//   640 slots[64]: the separators (slot 0 has none, because it is below everything)
+//  1152 children[64]     1664 the LiveTotal below each child
 //
-// Two keys with equal heads may differ, so ties are resolved with the complete keys. Bit i of `live` is set if
-// entry i is not a tombstone. Bit i of `dirty` is set if compaction may find work in entry i. Counting and
-// compaction therefore need not read the entries.
+// Two keys with equal heads may differ, so ties are resolved with the complete keys.
 
 import Glibc
 
-/// Keys (or separators) and entries both contain "length UInt32, then bytes" at some offset.
+/// A view of a node. A leaf has only `count` and `isLeaf` in common with an inner node; `IndexLeaf` shows the rest.
 struct IndexNode: Equatable {
     static let capacity = 64
-    static let maximumPrefix = 88
-    static let leafSize = 1152
-    static let innerSize = 2176
-    private static let prefixOffset = 40
+    static let maximumPrefix = 120
+    static let innerSize = 2688
+    private static let prefixOffset = 8
     private static let headsOffset = 128
     private static let slotsOffset = 640
     private static let childrenOffset = 1152
-    private static let countsOffset = 1664
+    private static let totalsOffset = 1664
 
     let raw: UnsafeMutableRawPointer
 
     @inline(__always) init(_ raw: UnsafeMutableRawPointer) { self.raw = raw }
 
     func initialize(isLeaf: Bool) {
-        memset(raw, 0, isLeaf ? Self.leafSize : Self.innerSize)
-        memset(raw + Self.headsOffset, 0xFF, Self.capacity &* 8)
+        memset(raw, 0, isLeaf ? IndexLeaf.size : Self.innerSize)
+        if !isLeaf { memset(raw + Self.headsOffset, 0xFF, Self.capacity &* 8) }
         raw.storeBytes(of: isLeaf ? 1 : 0, toByteOffset: 2, as: UInt8.self)
     }
 
@@ -49,43 +45,18 @@ struct IndexNode: Equatable {
                 of: UInt16(truncatingIfNeeded: newValue), toByteOffset: 4, as: UInt16.self)
         }
     }
-    @inline(__always) var next: IndexNode? {
-        get { raw.load(fromByteOffset: 8, as: UnsafeMutableRawPointer?.self).map(IndexNode.init) }
-        nonmutating set {
-            raw.storeBytes(of: newValue?.raw, toByteOffset: 8, as: UnsafeMutableRawPointer?.self)
-        }
-    }
-    @inline(__always) var previous: IndexNode? {
-        get { raw.load(fromByteOffset: 16, as: UnsafeMutableRawPointer?.self).map(IndexNode.init) }
-        nonmutating set {
-            raw.storeBytes(of: newValue?.raw, toByteOffset: 16, as: UnsafeMutableRawPointer?.self)
-        }
-    }
-    @inline(__always) var live: UInt64 {
-        get { raw.load(fromByteOffset: 24, as: UInt64.self) }
-        nonmutating set { raw.storeBytes(of: newValue, toByteOffset: 24, as: UInt64.self) }
-    }
-    @inline(__always) var dirty: UInt64 {
-        get { raw.load(fromByteOffset: 32, as: UInt64.self) }
-        nonmutating set { raw.storeBytes(of: newValue, toByteOffset: 32, as: UInt64.self) }
-    }
     @inline(__always) var prefix: UnsafeMutableRawPointer { raw + Self.prefixOffset }
     @inline(__always) var heads: UnsafeMutablePointer<UInt64> {
         (raw + Self.headsOffset).assumingMemoryBound(to: UInt64.self)
     }
-    @inline(__always) var slots: UnsafeMutablePointer<UnsafeMutableRawPointer?> {
-        (raw + Self.slotsOffset).assumingMemoryBound(to: UnsafeMutableRawPointer?.self)
+    @inline(__always) var slots: UnsafeMutablePointer<StoredKey?> {
+        (raw + Self.slotsOffset).assumingMemoryBound(to: StoredKey?.self)
     }
     @inline(__always) var children: UnsafeMutablePointer<UnsafeMutableRawPointer?> {
         (raw + Self.childrenOffset).assumingMemoryBound(to: UnsafeMutableRawPointer?.self)
     }
-    @inline(__always) var counts: UnsafeMutablePointer<Int> {
-        (raw + Self.countsOffset).assumingMemoryBound(to: Int.self)
-    }
-
-    @inline(__always) func entry(_ position: Int) -> KeyEntry {
-        guard let raw = slots[position] else { preconditionFailure("no entry at \(position)") }
-        return KeyEntry(raw)
+    @inline(__always) var totals: UnsafeMutablePointer<LiveTotal> {
+        (raw + Self.totalsOffset).assumingMemoryBound(to: LiveTotal.self)
     }
 
     @inline(__always) func child(_ position: Int) -> IndexNode {
@@ -96,8 +67,7 @@ struct IndexNode: Equatable {
     /// The key at a slot. The slot must have one.
     @inline(__always) func key(_ position: Int) -> UnsafeRawBufferPointer {
         guard let slot = slots[position] else { preconditionFailure("no key at \(position)") }
-        let start = isLeaf ? slot + KeyEntry.keyLengthOffset : slot
-        return UnsafeRawBufferPointer(start: start + 4, count: Int(start.load(as: UInt32.self)))
+        return slot.bytes
     }
 
     // MARK: Search
@@ -153,18 +123,6 @@ struct IndexNode: Equatable {
         return Int(memcmp(base, prefix, min(length, key.count)))
     }
 
-    /// The position of the first key >= `key`, and whether it is equal.
-    @inline(__always)
-    func lowerBound(_ key: UnsafeRawBufferPointer) -> (position: Int, found: Bool) {
-        let order = comparePrefix(key)
-        if order != 0 { return (order < 0 ? 0 : count, false) }
-        let prefix = prefixLength
-        let head = Self.head(key, prefix)
-        let position = countBelow(head)
-        if position >= count || heads[position] != head { return (position, false) }
-        return settleTie(key, head, prefix, from: position)
-    }
-
     /// The lower bound within the run of equal heads that starts at `from`.
     private func settleTie(
         _ key: UnsafeRawBufferPointer, _ head: UInt64, _ prefix: Int, from: Int
@@ -183,7 +141,7 @@ struct IndexNode: Equatable {
         return (low, false)
     }
 
-    /// For an inner node: the child whose range contains `key`.
+    /// The child whose range contains `key`.
     @inline(__always) func childPosition(_ key: UnsafeRawBufferPointer) -> Int {
         let order = comparePrefix(key)
         if order != 0 { return order < 0 ? 0 : count &- 1 }
@@ -214,31 +172,19 @@ struct IndexNode: Equatable {
 
     // MARK: Prefix upkeep
 
-    /// The first slot with a key. Slot 0 of an inner node has none.
-    @inline(__always) private var firstKeyed: Int { isLeaf ? 0 : 1 }
-
-    static func commonPrefix(
-        _ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer
-    ) -> Int {
-        let limit = min(left.count, right.count)
-        var length = 0
-        while length < limit && left[length] == right[length] { length &+= 1 }
-        return length
-    }
-
     /// Shortens the node's prefix so that `key` has it too. The removed part of the prefix moves into the heads, so
     /// no keys are read.
     func shrinkPrefix(for key: UnsafeRawBufferPointer) {
         let length = prefixLength
         let stored = UnsafeRawBufferPointer(start: prefix, count: length)
-        let shared = Self.commonPrefix(stored, key)
+        let shared = stored.commonPrefix(key)
         if shared == length { return }
         let cut = length &- shared
         var top: UInt64 = 0
         for position in 0..<min(8, cut) {
             top |= UInt64(stored[shared &+ position]) &<< UInt64(56 &- position &* 8)
         }
-        for position in firstKeyed..<max(firstKeyed, count) {
+        for position in 1..<max(1, count) {
             heads[position] = cut >= 8 ? top : top | heads[position] &>> UInt64(cut &* 8)
         }
         prefixLength = shared
@@ -246,19 +192,11 @@ struct IndexNode: Equatable {
 
     /// Sets the longest prefix that all current keys share, and recomputes the heads if it has grown.
     func growPrefix() {
-        let first = firstKeyed
-        if count &- first < 2 { return }
-        let shared = min(
-            Self.maximumPrefix, Self.commonPrefix(key(first), key(count &- 1)))
-        setPrefix(shared)
-    }
-
-    /// Sets the prefix to the first `length` bytes of the first key. All keys must share them.
-    func setPrefix(_ length: Int) {
-        let first = firstKeyed
-        if length == prefixLength || first >= count { return }
-        if let base = key(first).baseAddress { prefix.copyMemory(from: base, byteCount: length) }
+        if count < 3 { return }
+        let length = min(Self.maximumPrefix, key(1).commonPrefix(key(count &- 1)))
+        if length == prefixLength { return }
+        if let base = key(1).baseAddress { prefix.copyMemory(from: base, byteCount: length) }
         prefixLength = length
-        for position in first..<count { heads[position] = Self.head(key(position), length) }
+        for position in 1..<count { heads[position] = Self.head(key(position), length) }
     }
 }

@@ -1,4 +1,4 @@
-// Memory for index entries, older versions and separators. It is allocated from large chunks, with one free list
+// Memory for long keys, older versions and separators. It is allocated from large chunks, with one free list
 // per size class. Allocations have no header, so the owner must know their sizes.
 
 import Glibc
@@ -15,8 +15,10 @@ struct KeyArena: ~Copyable {
     private var left = 0
     /// The free lists. Each free block stores the address of the next one in its first 8 bytes.
     private let free: UnsafeMutablePointer<UnsafeMutableRawPointer?>
-    /// Bytes allocated in chunks, for metrics. Blocks from malloc only count in `usedBytes`.
-    var reservedBytes: Int { chunks.reservedBytes }
+    /// Bytes in the bodies of leaves.
+    private(set) var bodyBytes = 0
+    /// Bytes in chunks and bodies, for metrics. Large blocks only count in `usedBytes`.
+    var reservedBytes: Int { chunks.reservedBytes + bodyBytes }
     /// Allocated bytes that have not been released, rounded up to their size classes. For metrics and leak tests.
     private(set) var usedBytes = 0
     /// Number of blocks from malloc. The owner must release them before the arena is destroyed.
@@ -92,6 +94,22 @@ struct KeyArena: ~Copyable {
         grown.copyMemory(from: block, byteCount: min(size, newSize))
         release(block, size)
         return grown
+    }
+
+    /// Allocates, resizes or frees the body of a leaf. Bodies come from malloc, which joins free blocks. Leaves tend to
+    /// grow together, so free lists would fill with sizes that no leaf needs any more.
+    mutating func resizeBody(_ body: UnsafeMutableRawPointer?, from size: Int, to newSize: Int)
+        -> UnsafeMutableRawPointer?
+    {
+        bodyBytes &+= newSize &- size
+        if newSize == 0 {
+            Glibc.free(body)
+            return nil
+        }
+        guard let resized = realloc(body, newSize) else {
+            preconditionFailure("out of memory: \(newSize) bytes for the key index")
+        }
+        return resized
     }
 
     private mutating func newChunk() {

@@ -9,27 +9,26 @@ extension KeyIndex {
     ///   - maximumEntries: pause after examining this many entries.
     ///   - expected: about how many entries the body will use before it pauses.
     ///   - upcoming: gets the total record size of the next entries before they are visited; only when
-    ///     `isCurrent`. Reading the sizes also loads these entries into the cache in parallel. The body alone would
-    ///     load them one by one, with its own cache misses in between.
-    ///   - body: gets the entry and the revision of the version that `revision` sees. Returning false pauses the
+    ///     `isCurrent`.
+    ///   - body: gets the place and the revision of the version that `revision` sees. Returning false pauses the
     ///     walk after this entry.
-    /// - Returns: the entry after which to resume; nil at the end of the range.
+    /// - Returns: the place after which to resume; nil at the end of the range.
     @inline(__always)
     func walk(
         _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer, after: [UInt8]?,
         revision: Int64, isCurrent: Bool, maximumEntries: Int, expected: Int = 0,
-        upcoming: (Int) -> Void = { _ in }, _ body: (KeyEntry, Revision) -> Bool
-    ) -> KeyEntry? {
+        upcoming: (Int) -> Void = { _ in }, _ body: (LeafPlace, Revision) -> Bool
+    ) -> LeafPlace? {
         if rangeEnd.isEmpty {
-            guard after == nil, let entry = find(key),
-                let version = entry.version(at: revision), !version.isTombstone
+            let (place, found) = lowerBound(key)
+            guard after == nil, found, let version = place.entry.version(at: revision), !version.isTombstone
             else { return nil }
-            _ = body(entry, version.revision)
+            _ = body(place, version.revision)
             return nil
         }
         let isOpen = KeyRange.isOpenEnd(rangeEnd)
         if !isOpen && KeyRange.compare(rangeEnd, key) <= 0 { return nil }
-        var place: Place
+        var place: LeafPlace
         if let after {
             let (next, found) = after.withUnsafeBytes { lowerBound($0) }
             place = next
@@ -42,30 +41,30 @@ extension KeyIndex {
         while true {
             let leaf = place.leaf
             let count = leaf.count
-            let end = isOpen ? count : leaf.lowerBound(rangeEnd).position
-            var bits = isCurrent ? leaf.live : Self.lowBits(count)
-            bits &= Self.lowBits(end) & ~Self.lowBits(place.position)
+            let end = isOpen ? count : leaf.lowerBound(rangeEnd).place.position
+            var bits = isCurrent ? leaf.live : IndexLeaf.lowBits(count)
+            bits &= IndexLeaf.lowBits(end) & ~IndexLeaf.lowBits(place.position)
             if expected > 0 { upcoming(Self.recordBytes(leaf, bits, &expected)) }
             while bits != 0 {
-                let entry = leaf.entry(bits.trailingZeroBitCount)
+                place.position = bits.trailingZeroBitCount
                 bits &= bits &- 1
                 budget &-= 1
                 var goesOn = true
                 if isCurrent {
-                    goesOn = body(entry, entry.revision)
-                } else if let version = entry.version(at: revision), !version.isTombstone {
-                    goesOn = body(entry, version.revision)
+                    goesOn = body(place, place.entry.revision)
+                } else if let version = place.entry.version(at: revision), !version.isTombstone {
+                    goesOn = body(place, version.revision)
                 }
-                if !goesOn || budget <= 0 { return entry }
+                if !goesOn || budget <= 0 { return place }
             }
             guard end == count, let next = leaf.next else { return nil }
-            place = Place(leaf: next, position: 0)
+            place = LeafPlace(leaf: next, position: 0)
         }
     }
 
     /// The total record size of the chosen entries of a leaf, for at most `limit` of them. Reduces `limit` by their
     /// number.
-    private static func recordBytes(_ leaf: IndexNode, _ chosen: UInt64, _ limit: inout Int) -> Int {
+    private static func recordBytes(_ leaf: IndexLeaf, _ chosen: UInt64, _ limit: inout Int) -> Int {
         var bits = chosen
         var bytes = 0
         while bits != 0 && limit > 0 {

@@ -14,8 +14,6 @@ package struct MVCCConfiguration: Sendable {
     package var recentRecordBytes = 8 << 20
     /// Largest chunk of index memory. Use a multiple of the huge page size for large stores.
     package var indexChunkBytes = 2 << 20
-    /// Prefixes for which the store counts keys and bytes.
-    package var declaredPrefixes: [[UInt8]] = []
 
     package init() {}
 }

@@ -25,7 +25,7 @@ extension MVCCStore {
     package var finishedCompactRevision: Int64 { compaction.finished }
 
     /// Runs the next step of the physical compaction. It examines about `maxKeys` keys and older versions (leaves
-    /// without work count, too), but at least one leaf, and always all versions of a key.
+    /// without work count, too), but at least one leaf or `KeyIndex.versionsPerStep` of its versions.
     ///
     /// Commit the deletes of the returned revisions in the given order. Do this after, or in the same backend
     /// transaction as, everything that `freezePending` returns next, because a record may not be committed yet.

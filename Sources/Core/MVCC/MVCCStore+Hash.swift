@@ -67,7 +67,7 @@ struct HashRead {
                 }
             }
             if !hasLiveKeys, let paused {
-                countAfter = [UInt8](paused.key)
+                countAfter = paused.key
                 return false
             }
             stage = .hashing

@@ -13,7 +13,7 @@ extension MVCCStore {
         var next = from
         var goesOn = true
         // The records in memory have no gaps, so a scan that starts among them needs no reader.
-        if from.main < records.oldestMain {
+        if from < records.oldest {
             session.open()
             session.reader.scan(from: from) { revision, isTombstone, record in
                 goesOn = body(revision, isTombstone, record)

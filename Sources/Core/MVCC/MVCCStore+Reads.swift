@@ -39,14 +39,16 @@ extension MVCCStore {
     /// Appends the keys that `query` selects to `writer`. Each one is field 2 of RangeResponse: tag, length,
     /// record. The whole read sees one revision, although it releases the lock every `rangeChunkKeys` keys.
     ///
-    /// - Throws: `.compacted`, `.futureRevision`; `.corruptRecord` when a record is missing in the backend.
+    /// - Throws: `.sealed`, `.compacted`, `.futureRevision`; `.corruptRecord` when a record is missing in the backend.
     package func range(
         _ query: RangeQuery, reader: RecordReader, into writer: inout ByteWriter
     ) throws(MVCCError) -> RangeResult {
+        if query.isLookup { return try lookUp(query.key, reader: reader, into: &writer) }
         var read: RangeRead?
         try inChunks(reader) { (session: inout ReaderSession) throws(MVCCError) -> ChunkOutcome in
             let current = currentRevision
             if read == nil {
+                if isSealed { throw .sealed }
                 let revision = try readRevision(query.revision, current: current)
                 read = RangeRead(query, revision: revision, current: current)
             }
@@ -60,6 +62,25 @@ extension MVCCStore {
         }
         guard let read else { preconditionFailure("a range that never began") }
         return read.result
+    }
+
+    /// The most common read. It needs one search in the index, and neither a count nor chunks.
+    private func lookUp(
+        _ key: UnsafeRawBufferPointer, reader: RecordReader, into writer: inout ByteWriter
+    ) throws(MVCCError) -> RangeResult {
+        var session = ReaderSession(reader)
+        lock.lockForReading()
+        defer {
+            session.close()
+            lock.unlock()
+        }
+        if isSealed { throw .sealed }
+        guard let revision = liveMetadata(key)?.revision else {
+            return RangeResult(count: 0, more: false, revision: currentRevision)
+        }
+        guard let record = record(revision, &session) else { throw .corruptRecord(revision) }
+        writer.message(2, record)
+        return RangeResult(count: 1, more: false, revision: currentRevision)
     }
 
     /// The newest version of `key`; nil when it does not exist.
@@ -111,6 +132,7 @@ package struct StoreSnapshot {
     }
 
     package var revision: Int64 { store.currentRevision }
+    package var isSealed: Bool { store.isSealed }
     package var compactRevision: Int64 { store.compactRevision }
 
     package func metadata(of key: UnsafeRawBufferPointer) -> KeyMetadata? {
@@ -141,14 +163,15 @@ package struct StoreSnapshot {
 }
 
 extension MVCCStore {
+    /// The bytes of a key are valid only during the call of `body`.
     func visitLive(
         _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer,
         _ body: (_ key: UnsafeRawBufferPointer, KeyMetadata) -> Bool
     ) {
         _ = index.walk(
             key, rangeEnd, after: nil, revision: .max, isCurrent: true, maximumEntries: .max
-        ) { entry, _ in
-            body(entry.key, entry.metadata)
+        ) { place, _ in
+            place.withKey { body($0, place.entry.metadata) }
         }
     }
 

@@ -1,10 +1,11 @@
+import CSupport
 import KVCodec
 
 /// An index of committed records that does not belong to a store yet. A store with readers can adopt it at once.
 /// Unchecked: one thread builds it and hands it to the thread that owns the store.
 package struct StoreContents: @unchecked Sendable {
     fileprivate let index: KeyIndex
-    fileprivate private(set) var totals: PrefixTotals
+    fileprivate private(set) var liveRecordBytes = 0
     fileprivate private(set) var newest: Int64 = 1
     fileprivate private(set) var hasLeases = false
 
@@ -15,11 +16,13 @@ package struct StoreContents: @unchecked Sendable {
         of reader: RecordReader, configuration: MVCCConfiguration
     ) throws(MVCCError) {
         index = KeyIndex(chunkBytes: configuration.indexChunkBytes)
-        totals = PrefixTotals(configuration.declaredPrefixes)
         reader.begin()
         defer { reader.end() }
         var failure: Revision?
         reader.scan(from: Revision(main: .min, sub: 0)) { revision, isTombstone, record in
+            // The database fills a page from its end, so the processor does not foresee that the next page follows. A
+            // wrong guess does no harm: a prefetch never faults.
+            moonraft_prefetch(record.baseAddress?.advanced(by: 4_096), min(record.count, 512))
             guard let view = try? KeyValueView(record), revision.main > 0, revision.sub >= 0,
                 isTombstone || (view.version > 0 && view.modRevision == revision.main)
             else {
@@ -37,27 +40,7 @@ package struct StoreContents: @unchecked Sendable {
     private mutating func load(
         _ revision: Revision, _ isTombstone: Bool, _ view: KeyValueView, _ size: Int
     ) {
-        let (place, found) = index.locate(view.key)
-        let create = isTombstone ? 0 : view.createRevision
-        let version = isTombstone ? 0 : view.version
-        let lease = isTombstone ? 0 : view.lease
-        var keys = isTombstone ? 0 : 1
-        var bytes = isTombstone ? 0 : size
-        if found {
-            let entry = place.leaf.entry(place.position)
-            if entry.isLive {
-                keys &-= 1
-                bytes &-= Int(entry.recordSize)
-            }
-            index.replace(
-                place, revision: revision, create: create, version: version, lease: lease,
-                recordSize: size)
-        } else {
-            index.insert(
-                view.key, at: place, revision: revision, create: create, version: version,
-                lease: lease, recordSize: size)
-        }
-        totals.change(view.key, keys: keys, bytes: bytes)
+        liveRecordBytes &+= index.add(revision, isTombstone: isTombstone, view, recordSize: size)
     }
 }
 
@@ -87,7 +70,7 @@ extension MVCCStore {
             activate()
             index = contents.index
             records = RecordBuffer(configuration)
-            totals = contents.totals
+            liveRecordBytes = contents.liveRecordBytes
             let compacted = max(finished, scheduled)
             publishedCompactRevision.store(compacted, ordering: .releasing)
             publishedRevision.store(
@@ -117,8 +100,12 @@ extension MVCCStore {
     private func visitLeases(_ attached: (UnsafeRawBufferPointer, Int64) -> Void) {
         let all: [UInt8] = [0]
         all.withUnsafeBytes { everything in
-            visitLive(UnsafeRawBufferPointer(start: nil, count: 0), everything) { key, metadata in
-                if metadata.lease != 0 { attached(key, metadata.lease) }
+            _ = index.walk(
+                UnsafeRawBufferPointer(start: nil, count: 0), everything, after: nil, revision: .max, isCurrent: true,
+                maximumEntries: .max
+            ) { place, _ in
+                let lease = place.entry.lease
+                if lease != 0 { place.withKey { attached($0, lease) } }
                 return true
             }
         }

@@ -61,8 +61,7 @@ extension MVCCStore {
                 key, at: place, revision: revision, create: view.createRevision,
                 version: view.version, lease: lease, recordSize: size)
         }
-        totals.change(
-            change.key, keys: previous == nil ? 1 : 0, bytes: size &- (previous?.recordSize ?? 0))
+        liveRecordBytes &+= size &- (previous?.recordSize ?? 0)
         changes.append(change)
         return previous
     }
@@ -79,9 +78,8 @@ extension MVCCStore {
     ) -> Int64 {
         precondition(transaction != nil, "delete outside a transaction")
         var deleted: Int64 = 0
-        index.tombstoneRange(key, rangeEnd) { entry in
+        index.tombstoneRange(key, rangeEnd) { keyBytes, entry in
             let revision = nextRevision()
-            let keyBytes = entry.key
             let previous = entry.metadata
             each(keyBytes, previous)
             let size = dataFieldSize(keyBytes.count)
@@ -93,7 +91,7 @@ extension MVCCStore {
                     record: UnsafeRawBufferPointer(start: target, count: size),
                     key: Self.keySlice(target, keyBytes.count), isDelete: true, created: false,
                     lease: 0, previous: Self.versionBefore(revision.main, entry)))
-            totals.change(keyBytes, keys: -1, bytes: -previous.recordSize)
+            liveRecordBytes &-= previous.recordSize
             deleted &+= 1
             return (revision, size)
         }
@@ -118,6 +116,14 @@ extension MVCCStore {
     package func metadata(inTransaction key: UnsafeRawBufferPointer) -> KeyMetadata? {
         precondition(transaction != nil, "metadata outside a transaction")
         return liveMetadata(key)
+    }
+
+    /// The total of the live keys in a range, including the transaction's own writes.
+    package func total(
+        inTransaction key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer
+    ) -> LiveTotal {
+        precondition(transaction != nil, "total outside a transaction")
+        return index.liveTotal(key, rangeEnd)
     }
 
     /// Visits the live keys of a range in key order, including the transaction's own writes, until `body` returns

@@ -18,14 +18,15 @@ package final class MVCCStore: @unchecked Sendable {
     var index: KeyIndex
     /// Guarded by `lock`.
     var records: RecordBuffer
-    /// Guarded by `lock`.
-    var totals: PrefixTotals
+    /// The bytes of the newest records of all live keys. Guarded by `lock`.
+    var liveRecordBytes = 0
     /// Counts restores, so that a read in several chunks notices that the store was replaced. Guarded by `lock`.
     var epoch = 0
 
     /// Written under the write lock.
-    let publishedRevision = Atomic<Int64>(1)
+    @usableFromInline let publishedRevision = Atomic<Int64>(1)
     let publishedCompactRevision = Atomic<Int64>(-1)
+    @usableFromInline let sealed = Atomic<Bool>(false)
 
     // Only the replica uses the following properties.
     var holdsWriteLock = false
@@ -39,11 +40,10 @@ package final class MVCCStore: @unchecked Sendable {
         pins = ReaderPins(count: configuration.pinnedReaders)
         index = KeyIndex(chunkBytes: configuration.indexChunkBytes)
         records = RecordBuffer(configuration)
-        totals = PrefixTotals(configuration.declaredPrefixes)
     }
 
     /// The main revision of the newest committed transaction; 1 for an empty store. Any thread.
-    @inline(__always) package var currentRevision: Int64 {
+    @inlinable package var currentRevision: Int64 {
         publishedRevision.load(ordering: .acquiring)
     }
 
@@ -52,6 +52,13 @@ package final class MVCCStore: @unchecked Sendable {
     @inline(__always) package var compactRevision: Int64 {
         publishedCompactRevision.load(ordering: .acquiring)
     }
+
+    /// Whether reads of clients are refused, because another cluster's data is moving in. Hashes and history can still
+    /// be read. Any thread.
+    @inlinable package var isSealed: Bool { sealed.load(ordering: .acquiring) }
+
+    /// Takes effect for every read that begins afterwards.
+    package func seal(_ isSealed: Bool) { writing { sealed.store(isSealed, ordering: .releasing) } }
 
     /// Takes the write lock for one apply batch. Replica thread only; not nested.
     package func beginBatch() {
@@ -148,15 +155,15 @@ extension MVCCStore {
     package var statistics: StoreStatistics {
         reading {
             StoreStatistics(
-                keys: index.liveCount, recordBytes: totals.recordBytes,
+                keys: index.liveCount, recordBytes: liveRecordBytes,
                 tombstones: index.entryCount - index.liveCount, olderVersions: index.olderCount,
                 pendingBytes: records.pendingBytes, indexMemoryBytes: index.memoryBytes,
                 recordMemoryBytes: records.memoryBytes)
         }
     }
 
-    /// Number of live keys and their record bytes for a declared prefix; nil for any other prefix. Any thread.
-    package func statistics(prefix: [UInt8]) -> (keys: Int, bytes: Int)? {
-        reading { totals.total(prefix) }
+    /// The total of the live keys in a range. Any thread; takes the same time for every range.
+    package func total(key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer) -> LiveTotal {
+        reading { index.liveTotal(key, rangeEnd) }
     }
 }

@@ -19,7 +19,7 @@ struct NodePool: ~Copyable {
 
     mutating func make(isLeaf: Bool) -> IndexNode {
         if isLeaf && freeLeaf == nil {
-            freeLeaf = Self.carve(IndexNode.leafSize, leafChunks.make())
+            freeLeaf = Self.carve(IndexLeaf.size, leafChunks.make())
         } else if !isLeaf && freeInner == nil {
             freeInner = Self.carve(IndexNode.innerSize, innerChunks.make())
         }

@@ -6,6 +6,8 @@ package struct RangeQuery {
     package var rangeEnd: UnsafeRawBufferPointer
     /// 0 or less: no limit.
     package var limit: Int64 = 0
+    /// The read ends after the record that reaches this size. Only for queries in key order without filters.
+    package var maximumBytes = Int.max
     /// 0 or less: the current revision.
     package var revision: Int64 = 0
     package var sortOrder: Int32 = SortOrder.none
@@ -49,6 +51,9 @@ package struct RangeQuery {
     var isPlain: Bool {
         !hasFilter && sortTarget == SortTarget.key && sortOrder != SortOrder.descend
     }
+
+    /// Whether it asks for the newest record of one key, and nothing else.
+    var isLookup: Bool { rangeEnd.isEmpty && revision <= 0 && !keysOnly && !countOnly && isPlain }
 
     /// The order used for sorting. NONE with a target other than KEY means ASCEND.
     var effectiveOrder: Int32 {

@@ -30,6 +30,8 @@ struct RangeRead {
     /// Number of keys written, or collected before filtering.
     private var taken = 0
     private var resumeAfter: [UInt8]?
+    /// Length of the writer when the read began.
+    private var startBytes: Int?
     private var stage = Stage.collecting
     private var candidates: [Candidate] = []
     private var scratch: [UInt8] = []
@@ -90,22 +92,30 @@ struct RangeRead {
         _ writer: inout ByteWriter, _ maximumKeys: Int, _ maximumBytes: Int
     ) -> Bool {
         let limit = query.limit > 0 ? Int(clamping: query.limit) : .max
-        let byteLimit = writer.count &+ min(maximumBytes, .max &- writer.count)
+        let byteLimit = writer.count &+ min(maximumBytes, query.maximumBytes, .max &- writer.count)
+        let start = startBytes ?? writer.count
+        startBytes = start
+        var isFull: Bool { writer.count &- start >= query.maximumBytes }
         let isCounted = knownCount != nil
         let paused = store.index.walk(
             query.key, query.rangeEnd, after: resumeAfter, revision: revision,
             isCurrent: isCurrent, maximumEntries: maximumKeys, expected: limit &- taken,
             upcoming: { if !query.keysOnly { reserve($0, &writer, byteLimit) } }
-        ) { entry, version in
+        ) { place, version in
             counted &+= 1
             if taken < limit {
                 taken &+= 1
-                write(entry, version, store, &session, &writer)
+                write(place, version, store, &session, &writer)
                 if failure != nil { return false }
             }
             return !(isCounted && taken == limit) && writer.count < byteLimit
         }
         let finished = pause(paused) || (isCounted && taken == limit)
+        if !finished && isFull {
+            result.count = Int64(knownCount ?? counted)
+            result.more = true
+            return true
+        }
         if finished {
             let count = knownCount ?? counted
             result.count = Int64(count)
@@ -122,26 +132,29 @@ struct RangeRead {
         }
     }
 
-    private mutating func pause(_ entry: KeyEntry?) -> Bool {
-        guard let entry else { return true }
-        resumeAfter = [UInt8](entry.key)
+    private mutating func pause(_ place: LeafPlace?) -> Bool {
+        guard let place else { return true }
+        resumeAfter = place.key
         return false
     }
 
     // MARK: Writing one key
 
     private mutating func write(
-        _ entry: KeyEntry, _ version: Revision, _ store: MVCCStore,
+        _ place: LeafPlace, _ version: Revision, _ store: MVCCStore,
         _ session: inout ReaderSession, _ writer: inout ByteWriter
     ) {
-        if query.keysOnly && version == entry.revision {
+        if query.keysOnly && version == place.entry.revision {
+            let entry = place.entry
             var view = KeyValueView()
-            view.key = entry.key
             view.createRevision = entry.createMain
             view.modRevision = entry.modMain
             view.version = entry.version
             view.lease = entry.lease
-            Self.write(view, &writer)
+            place.withKey { key in
+                view.key = key
+                Self.write(view, &writer)
+            }
             return
         }
         guard let record = store.record(version, &session) else {
@@ -190,11 +203,11 @@ struct RangeRead {
         let paused = store.index.walk(
             query.key, query.rangeEnd, after: resumeAfter, revision: revision,
             isCurrent: isCurrent, maximumEntries: maximumKeys, expected: fetchLimit &- taken
-        ) { entry, version in
+        ) { place, version in
             counted &+= 1
             if taken < fetchLimit {
                 taken &+= 1
-                collect(entry, version, store, &session)
+                collect(place, version, store, &session)
                 if failure != nil { return false }
             }
             return !(isCounted && taken == fetchLimit) && scratch.count < byteLimit
@@ -212,9 +225,10 @@ struct RangeRead {
     }
 
     private mutating func collect(
-        _ entry: KeyEntry, _ version: Revision, _ store: MVCCStore,
+        _ place: LeafPlace, _ version: Revision, _ store: MVCCStore,
         _ session: inout ReaderSession
     ) {
+        let entry = place.entry
         var candidate = Candidate(
             revision: version, create: entry.createMain, version: entry.version,
             lease: entry.lease, ordinal: counted, key: 0..<0, value: 0..<0)
@@ -234,7 +248,7 @@ struct RangeRead {
             }
         }
         guard query.passesFilter(mod: version.main, create: candidate.create) else { return }
-        if query.keysOnly { candidate.key = keep(entry.key) }
+        if query.keysOnly { candidate.key = place.withKey { keep($0) } }
         candidates.append(candidate)
         prune()
     }

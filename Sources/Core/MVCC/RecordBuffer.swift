@@ -44,6 +44,16 @@ final class RecordBuffer {
         return active.append(revision, isTombstone: isTombstone, length: length)
     }
 
+    /// The first record in memory. Records of one revision can be in different runs if they came from another cluster, so
+    /// the ones before it may have left memory.
+    var oldest: Revision {
+        for position in 0..<rowCount {
+            let run = row[position].takeUnretainedValue()
+            if run.count > 0 { return run.items[0].revision }
+        }
+        return Revision(main: .max, sub: 0)
+    }
+
     /// The record at exactly this revision; nil when it is not in memory.
     @inline(__always) func find(_ revision: Revision) -> UnsafeRawBufferPointer? {
         if revision.main < oldestMain { return nil }
