@@ -60,6 +60,21 @@ import Testing
         #expect(machine.state.leaseIDs() == [5, 9, 2, 7])
     }
 
+    @Test func theNextLeasesAreThoseThatEndFirst() {
+        let machine = leader()
+        for (id, ttl) in [(1, 50), (2, 60), (3, 80), (4, 200)] as [(Int64, Int64)] { machine.grant(id, ttl: ttl) }
+        machine.put("a", "1", lease: 2)
+        machine.clock += 40_000
+        // It ends after 90 seconds now, but keeps its place in the queue.
+        #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: 50))
+        let next = machine.state.nextLeases(2, now: machine.now)
+        #expect(next?.map(\.id) == [2, 3])
+        #expect(next?.map(\.remainingSeconds) == [20, 40])
+        #expect(next?.map(\.keyCount) == [1, 0])
+        #expect(machine.state.nextLeases(9, now: machine.now)?.map(\.id) == [2, 3, 1, 4])
+        #expect(Machine().state.nextLeases(9, now: machine.now) == nil)
+    }
+
     // MARK: Keys
 
     @Test func keysAttachMoveAndDetach() {

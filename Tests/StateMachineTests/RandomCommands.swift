@@ -78,12 +78,44 @@ struct RandomCommands {
             compares, then: operations(depth: depth), else: operations(depth: depth))
     }
 
+    mutating func caller() -> Caller? {
+        random.chance(20)
+            ? nil : Caller(user: AuthName(random.chance(40) ? "root" : user()), revision: UInt64(random.below(60)))
+    }
+
+    private mutating func user() -> String { ["u", "v"][random.below(2)] }
+
+    mutating func authCommand() -> [UInt8] {
+        switch random.below(14) {
+        case 0: return Command.userAdd(user(), passwordHash: value(), caller: caller())
+        case 1: return Command.userDelete(random.chance(10) ? "root" : user(), caller: caller())
+        case 2: return Command.userChangePassword(user(), passwordHash: "h", caller: caller())
+        case 3, 4: return Command.userGrantRole(user(), to: user(), caller: caller())
+        case 5: return Command.userRevokeRole(user(), from: user(), caller: caller())
+        case 6: return Command.roleAdd(user(), caller: caller())
+        case 7: return random.chance(50) ? Command.roleDelete(user(), caller: caller()) : Command.roleAdd("u")
+        case 8, 9, 10:
+            let permission = AuthPermission(AuthPermission.Kind.allCases[random.below(3)], key(), end())
+            return Command.roleGrantPermission(permission, to: user(), caller: caller())
+        case 11:
+            return Command.roleRevokePermission(
+                key: bytes(key()), rangeEnd: bytes(end()), from: user(), caller: caller())
+        case 12: return random.chance(50) ? Command.authEnable() : Command.authDisable(caller: caller())
+        default:
+            return [
+                Command.userAdd("root", passwordHash: "h", caller: caller()),
+                Command.userGrantRole("root", to: "root", caller: caller()),
+            ][random.below(2)]
+        }
+    }
+
     mutating func command() -> [UInt8] {
+        if random.chance(8) { return authCommand() }
         switch random.below(100) {
-        case ..<35: return Command.encode(kind: .put, body: put().message)
-        case ..<50: return Command.encode(kind: .deleteRange, body: delete().message)
-        case ..<80: return Command.encode(kind: .txn, body: txn().message)
-        case ..<87: return Command.leaseGrant(id: Int64(random.below(6)), ttlSeconds: 60)
+        case ..<35: return Command.encode(kind: .put, body: put().message, caller: caller())
+        case ..<50: return Command.encode(kind: .deleteRange, body: delete().message, caller: caller())
+        case ..<80: return Command.encode(kind: .txn, body: txn().message, caller: caller())
+        case ..<87: return Command.leaseGrant(id: Int64(random.below(6)), ttlSeconds: 60, caller: caller())
         case ..<91:
             return Command.leaseRevoke(
                 id: Int64(random.below(6)), origin: random.chance(50) ? .core : .client)

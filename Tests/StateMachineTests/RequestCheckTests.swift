@@ -242,6 +242,23 @@ private func verdict(_ get: Get) -> ApplyError? {
             .memberExists: "etcdserver: member ID already exist",
             .peerURLExists: "etcdserver: Peer URLs already exists",
             .notLearner: "etcdserver: can only promote a learner member",
+            .permissionDenied: "etcdserver: permission denied",
+            .userNameEmpty: "etcdserver: user name is empty",
+            .userNotFound: "etcdserver: user name not found",
+            .userExists: "etcdserver: user name already exists",
+            .roleNameEmpty: "etcdserver: role name is empty",
+            .roleNotFound: "etcdserver: role name not found",
+            .roleExists: "etcdserver: role name already exists",
+            .roleNotGranted: "etcdserver: role is not granted to the user",
+            .permissionNotGiven: "etcdserver: permission not given",
+            .permissionNotGranted: "etcdserver: permission is not granted to the role",
+            .rootUserMissing: "etcdserver: root user does not exist",
+            .rootRoleMissing: "etcdserver: root user does not have root role",
+            .authNotEnabled: "etcdserver: authentication is not enabled",
+            .authRevisionOld: "etcdserver: revision of auth store is old",
+            .authenticationFailed: "etcdserver: authentication failed, invalid user ID or password",
+            .sessionEnded: "etcdserver: invalid auth token",
+            .invalidAuthManagement: "etcdserver: invalid auth management",
         ]
         for error in ApplyError.allCases {
             if let text = expected[error] {

@@ -55,6 +55,18 @@ import Testing
         }
     }
 
+    /// A member that forgot its vote in a power cut could vote twice in one term.
+    @Test func aVoteOutlivesAPowerCut() throws {
+        let disk = MemoryDisk()
+        let wal = try WAL.create(disk: disk, directory: "/wal", configuration: small, metadata: testMetadata)
+        for state in [WALHardState(term: 2, vote: 0), WALHardState(term: 2, vote: 3)] {
+            try wal.append(state)
+            try wal.flush()
+            let after = disk.afterPowerCut(newNames: false) { _, _ in false }
+            #expect(try openLog(after).log.hardState == state)
+        }
+    }
+
     /// Old segments are removed, one of them becomes the file of the next segment, and its old records are never
     /// read.
     @Test func truncationRecyclesAndStaleRecordsStayUnread() throws {
@@ -97,7 +109,9 @@ import Testing
         while wal.needsPreparation {
             let before = disk.operations.count
             try wal.prepareSegment()
-            #expect(disk.operations.count - before <= 2)
+            // A step writes 1 MiB in pieces of 32 KiB, and waits for the disk once.
+            let zeros = [DiskError.Operation](repeating: .write, count: 32) + [.synchronize]
+            #expect(Array(disk.operations[before...]) == (steps == 0 ? [.open, .preallocate] : zeros))
             steps += 1
         }
         #expect(steps == 4)

@@ -38,7 +38,7 @@ package struct ConfState: Sendable, Equatable {
     }
 
     /// Whether `id` receives the log without voting.
-    package func isLearner(_ id: NodeID) -> Bool { learners.contains(id) }
+    @inlinable package func isLearner(_ id: NodeID) -> Bool { learners.contains(id) }
 
     /// Whether `id` belongs to the cluster in any role.
     package func contains(_ id: NodeID) -> Bool { isVoter(id) || isLearner(id) }

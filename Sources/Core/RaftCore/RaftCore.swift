@@ -46,6 +46,8 @@
 /// One member's part in the consensus on a log. The host's duties are listed at the top of this file.
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
+    /// The id in `configuration`. It is stored, because callers of a getter would copy the whole core.
+    package let id: NodeID
 
     // Batches make these durable.
     package internal(set) var term: Term
@@ -122,6 +124,7 @@ package struct RaftCore: Sendable {
                 applied: appliedIndex, snapshotIndex: log.snapshotIndex, lastIndex: log.lastIndex)
         }
         self.configuration = configuration
+        id = configuration.id
         self.log = log
         self.confState = confState
         let isCutShort = hardState.term < log.lastTerm
@@ -261,7 +264,6 @@ package struct RaftCore: Sendable {
 }
 
 extension RaftCore {
-    package var id: NodeID { configuration.id }
     package var lastIndex: LogIndex { log.lastIndex }
 
     /// The role, term and leader, as far as this member knows.
@@ -280,7 +282,7 @@ extension RaftCore {
     }
 
     /// Whether this member is the only one, so its own disk is a quorum.
-    var isAlone: Bool { confState.voters == [id] && progress.count == 1 }
+    var isAlone: Bool { progress.count == 1 && confState.voters.count == 1 && confState.voters[0] == id }
 
     /// Whether this member may lead: it is a voter, and its state is complete.
     var isPromotable: Bool { confState.isVoter(id) && pendingInstall == nil }

@@ -10,6 +10,7 @@ extension Replica {
         let time = leaseClock.read(now)
         let revokedBefore = statistics.leasesRevoked
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
+        effects.answers.reserveCapacity(effects.answers.count + entries.count)
         var position = 0
         while position < entries.count {
             let end = min(position + configuration.maxEntriesPerApplyBatch, entries.count)
@@ -44,27 +45,29 @@ extension Replica {
             // An entry without a command also advances the applied index.
             let result = machine.apply(
                 index: entry.index, term: entry.term, data: entry.data, now: time)
-            if entry.data.isEmpty {
-                answer(entry, with: nil, now)
-                return
-            }
+            let queued = takeProposal(entry)
+            if entry.data.isEmpty { return }
             note(result)
+            answer(queued, entry, result, now)
             effects.applied.append(
                 AppliedEntry(
                     index: entry.index, term: entry.term, kind: Command.kind(of: entry.data), result: result))
-            answer(entry, with: result, now)
         case .configChange: applyChange(entry)
         }
     }
 
-    private func answer(_ entry: Entry, with result: ApplyResult?, _ now: UInt64) {
-        var queued = takeOwn(entry)
+    /// The proposal of this member that became this entry.
+    private func takeProposal(_ entry: Entry) -> QueuedProposal? {
+        let own = takeOwn(entry)
         if let tag = EntryTag(command: entry.data), tag.run == run,
             case .proposal(let forwarded)? = waiting.take(tag.number)?.kind
         {
-            queued = forwarded
+            return forwarded
         }
-        guard let result else { return }
+        return own
+    }
+
+    private func answer(_ queued: QueuedProposal?, _ entry: Entry, _ result: ApplyResult, _ now: UInt64) {
         if case .none = result.effect {
         } else {
             tell(result.effect, of: entry, by: queued?.proposal.waiter, now)
@@ -91,7 +94,9 @@ extension Replica {
     }
 
     private func note(_ result: ApplyResult) {
-        backend.applied(bytes: result.events?.bytes.count ?? 0)
+        var bytes = result.events?.bytes.count ?? 0
+        if case .imported(let more) = result.effect { bytes += more }
+        backend.applied(bytes: bytes)
         switch result.effect {
         case .compactionStarted(let revision, _):
             backend.isCompacting = true
@@ -103,6 +108,7 @@ extension Replica {
         case .memberUpdated:
             effects.peers = machine.members
             notePublished()
+        case .importEnded: effects.restoredRevision = machine.store.currentRevision
         default: break
         }
     }
@@ -147,6 +153,8 @@ extension Replica {
     func membershipChanged() {
         effects.peers = machine.members
         effects.removedPeers = departedMembers
+        handshakes.standing.membershipIndex = machine.appliedIndex
+        effects.handshakes.append(.greetAs(handshakes.standing))
         let ids = machine.members.map(\.id)
         snapshotRetries.keep(ids)
         hurriedSnapshots.removeAll { !ids.contains($0) }

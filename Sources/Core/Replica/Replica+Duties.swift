@@ -154,6 +154,7 @@ extension Replica {
             proposeOwn(Command.compact(revision: target, origin: .core), now: now)
         }
         if !backend.isCompacting { compactForQuota(now) }
+        watchActivation(now)
     }
 
     private func compactForQuota(_ now: UInt64) {

@@ -12,8 +12,14 @@ extension Replica {
     func tell(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ReplyWaiter)?, _ now: UInt64) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
-            .membershipChanged:
+            .membershipChanged, .authenticated, .pluginsStored, .imported,
+            .usersImported, .importEnded:
             break
+        case .pluginsProposed(let activation):
+            effects.facts.append(.pluginsProposed(set: activation.set, by: asker(of: entry, waiter)))
+        case .pluginsDecided(let activation):
+            effects.facts.append(.pluginsDecided(activation, name(activation.member)))
+        case .authChanged(let change): effects.facts.append(.usersChanged(change, by: asker(of: entry, waiter)))
         case .compactionStarted(let revision, _):
             let by = asker(of: entry, waiter)
             guard var earlier = backend.compaction else {

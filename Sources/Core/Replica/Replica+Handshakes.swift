@@ -65,6 +65,14 @@ extension Replica {
                     \(Self.advice). To replace it: \(replacement(of: peer))
                     """)
         }
+        if theirs.newestCommand < newestCommandInUse {
+            return HandshakeRefusal(
+                reason: .oldRelease,
+                text: """
+                    the log of the cluster has commands that the release of \(describe(peer)) does not know; \
+                    upgrade it
+                    """)
+        }
         guard let third = own.roster.conflict(with: theirs.roster) else { return nil }
         return HandshakeRefusal(
             reason: .otherHistory,
@@ -124,11 +132,38 @@ extension Replica {
         """
     }
 
+    // MARK: Releases
+
+    /// Members of earlier releases pass over commands that they do not know, and would keep a different state for ever.
+    /// A new command is therefore only proposed when all members have said that they know it. Once it is in the log,
+    /// no older member may take part.
+    var newestCommandInUse: UInt8 {
+        if !machine.plugins.isUnused { return Command.Kind.newest }
+        let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
+        return max(known, machine.newestCommand)
+    }
+
+    /// Whether every member can apply this entry.
+    func isKnownToAll(_ entry: [UInt8]) -> Bool {
+        let needed = Command.knowledge(for: entry)
+        if needed <= Command.Kind.newestKnownToAll || needed <= newestCommandInUse { return true }
+        return machine.members.allSatisfy { member in
+            // A member that is down counts as it was last met. With an older release it can no longer come back.
+            let met = standing.roster.entries.first { $0.id == member.id }?.newestCommand
+            return member.id == raft.id || handshakes.newestCommands[member.id] ?? met ?? 0 >= needed
+        }
+    }
+
     // MARK: Meeting
 
     /// Accepts a peer whose data directory matches. Records it if both members take part.
     private func meet(_ greeting: PeerGreeting, _ now: UInt64) -> HandshakeRefusal? {
         let theirs = greeting.standing
+        // A joining member hears from the others before it knows that they are members.
+        if handshakes.newestCommands.count >= Roster.maxEntries {
+            handshakes.newestCommands = handshakes.newestCommands.filter { machine.member($0.key) != nil }
+        }
+        handshakes.newestCommands[greeting.peer] = theirs.newestCommand
         if !handshakes.awaited.isEmpty {
             handshakes.awaited.removeAll { $0 == greeting.peer }
             if handshakes.awaited.isEmpty { takePart(now) }
@@ -138,23 +173,33 @@ extension Replica {
             return HandshakeRefusal(
                 reason: .waiting, text: "\(describe(who)) is new and waits until it has heard from all members")
         }
-        // The host asks for an answer only for members. Any other greeting may come from an unknown sender.
+        // The host asks for an answer only for peers that it would let in. Any other greeting may come from an unknown
+        // sender.
         if greeting.handshake != nil || machine.member(greeting.peer) != nil { record(greeting) }
         return nil
     }
 
     /// Adds what is new in a greeting to the roster. The host then greets the other members again, so all members
     /// learn it soon, and before they receive anything that depends on it.
+    ///
+    /// A member that was away does not know yet who was added. It records these members too, so that it can count on
+    /// their data folders as soon as the log says that they are members.
     private func record(_ greeting: PeerGreeting) {
+        let mayBeNew = greeting.standing.knowsLaterMembership(than: handshakes.standing)
         var roster = handshakes.standing.roster
-        roster.remove(where: machine.isRemoved)
+        roster.remove(where: hasDeparted)
         if greeting.standing.instance != 0, roster[greeting.peer] == nil {
             roster.add(greeting.peer, greeting.standing.instance)
         }
+        roster.note(greeting.peer, newestCommand: greeting.standing.newestCommand)
         for entry in greeting.standing.roster.entries
-        where entry.id != raft.id && roster[entry.id] == nil && machine.member(entry.id) != nil {
+        where entry.id != raft.id && roster[entry.id] == nil && !hasDeparted(entry.id)
+            && (mayBeNew || machine.member(entry.id) != nil || raft.confState.contains(entry.id))
+        {
             roster.add(entry.id, entry.instance)
         }
+        // Only a peer that lies can fill the list.
+        if roster.entries.count > Roster.maxEntries { roster.remove { machine.member($0) == nil } }
         guard roster != handshakes.standing.roster else { return }
         handshakes.standing.roster = roster
         effects.handshakes.append(.record(roster))

@@ -17,8 +17,12 @@ import StateMachine
 extension Replica {
     /// Proposes or forwards the commands of this turn.
     func propose(now: UInt64) {
-        let batch = proposals
+        var batch = proposals
         proposals.removeAll(keepingCapacity: true)
+        if batch.contains(where: { !isKnownToAll($0.proposal.entry) }) {
+            refuse(batch.filter { !isKnownToAll($0.proposal.entry) }, .notCapable)
+            batch.removeAll { !isKnownToAll($0.proposal.entry) }
+        }
         guard pendingRequests < configuration.maxPendingProposals,
             backend.pendingBytes <= configuration.maxPendingBytes
         else {

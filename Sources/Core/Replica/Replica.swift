@@ -6,7 +6,7 @@
 //
 // Files: +Apply (log to state), +Proposals (commands into the log), +Reads (read index and lease renewals), +Leases
 // (expiry), +Handshakes (who may take part), +Membership, +Snapshots, +Backend (commits, log release, compaction),
-// +Defragmentation, +Duties (everything triggered by time), +Divergence, +Lag and +Facts (reports for the
+// +Defragmentation, +Plugins (activations), +Duties (everything triggered by time), +Divergence, +Lag and +Facts (reports for the
 // operator). Interface holds the inputs, answers and effects, State the parts of the replica's state, Peers the
 // messages to other members, and Disk what is needed to start.
 
@@ -88,6 +88,7 @@ package final class Replica {
     var installing: Installation?
     var defragmentation = Defragmentation()
     var divergence: DivergenceCheck
+    var activation: ActivationWatch?
     /// The hash of this member's newest compaction, and when to send it again.
     var ownReport: (revision: Int64, hash: UInt32)?
     var reportAt: UInt64 = 0
@@ -109,6 +110,9 @@ package final class Replica {
         uncertainTerm = raft.term
         leadership = Leadership(now: now)
         toldMembers = machine.members
+        var standing = standing
+        standing.newestCommand = Command.Kind.newest
+        standing.membershipIndex = machine.appliedIndex
         handshakes = Handshakes(standing: standing, waitingSince: now)
         nextTick = now &+ configuration.tickNanoseconds
         lastTick = now
@@ -135,6 +139,7 @@ package final class Replica {
     package func handle(_ input: ReplicaInput, now: UInt64) {
         switch input {
         case .propose(let proposal):
+            statistics.proposedBytes &+= UInt64(proposal.entry.count)
             proposals.append(QueuedProposal(proposal: proposal, since: now))
         case .read(let waiter): read(waiter, now: now)
         case .leaseRenew(let id, let waiter):
@@ -143,7 +148,11 @@ package final class Replica {
             ask(.timeToLive(id, withKeys: withKeys), .local(waiter), since: now)
         case .leaseKeys(let id, let limit, let waiter):
             answer(waiter, .leaseKeys(machine.leaseKeys(id, atMost: limit)))
-        case .leases(let waiter): answer(waiter, .leases(machine.leaseIDs()))
+        case .leaseAccess(let id, let user, let waiter):
+            answer(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
+        case .leases(let user, let waiter): answer(waiter, .leases(machine.leaseIDs(for: user)))
+        case .nextLeases(let limit, let waiter):
+            answer(waiter, .nextLeases(machine.nextLeases(limit, now: leaseClock.read(now))))
         case .members(let waiter): answer(waiter, .members(machine.members))
         case .alarms(let waiter): answer(waiter, .alarms(machine.alarms))
         case .changeMembership(let changes, let waiter):
@@ -345,12 +354,14 @@ extension Replica {
     /// Whether this member has been removed and its vote is no longer needed. During a joint configuration a member
     /// that is being removed still votes, because its vote may be needed to leave that configuration.
     package var hasLeft: Bool {
-        machine.isRemoved(raft.id) && raft.appliedIndex > 0 && !raft.confState.contains(raft.id)
+        raft.appliedIndex > 0 && hasDeparted(raft.id)
     }
+
+    func hasDeparted(_ id: NodeID) -> Bool { machine.isRemoved(id) && !raft.confState.contains(id) }
 
     /// Removed members whose votes are no longer needed. The transport must refuse their connections.
     var departedMembers: [NodeID] {
-        machine.removedMembers.filter { !raft.confState.contains($0) }
+        machine.removedMembers.filter(hasDeparted)
     }
 
     /// When `tick` must be called next, in nanoseconds.

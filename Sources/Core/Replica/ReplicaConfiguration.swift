@@ -61,6 +61,8 @@ package struct ReplicaConfiguration: Sendable {
     /// How long a new founding member waits for the other members' greetings, in milliseconds; 0: until all have
     /// greeted it (`cluster.founding-wait`).
     package var foundingWaitMilliseconds: UInt64 = 10_000
+    /// An activation of plugins fails when a member that can be reached has not answered after this time.
+    package var activationTimeoutMilliseconds: UInt64 = 60_000
     /// The cluster version that a leader proposes.
     package var clusterVersion = ""
 

@@ -2,6 +2,8 @@
 package struct ReplicaStatistics: Sendable {
     package var leaderChanges: UInt64 = 0
     package var failedProposals: UInt64 = 0
+    /// Bytes of all commands that requests have proposed.
+    package var proposedBytes: UInt64 = 0
     /// Read index rounds that were refused or ended by a change of leader.
     package var failedReads: UInt64 = 0
     /// Read index rounds that were not confirmed in time.

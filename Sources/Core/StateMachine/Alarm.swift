@@ -47,7 +47,7 @@ package struct Alarm: Hashable, Comparable, Sendable {
     }
 
     /// - Throws: `malformed`.
-    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
         let fields = try NumberFields(bytes)
         guard let type = AlarmType(rawValue: Int32(truncatingIfNeeded: fields[2])) else {
             throw .malformed

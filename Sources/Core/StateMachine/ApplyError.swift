@@ -16,16 +16,54 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case leaseTTLTooLarge
     case noSpace
     case corrupt
+    /// A plugin requires something that is not so. `ApplyResult.unmet` says which requirement it was.
+    case requirementNotMet
     // The request conflicts with the membership.
     case memberNotFound
     case memberExists
     case peerURLExists
     case notLearner
+    // The request conflicts with users and roles.
+    case permissionDenied
+    case userNameEmpty
+    case userNotFound
+    case userExists
+    case roleNameEmpty
+    case roleNotFound
+    case roleExists
+    case roleNotGranted
+    case permissionNotGiven
+    case permissionNotGranted
+    case rootUserMissing
+    case rootRoleMissing
+    case authNotEnabled
+    case authRevisionOld
+    case authenticationFailed
+    /// The user was deleted, or its password changed, after the request had been checked.
+    case sessionEnded
+    /// The request would lock out root, or grants a range without keys.
+    case invalidAuthManagement
+    // The request conflicts with a migration from etcd.
+    case importing
+    case notImporting
+    case importTakenOver
+    case importOver
+    case notEmpty
+    case importGap
     // Limits of this implementation.
+    case nameTooLong
     case tooManyAlarms
     case tooManyMembers
     /// The transaction was applied, but its reply exceeds the size limit.
     case replyTooLarge
+    // The request conflicts with the cluster's plugins.
+    /// The request was judged by plugins that are no longer in force. The member that proposed it judges it again.
+    case pluginsChanged
+    case pluginsTooLarge
+    case pluginPackageMissing
+    case pluginSetNotFound
+    case pluginSetOutdated
+    case pluginActivationUnderWay
     // A log entry that no correct member writes.
     case unknownCommand
     case malformed
@@ -48,14 +86,46 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .leaseTTLTooLarge: "etcdserver: too large lease TTL"
         case .noSpace: "etcdserver: mvcc: database space exceeded"
         case .corrupt: "etcdserver: corrupt cluster"
+        case .requirementNotMet: "moonraft: a plugin's requirement is not met"
         case .memberNotFound: "etcdserver: member not found"
         case .memberExists: "etcdserver: member ID already exist"
         case .peerURLExists: "etcdserver: Peer URLs already exists"
         case .notLearner: "etcdserver: can only promote a learner member"
+        case .permissionDenied: "etcdserver: permission denied"
+        case .userNameEmpty: "etcdserver: user name is empty"
+        case .userNotFound: "etcdserver: user name not found"
+        case .userExists: "etcdserver: user name already exists"
+        case .roleNameEmpty: "etcdserver: role name is empty"
+        case .roleNotFound: "etcdserver: role name not found"
+        case .roleExists: "etcdserver: role name already exists"
+        case .roleNotGranted: "etcdserver: role is not granted to the user"
+        case .permissionNotGiven: "etcdserver: permission not given"
+        case .permissionNotGranted: "etcdserver: permission is not granted to the role"
+        case .rootUserMissing: "etcdserver: root user does not exist"
+        case .rootRoleMissing: "etcdserver: root user does not have root role"
+        case .authNotEnabled: "etcdserver: authentication is not enabled"
+        case .authRevisionOld: "etcdserver: revision of auth store is old"
+        case .authenticationFailed: "etcdserver: authentication failed, invalid user ID or password"
+        case .sessionEnded: "etcdserver: invalid auth token"
+        case .invalidAuthManagement: "etcdserver: invalid auth management"
+        case .importing: "moonraft: data is moving in from etcd; clients are served after the cut-over"
+        case .notImporting: "moonraft: no data is moving in from this cluster"
+        case .importOver: "moonraft: the data of this etcd cluster has moved in already"
+        case .importTakenOver: "moonraft: another `moonctl migrate` has taken over"
+        case .notEmpty: "moonraft: data can only move into an empty cluster"
+        case .importGap: "moonraft: records are missing before these"
+        case .nameTooLong: "moonraft: the name is longer than \(AuthState.maximumNameBytes) bytes"
         case .tooManyAlarms: "moonraft: too many alarms"
         case .tooManyMembers: "moonraft: too many members"
         case .replyTooLarge:
             "moonraft: the transaction was carried out, but its reply is too large"
+        case .pluginsChanged: "moonraft: the plugins of the cluster have changed; send the request again"
+        case .pluginsTooLarge:
+            "moonraft: the packages of all plugin sets exceed \(PluginState.maximumBytes >> 20) MiB"
+        case .pluginPackageMissing: "moonraft: a package of the plugin set is not in the cluster; push it again"
+        case .pluginSetNotFound: "moonraft: there is no such plugin set"
+        case .pluginSetOutdated: "moonraft: another plugin set was pushed or activated in the meantime"
+        case .pluginActivationUnderWay: "moonraft: another activation of plugins is under way"
         case .unknownCommand: "moonraft: unknown command"
         case .malformed: "moonraft: malformed command"
         }

@@ -4,11 +4,12 @@ import KVCodec
 import MVCC
 
 extension StateMachine {
-    func applyPut(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin) throws(ApplyError)
-        -> ApplyResult
-    {
+    func applyPut(
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Requester?
+    ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body, as: PutRequestView.init)
         try RequestCheck.put(request)
+        try checkLease(of: request, requester)
         let cost = QuotaCost.put(request)
         try refuseGrowth(cost: cost)
         let fits = fitsQuota(cost: cost)
@@ -150,6 +151,7 @@ extension ApplyError {
         switch error {
         case .compacted: self = .compacted
         case .futureRevision: self = .futureRevision
+        case .sealed: self = .importing
         case .corruptRecord: self = .corrupt
         }
     }

@@ -4,14 +4,15 @@ import KVCodec
 import MVCC
 
 extension StateMachine {
-    func applyLeaseGrant(_ body: UnsafeRawBufferPointer, now: LeaseTime) throws(ApplyError)
+    /// - Parameter owner: the user who asks for the lease; empty while authentication is off.
+    func applyLeaseGrant(_ body: UnsafeRawBufferPointer, owner: AuthName, now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
         let fields = try NumberFields(body)
         try refuseGrowth(cost: QuotaCost.lease)
         let fits = fitsQuota(cost: QuotaCost.lease)
         let id = fields[2]
-        let ttl = try lessor.grant(id: id, ttlSeconds: fields[1], now: now)
+        let ttl = try lessor.grant(id: id, ttlSeconds: fields[1], owner: owner, now: now)
         var reply = ByteWriter(capacity: 0)
         if fits {
             reply.int64(2, id)
@@ -23,10 +24,11 @@ extension StateMachine {
     }
 
     /// Deletes a lease and its keys. The keys are deleted in key order and in one revision.
-    func applyLeaseRevoke(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin)
-        throws(ApplyError) -> ApplyResult
-    {
+    func applyLeaseRevoke(
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Requester?
+    ) throws(ApplyError) -> ApplyResult {
         let id = try NumberFields(body)[1]
+        try checkLease(id, requester)
         try refuseWhenCorrupt()
         guard let lease = lessor.lease(id) else { throw .leaseNotFound }
         let expired = origin == .core
@@ -100,6 +102,9 @@ extension StateMachine {
         lessor.status(id, now: now, withKeys: withKeys)
     }
 
+    /// The leases that end next, at most `limit`. Nil unless this member leads.
+    package func nextLeases(_ limit: Int, now: LeaseTime) -> [EndingLease]? { lessor.next(limit, now: now) }
+
     /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
     package func leaseKeys(_ id: Int64, atMost limit: Int) -> LeaseKeys? {
         lessor.keys(of: id, atMost: limit)
@@ -108,22 +113,38 @@ extension StateMachine {
     /// The ids of all leases, by expiry, then in the order of their grants.
     package func leaseIDs() -> [Int64] { lessor.idsByExpiry }
 
+    /// The same for a user. As in etcd, the user must have the right to read every key of every lease.
+    ///
+    /// - Parameter user: nil while authentication is off.
+    /// - Returns: nil without the right.
+    package func leaseIDs(for user: AuthName?) -> [Int64]? {
+        guard auth.isEnabled, let user else { return leaseIDs() }
+        guard let rights = auth.rights(of: user) else { return nil }
+        let mayRead =
+            rights.isRoot
+            || lessor.leases.values.allSatisfy { lease in
+                lease.keys.allSatisfy { key in key.bytes.withUnsafeBytes { rights.allows(.read, key: $0) } }
+            }
+        return mayRead ? leaseIDs() : nil
+    }
+
     /// Expired leases for which the caller must propose `Command.leaseRevoke(id:origin: .core)` now; empty unless
     /// this member leads. The number of revocations under way is limited, so call this again when some have been
     /// applied. A lease is returned again if its revocation is not applied within the retry interval.
     package func expiredLeases(now: LeaseTime, max limit: Int) -> [Int64] {
-        lessor.expired(now: now, max: limit)
+        importing == nil ? lessor.expired(now: now, max: limit) : []
     }
 
     /// Proposes a checkpoint of the leases' remaining time if one is due.
     ///
     /// - Parameter propose: returns whether the command is in the log now. Called at most once.
     package func checkpointLeases(now: LeaseTime, propose: ([UInt8]) -> Bool) {
-        lessor.checkpoint(now: now, propose: propose)
+        if importing == nil { lessor.checkpoint(now: now, propose: propose) }
     }
 
     /// When `expiredLeases` or `checkpointLeases` must be called next.
     package var nextLeaseDeadline: LeaseTime? {
+        if importing != nil { return nil }
         guard let revocation = lessor.nextRevocation else { return lessor.nextCheckpoint }
         return min(revocation, lessor.nextCheckpoint ?? .never)
     }

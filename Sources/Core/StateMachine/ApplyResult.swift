@@ -5,24 +5,46 @@ package struct ApplyResult: Sendable {
     /// Set when the command was refused. With `noSpace` and `replyTooLarge` the change may still have happened
     /// (etcd server/etcdserver/apply/quota.go); `events` and `effect` are then set as well.
     package var error: ApplyError?
+    /// The positions of the requirements that were not met. With the error `requirementNotMet` at least one of them was
+    /// binding, without it all were advisory.
+    package var unmet: [Int] {
+        get { details?.unmet ?? [] }
+        set { details = Details(unmet: newValue, body: body, effect: effect) }
+    }
     /// The store's revision after the command, for the header of the reply.
     package var revision: Int64
     /// The fields of the reply message after `header`; empty for a plain put and after an error.
-    package var body: [UInt8]
+    @inlinable package var body: [UInt8] { details?.body ?? [] }
     /// The changes to keys; nil when the revision did not advance.
     package var events: EventBatch?
     /// Any other change, for the event bus and the log.
-    package var effect: ApplyEffect
+    @inlinable package var effect: ApplyEffect { details?.effect ?? ApplyEffect.none }
 
-    @inlinable package init(
-        error: ApplyError? = nil, revision: Int64, body: [UInt8] = [], events: EventBatch? = nil,
+    /// Nil for a plain put. A result is copied several times on its way to the client, and each copy counts every
+    /// reference in it.
+    @usableFromInline var details: Details?
+
+    @usableFromInline final class Details: Sendable {
+        let unmet: [Int]
+        @usableFromInline let body: [UInt8]
+        @usableFromInline let effect: ApplyEffect
+
+        init(unmet: [Int], body: [UInt8], effect: ApplyEffect) {
+            self.unmet = unmet
+            self.body = body
+            self.effect = effect
+        }
+    }
+
+    @inline(__always) package init(
+        error: ApplyError? = nil, unmet: [Int] = [], revision: Int64, body: [UInt8] = [], events: EventBatch? = nil,
         effect: ApplyEffect = .none
     ) {
         self.error = error
         self.revision = revision
-        self.body = body
         self.events = events
-        self.effect = effect
+        if case .none = effect, unmet.isEmpty, body.isEmpty { return }
+        details = Details(unmet: unmet, body: body, effect: effect)
     }
 }
 
@@ -36,8 +58,24 @@ package enum ApplyEffect: Equatable, Sendable {
     case leaseRevoked(id: Int64, expired: Bool, keys: Int)
     case leasesCheckpointed(count: Int)
     case alarmChanged(member: UInt64, type: AlarmType, active: Bool)
+    /// Records have moved in from another cluster. Nobody can read them yet.
+    case imported(bytes: Int)
+    /// Users and roles have moved in.
+    case usersImported
+    /// Clients can read what has moved in. Whoever follows the store must look at it again.
+    case importEnded
     /// A member published itself, or its peer URLs were changed.
     case memberUpdated(id: UInt64)
     case membershipChanged([MembershipChange])
     case clusterVersionChanged(String)
+    /// Users, roles, or whether they are checked.
+    indirect case authChanged(AuthChange)
+    /// The cluster's packages or sets of plugins, or the answers of members to an activation.
+    case pluginsStored
+    /// An activation begins: members check and load the set.
+    indirect case pluginsProposed(PluginActivation)
+    /// An activation has ended. Without a reason in it, its set is in force for all entries that follow.
+    indirect case pluginsDecided(PluginActivation)
+    /// A user has logged in. All members accept the token from now on.
+    indirect case authenticated(user: AuthName, token: String)
 }

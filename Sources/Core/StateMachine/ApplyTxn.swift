@@ -11,14 +11,15 @@ import KVCodec
 import MVCC
 
 extension StateMachine {
-    func applyTxn(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin) throws(ApplyError)
-        -> ApplyResult
-    {
+    func applyTxn(
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Requester?
+    ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body) { (bytes) throws(DecodeError) in
             try TxnRequestView(bytes)
         }
         // The API limits the number of operations before it proposes the entry.
         try RequestCheck.txn(request, maxOps: .max)
+        try checkLeases(request, requester)
         let cost = QuotaCost.txn(request)
         try refuseGrowth(cost: cost)
         let fits = fitsQuota(cost: cost)
@@ -49,7 +50,8 @@ extension StateMachine {
 
     // MARK: First pass
 
-    private func judge(_ request: TxnRequestView, _ path: inout [Bool]) {
+    /// Finds the branches that will run.
+    func judge(_ request: TxnRequestView, _ path: inout [Bool]) {
         let succeeded = request.compare.allSatisfy(holds)
         path.append(succeeded)
         for operation in succeeded ? request.success : request.failure {
@@ -57,7 +59,7 @@ extension StateMachine {
         }
     }
 
-    private func holds(_ compare: CompareView) -> Bool {
+    func holds(_ compare: CompareView) -> Bool {
         if compare.rangeEnd.isEmpty {
             guard let metadata = store.metadata(inTransaction: compare.key) else {
                 return Comparison.holdsForNothing(compare)

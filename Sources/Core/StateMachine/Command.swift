@@ -3,8 +3,13 @@
 //   byte 0   format version, 1
 //   byte 1   kind (`Command.Kind`)
 //   byte 2   origin (`Command.Origin`)
-//   byte 3   flags: bit 0 says that a tag follows, the others are 0
-//   byte 4…  with that flag: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
+//   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that requirements follow, bit 3
+//            that the id of an activation follows, the others are 0
+//   then     with bit 0: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
+//   then     with bit 3: 8 bytes little endian: the activation whose plugins judged the request
+//            (Plugins/PluginState.swift); without it, 0
+//   then     with bit 1: who asks for it (Auth/Caller.swift)
+//   then     with bit 2: a varint with their length, and the requirements (Requirements/Requirement.swift)
 //   then     the body: one protobuf message, or the bytes of a string
 //
 //   kind  body
@@ -21,6 +26,27 @@
 //         its name and client URLs
 //   10    the cluster version as text, "3.6.0"
 //   11    etcdserverpb.Member {1 ID, 3 peerURLs*}: new peer URLs for a member
+//   12    etcdserverpb.AuthEnableRequest, empty
+//   13    etcdserverpb.AuthDisableRequest, empty
+//   14    etcdserverpb.AuthUserAddRequest {1 name, 3 options {1 no_password}, 4 hashedPassword}, the hash as bcrypt
+//         writes it; never a password
+//   15    etcdserverpb.AuthUserDeleteRequest {1 name}
+//   16    etcdserverpb.AuthUserChangePasswordRequest {1 name, 3 hashedPassword}
+//   17    etcdserverpb.AuthUserGrantRoleRequest {1 user, 2 role}
+//   18    etcdserverpb.AuthUserRevokeRoleRequest {1 name, 2 role}
+//   19    etcdserverpb.AuthRoleAddRequest {1 name}
+//   20    etcdserverpb.AuthRoleDeleteRequest {1 role}
+//   21    etcdserverpb.AuthRoleGrantPermissionRequest {1 name, 2 perm {1 permType, 2 key, 3 range_end}}
+//   22    etcdserverpb.AuthRoleRevokePermissionRequest {1 role, 2 key, 3 range_end}
+//   23    etcdserverpb.InternalAuthenticateRequest {1 name, 3 simple_token}, and 4 the auth revision at which the
+//         password was checked
+//   24    no command. A member that knows this number knows requirements
+//   25    moonraftpb.PluginPutPieceRequest {1 digest, 2 index, 3 count, 4 data}: a piece of a package
+//   26    moonraftpb.PluginPutSetRequest {1 set, 2 base, 3 anyBase}
+//   27    moonraftpb.PluginActivateRequest {1 set, 2 target}
+//   28    {1 activation, 2 member, 3 refusal}: a member has checked a set of plugins
+//   29    {1 activation, 2 absent*, 3 member, 4 refusal}: the leader ends an activation
+//   30    data that moves in from etcd (Import/ImportStep.swift)
 //
 // The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have
 // changed them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry is
@@ -35,6 +61,13 @@ package enum Command {
     /// Set in byte 3 when a tag follows the header.
     package static let tagFlag: UInt8 = 1
     package static let tagSize = 16
+    /// Set in byte 3 when a caller follows the header and the tag.
+    package static let callerFlag: UInt8 = 2
+    /// Set in byte 3 when requirements follow the header, the tag and the caller.
+    package static let requirementsFlag: UInt8 = 4
+    /// Set in byte 3 when the id of an activation follows the header and the tag.
+    package static let activationFlag: UInt8 = 8
+    package static let activationSize = 8
 
     /// The kinds of commands.
     package enum Kind: UInt8, CaseIterable, Sendable {
@@ -49,6 +82,31 @@ package enum Command {
         case memberUpdate = 9
         case clusterVersion = 10
         case memberURLs = 11
+        case authEnable = 12
+        case authDisable = 13
+        case userAdd = 14
+        case userDelete = 15
+        case userChangePassword = 16
+        case userGrantRole = 17
+        case userRevokeRole = 18
+        case roleAdd = 19
+        case roleDelete = 20
+        case roleGrantPermission = 21
+        case roleRevokePermission = 22
+        case authenticate = 23
+        case pluginPiece = 25
+        case pluginSet = 26
+        case pluginActivate = 27
+        case pluginVote = 28
+        case pluginConclude = 29
+        case importData = 30
+
+        /// Stands for requirements where members tell each other what they know. No command has this number.
+        package static let requirements: UInt8 = 24
+        /// The number of the newest command that this version knows. Members tell it to each other.
+        package static var newest: UInt8 { importData.rawValue }
+        /// The newest command that all versions know with which this one works together.
+        @inlinable package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
     }
 
     /// Who created a command.
@@ -58,56 +116,150 @@ package enum Command {
         case plugin = 2
     }
 
-    /// The four bytes before the body, for a caller that builds the entry itself.
-    @inlinable package static func header(kind: Kind, origin: Origin)
-        -> (UInt8, UInt8, UInt8, UInt8)
-    {
-        (formatVersion, kind.rawValue, origin.rawValue, 0)
+    /// Encodes an entry with one allocation.
+    ///
+    /// - Parameters:
+    ///   - caller: who asks for it; nil while authentication is off.
+    ///   - activation: the activation whose plugins judged the request; 0 for none.
+    package static func encode(
+        kind: Kind, origin: Origin = .client, body: UnsafeRawBufferPointer, caller: Caller? = nil,
+        activation: UInt64 = 0
+    ) -> [UInt8] {
+        let size = headerSize + (activation == 0 ? 0 : activationSize) + (caller?.encodedSize ?? 0) + body.count
+        return RawCursor.array(count: size) { entry in
+            entry.byte(formatVersion)
+            entry.byte(kind.rawValue)
+            entry.byte(origin.rawValue)
+            entry.byte((caller == nil ? 0 : callerFlag) | (activation == 0 ? 0 : activationFlag))
+            if activation != 0 { withUnsafeBytes(of: activation.littleEndian) { entry.raw($0) } }
+            caller?.write(to: &entry)
+            entry.raw(body)
+        }
     }
 
     /// Encodes an entry with one allocation.
     package static func encode(
-        kind: Kind, origin: Origin = .client, body: UnsafeRawBufferPointer
+        kind: Kind, origin: Origin = .client, body: [UInt8], caller: Caller? = nil
     ) -> [UInt8] {
-        [UInt8](unsafeUninitializedCapacity: headerSize + body.count) { buffer, count in
-            let head = header(kind: kind, origin: origin)
-            buffer.initializeElement(at: 0, to: head.0)
-            buffer.initializeElement(at: 1, to: head.1)
-            buffer.initializeElement(at: 2, to: head.2)
-            buffer.initializeElement(at: 3, to: head.3)
-            if let base = buffer.baseAddress, let source = body.baseAddress {
-                UnsafeMutableRawPointer(base + headerSize)
-                    .copyMemory(from: source, byteCount: body.count)
-            }
-            count = headerSize + body.count
+        body.withUnsafeBytes { encode(kind: kind, origin: origin, body: $0, caller: caller) }
+    }
+
+    /// The parts of an entry. The slices point into the entry's memory.
+    package struct Parts {
+        package var kind: Kind
+        package var origin: Origin
+        /// The activation whose plugins judged the request; 0 for none.
+        package var activation: UInt64 = 0
+        /// An encoded `Caller`; empty when there is none.
+        package var caller: UnsafeRawBufferPointer
+        /// Encoded requirements; empty when there are none.
+        package var requirements: UnsafeRawBufferPointer
+        package var body: UnsafeRawBufferPointer
+
+        @usableFromInline init(
+            _ kind: Kind, _ origin: Origin, caller: UnsafeRawBufferPointer, requirements: UnsafeRawBufferPointer,
+            body: UnsafeRawBufferPointer
+        ) {
+            self.kind = kind
+            self.origin = origin
+            self.caller = caller
+            self.requirements = requirements
+            self.body = body
         }
     }
 
-    /// Encodes an entry with one allocation.
-    package static func encode(kind: Kind, origin: Origin = .client, body: [UInt8]) -> [UInt8] {
-        body.withUnsafeBytes { encode(kind: kind, origin: origin, body: $0) }
-    }
-
-    /// Splits an entry into its parts. The body points into the entry's memory.
+    /// Splits an entry into its parts.
     ///
-    /// - Throws: `unknownCommand` for another format version, an unknown kind or origin, flags other than
-    ///   `tagFlag`, or an incomplete tag.
-    @inlinable package static func parse(_ entry: UnsafeRawBufferPointer) throws(ApplyError)
-        -> (kind: Kind, origin: Origin, body: UnsafeRawBufferPointer)
-    {
+    /// - Throws: `unknownCommand` for another format version, an unknown kind or origin, unknown flags, or an
+    ///   incomplete part.
+    @inlinable package static func parse(_ entry: UnsafeRawBufferPointer) throws(ApplyError) -> Parts {
         guard entry.count >= headerSize, entry[0] == formatVersion,
             let kind = Kind(rawValue: entry[1]), let origin = Origin(rawValue: entry[2])
         else { throw .unknownCommand }
-        if entry[3] == 0 {
-            return (kind, origin, UnsafeRawBufferPointer(rebasing: entry[headerSize...]))
+        let flags = entry[3]
+        if flags == 0 {
+            let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+            return Parts(
+                kind, origin, caller: nothing, requirements: nothing,
+                body: UnsafeRawBufferPointer(rebasing: entry[headerSize...]))
         }
-        guard entry[3] == tagFlag, entry.count >= headerSize + tagSize else { throw .unknownCommand }
-        return (kind, origin, UnsafeRawBufferPointer(rebasing: entry[(headerSize + tagSize)...]))
+        let afterTag = flags & tagFlag == 0 ? headerSize : headerSize + tagSize
+        let start = flags & activationFlag == 0 ? afterTag : afterTag + activationSize
+        guard flags & ~(tagFlag | callerFlag | requirementsFlag | activationFlag) == 0, entry.count >= start else {
+            throw .unknownCommand
+        }
+        let rest = UnsafeRawBufferPointer(rebasing: entry[start...])
+        let size = flags & callerFlag == 0 ? 0 : try Caller.size(in: rest)
+        let caller = UnsafeRawBufferPointer(rebasing: rest[..<size])
+        let last = UnsafeRawBufferPointer(rebasing: rest[size...])
+        let requirements =
+            flags & requirementsFlag == 0 ? UnsafeRawBufferPointer(rebasing: last[..<0]) : try block(in: last)
+        let end = flags & requirementsFlag == 0 ? 0 : varintSize(UInt64(requirements.count)) + requirements.count
+        var parts = Parts(
+            kind, origin, caller: caller, requirements: requirements,
+            body: UnsafeRawBufferPointer(rebasing: last[end...]))
+        if start > afterTag {
+            parts.activation = UInt64(littleEndian: entry.loadUnaligned(fromByteOffset: afterTag, as: UInt64.self))
+        }
+        return parts
+    }
+
+    /// The bytes that follow their length.
+    ///
+    /// - Throws: `unknownCommand` when they are incomplete.
+    @usableFromInline static func block(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> UnsafeRawBufferPointer {
+        var reader = ProtoReader(bytes)
+        guard let block = try? reader.slice(ProtoTag(field: 0, wireType: 2)) else { throw .unknownCommand }
+        return block
+    }
+
+    /// Adds requirements to an entry that has neither a tag nor requirements.
+    package static func requiring(_ requirements: [UInt8], for entry: [UInt8]) -> [UInt8] {
+        let body = entry.withUnsafeBytes { bytes in (try? parse(bytes))?.body.count }
+        guard let body, entry[3] & (tagFlag | requirementsFlag) == 0 else {
+            preconditionFailure("requirements for an entry with flags \(entry.dropFirst(3).first ?? 0)")
+        }
+        var writer = ByteWriter(capacity: entry.count + requirements.count + 5)
+        writer.bytes.append(contentsOf: entry[..<(entry.count - body)])
+        writer.varint(UInt64(requirements.count))
+        writer.raw(requirements)
+        writer.bytes.append(contentsOf: entry[(entry.count - body)...])
+        writer.bytes[3] |= requirementsFlag
+        return writer.bytes
+    }
+
+    /// The size of an entry's body; 0 for an unknown entry.
+    package static func bodySize(of entry: [UInt8]) -> Int {
+        entry.withUnsafeBytes { (try? parse($0))?.body.count ?? 0 }
+    }
+
+    /// The message in an entry; empty for an unknown entry.
+    package static func body(of entry: [UInt8]) -> [UInt8] {
+        entry.withUnsafeBytes { bytes in (try? parse(bytes)).map { [UInt8]($0.body) } ?? [] }
     }
 
     /// The kind of an entry's command; nil when this version does not know it.
     @inlinable package static func kind(of entry: [UInt8]) -> Kind? {
         entry.count >= headerSize ? Kind(rawValue: entry[1]) : nil
+    }
+
+    /// Adds the id of an activation to an entry that has neither tag nor activation.
+    package static func judged(_ entry: [UInt8], under activation: UInt64) -> [UInt8] {
+        if activation == 0 { return entry }
+        precondition(
+            entry.count >= headerSize && entry[3] & (tagFlag | activationFlag) == 0, "an activation for a marked entry")
+        var marked = ByteWriter(capacity: entry.count + activationSize)
+        marked.bytes.append(contentsOf: entry[..<headerSize])
+        marked.bytes[3] |= activationFlag
+        withUnsafeBytes(of: activation.littleEndian) { marked.raw($0) }
+        marked.bytes.append(contentsOf: entry[headerSize...])
+        return marked.bytes
+    }
+
+    /// What a member must know to apply an entry, as a number of `Kind.newest`.
+    @inlinable package static func knowledge(for entry: [UInt8]) -> UInt8 {
+        guard entry.count >= headerSize else { return 0 }
+        return entry[3] & requirementsFlag == 0 ? entry[1] : max(entry[1], Kind.requirements)
     }
 
     /// Adds a tag after the header, with one allocation. The entry must not have a tag yet, and the tag must have
@@ -116,103 +268,19 @@ package enum Command {
         precondition(
             entry.count >= headerSize && entry[3] & tagFlag == 0 && tag.count == tagSize,
             "tag of \(tag.count) bytes for an entry of \(entry.count)")
-        return [UInt8](unsafeUninitializedCapacity: entry.count + tagSize) { buffer, count in
-            let bytes = UnsafeMutableRawBufferPointer(buffer)
-            entry.withUnsafeBytes { source in
-                bytes.copyMemory(from: UnsafeRawBufferPointer(rebasing: source[..<headerSize]))
-                UnsafeMutableRawBufferPointer(rebasing: bytes[(headerSize + tagSize)...])
-                    .copyMemory(from: UnsafeRawBufferPointer(rebasing: source[headerSize...]))
-            }
-            UnsafeMutableRawBufferPointer(rebasing: bytes[headerSize...]).copyBytes(from: tag)
-            bytes[3] |= tagFlag
-            count = entry.count + tagSize
+        var tagged = ByteWriter(capacity: entry.count + tagSize)
+        entry.withUnsafeBytes { source in
+            tagged.raw(UnsafeRawBufferPointer(rebasing: source[..<headerSize]))
+            tagged.raw(tag)
+            tagged.raw(UnsafeRawBufferPointer(rebasing: source[headerSize...]))
         }
+        tagged.bytes[3] |= tagFlag
+        return tagged.bytes
     }
 
     /// The tag of an entry; nil when it has none.
     @inlinable package static func tagBytes(of entry: [UInt8]) -> ArraySlice<UInt8>? {
-        guard entry.count >= headerSize + tagSize, entry[3] == tagFlag else { return nil }
+        guard entry.count >= headerSize + tagSize, entry[3] & tagFlag != 0 else { return nil }
         return entry[headerSize..<(headerSize + tagSize)]
-    }
-}
-
-// Builds the commands that the core itself proposes, and those of requests that are not on the hot path.
-extension Command {
-    package static func compact(revision: Int64, physical: Bool = false, origin: Origin = .client)
-        -> [UInt8]
-    {
-        build(.compact, origin) { writer in
-            writer.int64(1, revision)
-            writer.bool(2, physical)
-        }
-    }
-
-    /// Clients cannot choose this id, so a put with this lease always fails with `leaseNotFound`.
-    package static let neverGrantedLease = Int64.min
-
-    package static func leaseGrant(id: Int64, ttlSeconds: Int64, origin: Origin = .client)
-        -> [UInt8]
-    {
-        build(.leaseGrant, origin) { writer in
-            writer.int64(1, ttlSeconds)
-            writer.int64(2, id)
-        }
-    }
-
-    /// Origin `core` means that the lease has expired.
-    package static func leaseRevoke(id: Int64, origin: Origin = .client) -> [UInt8] {
-        build(.leaseRevoke, origin) { $0.int64(1, id) }
-    }
-
-    package static func leaseCheckpoint(
-        _ checkpoints: [(id: Int64, remainingSeconds: Int64)], clockMilliseconds: Int64 = 0
-    ) -> [UInt8] {
-        build(.leaseCheckpoint, .core) { writer in
-            // The clock comes first, so that it is right for the leases that follow.
-            if clockMilliseconds > 0 { writer.nested(1) { $0.int64(2, clockMilliseconds) } }
-            for checkpoint in checkpoints {
-                writer.nested(1) {
-                    $0.int64(1, checkpoint.id)
-                    $0.int64(2, checkpoint.remainingSeconds)
-                }
-            }
-        }
-    }
-
-    package static func alarm(
-        _ action: AlarmAction, member: UInt64, type: AlarmType?, origin: Origin = .client
-    ) -> [UInt8] {
-        build(.alarm, origin) { writer in
-            writer.int64(1, Int64(action.rawValue))
-            writer.uint64(2, member)
-            writer.int64(3, Int64(type?.rawValue ?? 0))
-        }
-    }
-
-    package static func memberUpdate(_ member: Member) -> [UInt8] {
-        build(.memberUpdate, .core) { member.encode(into: &$0) }
-    }
-
-    package static func memberURLs(id: UInt64, _ peerURLs: [String]) -> [UInt8] {
-        build(.memberURLs, .client) {
-            Member(id: id, name: "", peerURLs: peerURLs, clientURLs: []).encode(into: &$0)
-        }
-    }
-
-    package static func clusterVersion(_ version: String) -> [UInt8] {
-        build(.clusterVersion, .core) { $0.raw([UInt8](version.utf8)) }
-    }
-
-    private static func build(
-        _ kind: Kind, _ origin: Origin, _ body: (inout ByteWriter) -> Void
-    ) -> [UInt8] {
-        var writer = ByteWriter(capacity: 32)
-        let head = header(kind: kind, origin: origin)
-        writer.bytes.append(head.0)
-        writer.bytes.append(head.1)
-        writer.bytes.append(head.2)
-        writer.bytes.append(head.3)
-        body(&writer)
-        return writer.bytes
     }
 }

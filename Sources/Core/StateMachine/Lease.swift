@@ -7,6 +7,8 @@ final class Lease {
     let id: Int64
     /// The granted TTL in seconds, raised to the minimum.
     let ttlSeconds: Int64
+    /// The user to whom it was granted; empty if it was granted while authentication was off.
+    private(set) var owner: AuthName
     /// Ascends with every lease that this member adds. Leases with the same expiry are listed in this order.
     let serial: UInt64
     /// The remaining time at the last checkpoint, in seconds. 0 means that there is no checkpoint: the lease may
@@ -16,6 +18,9 @@ final class Lease {
     var checkpointedAt: Int64
     /// Keys whose newest record refers to this lease.
     var keys: Set<LeaseKey> = []
+    /// A user who may write all keys by the rights of this auth revision, as last found out. It saves a look at every key
+    /// for each key that the user adds.
+    var writer: (user: AuthName, authRevision: UInt64)?
 
     /// When the promised time ends; `never` unless this member leads.
     var expiry = LeaseTime.never
@@ -32,22 +37,28 @@ final class Lease {
     var isCheckpointPending = false
 
     init(
-        id: Int64, ttlSeconds: Int64, serial: UInt64, remainingSeconds: Int64 = 0, checkpointedAt: Int64 = 0
+        id: Int64, ttlSeconds: Int64, owner: AuthName, serial: UInt64, remainingSeconds: Int64 = 0,
+        checkpointedAt: Int64 = 0
     ) {
         self.id = id
         self.ttlSeconds = ttlSeconds
+        self.owner = owner
         self.serial = serial
         self.remainingSeconds = remainingSeconds
         self.checkpointedAt = checkpointedAt
     }
+
+    /// Called when the owner is deleted.
+    func disown() { owner = "" }
 
     /// The keys in ascending order.
     var sortedKeys: [[UInt8]] {
         keys.map(\.bytes).sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// The value in bucket `lease`: leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL}, and `checkpointedAt` as field 4. A
-    /// checkpoint always has field 4, also when it is 0. Version 0.2 writes checkpoints without it.
+    /// The value in bucket `lease`: leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL}, `checkpointedAt` as field 4 and
+    /// `owner` as field 5. A checkpoint always has field 4, also when it is 0. Version 0.2 writes checkpoints without
+    /// it.
     var record: [UInt8] {
         var writer = ByteWriter(capacity: 32)
         writer.int64(1, id)
@@ -57,21 +68,33 @@ final class Lease {
             writer.tag(4, 0)
             writer.varint(UInt64(bitPattern: checkpointedAt))
         }
+        writer.string(5, owner.text)
         return writer.bytes
     }
+}
 
-    /// Field 4 of a record; nil when it is absent.
-    static func checkpointedAt(in record: UnsafeRawBufferPointer) -> Int64? {
-        var reader = ProtoReader(record)
-        do throws(DecodeError) {
-            while let tag = try reader.next() {
-                if tag.field == 4 { return try reader.int64(tag) }
-                try reader.skip(tag)
+/// A lease as the backend holds it.
+struct LeaseRecord {
+    var id: Int64 = 0
+    var ttlSeconds: Int64 = 0
+    var remainingSeconds: Int64 = 0
+    /// Nil when the field is absent.
+    var checkpointedAt: Int64?
+    var owner: AuthName = ""
+
+    /// - Throws: `malformed` also for id 0.
+    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: id = try reader.int64(tag)
+            case 2: ttlSeconds = try reader.int64(tag)
+            case 3: remainingSeconds = try reader.int64(tag)
+            case 4: checkpointedAt = try reader.int64(tag)
+            case 5: owner = AuthName(try reader.text(tag))
+            default: try reader.skip(tag)
             }
-        } catch {
-            // The caller has already checked the record's other fields.
         }
-        return nil
+        if id == 0 { throw .malformed }
     }
 }
 

@@ -24,6 +24,18 @@ struct LeaseQueue {
         heap = heap.filter(isGood).sorted()
     }
 
+    /// Passes entries to `body` in their order until it returns false, and at most `limit` of them.
+    func forEach(atMost limit: Int, _ body: (Entry) -> Bool) {
+        // The children of a visited entry are the only ones that can come next, besides those already waiting here.
+        var waiting = heap.isEmpty ? [] : [0]
+        for _ in 0..<limit {
+            guard let next = waiting.indices.min(by: { heap[waiting[$0]] < heap[waiting[$1]] }) else { return }
+            let position = waiting.remove(at: next)
+            waiting += [2 * position + 1, 2 * position + 2].filter { $0 < heap.count }
+            if !body(heap[position]) { return }
+        }
+    }
+
     mutating func insert(_ entry: Entry) {
         heap.append(entry)
         var child = heap.count - 1

@@ -32,6 +32,35 @@ extension Lessor {
             keys: withKeys ? lease.sortedKeys : [])
     }
 
+    /// The leases that end next unless they are renewed, and their remaining time. Nil unless this member leads.
+    ///
+    /// The queue does not know of renewals, so this looks at ``mostNextVisits`` leases at most. If more of them have been
+    /// renewed, it can miss one.
+    func next(_ limit: Int, now: LeaseTime) -> [EndingLease]? {
+        guard isPrimary else { return nil }
+        let grace = configuration.leaseGraceMilliseconds
+        var found: [(expiry: LeaseTime, lease: Lease)] = []
+        expiries.forEach(atMost: Self.mostNextVisits) { entry in
+            // No lease expires before its position in the queue, which includes the grace period.
+            if found.count == limit, let last = found.last, last.expiry.adding(milliseconds: grace) <= entry.time {
+                return false
+            }
+            guard let lease = lease(entry.id), lease.queuedAt == entry.time else { return true }
+            let place = found.firstIndex { lease.expiry < $0.expiry } ?? found.count
+            found.insert((lease.expiry, lease), at: place)
+            if found.count > limit { found.removeLast() }
+            return true
+        }
+        return found.map { expiry, lease in
+            EndingLease(
+                id: lease.id, grantedTTLSeconds: lease.ttlSeconds,
+                remainingSeconds: min(max(expiry.milliseconds(since: now) / 1000, 0), lease.ttlSeconds),
+                keyCount: lease.keys.count)
+        }
+    }
+
+    private static var mostNextVisits: Int { 256 }
+
     /// Nil when the lease does not exist.
     func keys(of id: Int64, atMost limit: Int) -> LeaseKeys? {
         guard let lease = lease(id) else { return nil }
@@ -126,6 +155,14 @@ package struct LeaseKeys: Equatable, Sendable {
     package var count: Int
     /// Ascending. Only the first and the last key when there are more than requested.
     package var keys: [[UInt8]]
+}
+
+/// A lease that ends soon unless it is renewed.
+package struct EndingLease: Equatable, Sendable {
+    package var id: Int64
+    package var grantedTTLSeconds: Int64
+    package var remainingSeconds: Int64
+    package var keyCount: Int
 }
 
 /// The state of a lease.

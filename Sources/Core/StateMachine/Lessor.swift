@@ -65,16 +65,24 @@ final class Lessor {
 
     /// - Returns: the granted TTL.
     /// - Throws: `leaseNotFound` for id 0, as in etcd; `leaseTTLTooLarge`; `leaseExists`.
-    func grant(id: Int64, ttlSeconds: Int64, now: LeaseTime) throws(ApplyError) -> Int64 {
+    func grant(id: Int64, ttlSeconds: Int64, owner: AuthName = "", now: LeaseTime) throws(ApplyError) -> Int64 {
         if id == 0 { throw .leaseNotFound }
         if ttlSeconds > configuration.maximumLeaseTTLSeconds { throw .leaseTTLTooLarge }
         if leases[id] != nil { throw .leaseExists }
         let ttl = max(ttlSeconds, configuration.minimumLeaseTTLSeconds)
-        let lease = Lease(id: id, ttlSeconds: ttl, serial: nextSerial())
+        let lease = Lease(id: id, ttlSeconds: ttl, owner: owner, serial: nextSerial())
         leases[id] = lease
         changed.insert(id)
         if isPrimary { start(lease, now: now, extendMilliseconds: 0) }
         return ttl
+    }
+
+    /// Leaves the leases of a deleted user without an owner.
+    func disown(_ user: AuthName) {
+        for lease in leases.values where lease.owner == user {
+            lease.disown()
+            changed.insert(lease.id)
+        }
     }
 
     /// Removes a lease whose keys the caller has deleted.
@@ -114,18 +122,26 @@ final class Lessor {
 
     /// Adds a lease read from the backend. `attach` adds its keys afterwards.
     ///
-    /// - Parameter checkpointedAt: nil in a record of version 0.2, which does not know when the checkpoint was
-    ///   written. Then no time has passed since, so the lease cannot end early. The next commit writes that time, so
-    ///   that later restarts read the same.
-    func restore(id: Int64, ttlSeconds: Int64, remainingSeconds: Int64, checkpointedAt: Int64?) {
+    /// A record of version 0.2 does not say when its checkpoint was written. Then no time has passed since, so the
+    /// lease cannot end early. The next commit writes that time, so that later restarts read the same.
+    func restore(_ record: LeaseRecord) {
         let ttl = min(
-            max(ttlSeconds, configuration.minimumLeaseTTLSeconds),
+            max(record.ttlSeconds, configuration.minimumLeaseTTLSeconds),
             configuration.maximumLeaseTTLSeconds)
-        leases[id] = Lease(
-            id: id, ttlSeconds: ttl, serial: nextSerial(),
-            remainingSeconds: min(max(remainingSeconds, 0), ttl),
-            checkpointedAt: min(max(checkpointedAt ?? clock, 0), clock))
-        if remainingSeconds > 0, checkpointedAt == nil { changed.insert(id) }
+        leases[record.id] = Lease(
+            id: record.id, ttlSeconds: ttl, owner: record.owner, serial: nextSerial(),
+            remainingSeconds: min(max(record.remainingSeconds, 0), ttl),
+            checkpointedAt: min(max(record.checkpointedAt ?? clock, 0), clock))
+        if record.remainingSeconds > 0, record.checkpointedAt == nil { changed.insert(record.id) }
+    }
+
+    /// Adds or replaces a lease of another cluster. Its time begins with `promote`.
+    func adopt(_ record: LeaseRecord) {
+        remove(record.id)
+        var record = record
+        record.checkpointedAt = clock
+        restore(record)
+        changed.insert(record.id)
     }
 
     private func nextSerial() -> UInt64 {

@@ -28,9 +28,9 @@ package struct Member: Hashable, Sendable {
             while let tag = try reader.next() {
                 switch tag.field {
                 case 1: id = try reader.uint64(tag)
-                case 2: name = try Self.text(&reader, tag)
-                case 3: peerURLs.append(try Self.text(&reader, tag))
-                case 4: clientURLs.append(try Self.text(&reader, tag))
+                case 2: name = try reader.text(tag)
+                case 3: peerURLs.append(try reader.text(tag))
+                case 4: clientURLs.append(try reader.text(tag))
                 case 5: isLearner = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
@@ -39,15 +39,6 @@ package struct Member: Hashable, Sendable {
             throw .malformed
         }
         if id == 0 { throw .malformed }
-    }
-
-    private static func text(_ reader: inout ProtoReader, _ tag: ProtoTag) throws(DecodeError)
-        -> String
-    {
-        guard let text = String(validating: try reader.slice(tag), as: UTF8.self) else {
-            throw .truncated
-        }
-        return text
     }
 
     /// Writes a Member message. It is also the value in bucket `members`.

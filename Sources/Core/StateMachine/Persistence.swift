@@ -49,6 +49,8 @@ extension StateMachine {
         persistence.alarms.removeAll()
         persistence.members.removeAll()
         persistence.clusterVersion = false
+        persistence.frozenAuth = auth
+        persistence.frozenPlugins = plugins
         persistence.deletedRevisions = []
         persistence.frozenIndex = appliedIndex
         persistence.frozenConfState = confState
@@ -68,6 +70,7 @@ extension StateMachine {
                 BucketChange(
                     bucket: .alarm, key: key.bytes, value: alarmSet.contains(alarm) ? [] : nil))
         }
+        changes.append(contentsOf: auth.changes(since: persistence.frozenAuth))
         if persistence.clusterVersion {
             changes.append(
                 BucketChange(
@@ -95,6 +98,7 @@ extension StateMachine {
                 BucketChange(
                     bucket: .membersRemoved, key: StateBytes.hex(id), value: [UInt8]("removed".utf8)))
         }
+        changes.append(contentsOf: plugins.changes(since: persistence.frozenPlugins))
         return changes
     }
 
@@ -118,6 +122,13 @@ extension StateMachine {
         }
         if lessor.clock > 0 {
             changes.append(meta(StateKey.leaseClock, StateBytes.bigEndian(UInt64(lessor.clock))))
+        }
+        if newestCommand > 0 { changes.append(meta(StateKey.newestCommand, [newestCommand])) }
+        if importedFrom != 0 { changes.append(meta(StateKey.importedFrom, StateBytes.bigEndian(importedFrom))) }
+        if importing != persistence.frozenImport {
+            changes.append(
+                BucketChange(bucket: .meta, key: [UInt8](StateKey.importing.utf8), value: importing?.stored))
+            persistence.frozenImport = importing
         }
         if store.compactRevision >= 0 {
             changes.append(
@@ -152,10 +163,15 @@ extension StateMachine {
         memberByID = [:]
         removedIDs = []
         clusterVersion = nil
+        auth = AuthState()
+        plugins = PluginState()
+        newestCommand = 0
         appliedIndex = 0
         appliedTerm = 0
         confState = []
         forcedMembershipIndex = 0
+        importing = nil
+        importedFrom = 0
         persistence = PersistenceState()
     }
 
@@ -217,15 +233,22 @@ extension StateMachine {
             case StateKey.leaseClock:
                 guard let clock = StateBytes.number(value).flatMap({ Int64(exactly: $0) }) else { return false }
                 lessor = Lessor(configuration: configuration, clock: clock)
+            case StateKey.newestCommand:
+                guard value.count == 1 else { return false }
+                newestCommand = value[0]
+            case StateKey.importing:
+                guard let state = ImportState(stored: value) else { return false }
+                importing = state
+            case StateKey.importedFrom:
+                guard let number = StateBytes.number(value) else { return false }
+                importedFrom = number
             default: break
             }
             return true
         }
         try read(.lease) { _, value in
-            guard let fields = try? NumberFields(value), fields[1] != 0 else { return false }
-            lessor.restore(
-                id: fields[1], ttlSeconds: fields[2], remainingSeconds: fields[3],
-                checkpointedAt: Lease.checkpointedAt(in: value))
+            guard let record = try? LeaseRecord(value) else { return false }
+            lessor.restore(record)
             return true
         }
         try read(.alarm) { key, _ in
@@ -250,6 +273,24 @@ extension StateMachine {
             }
             return true
         }
+        try read(.auth) { key, value in auth.read(key, value) }
+        try read(.authRoles) { _, value in
+            guard let role = try? AuthRole(value) else { return false }
+            auth.set(role)
+            return true
+        }
+        try read(.authUsers) { _, value in
+            guard let user = try? AuthUser(value) else { return false }
+            auth.set(user)
+            return true
+        }
+        persistence.frozenAuth = auth
+        try read(.plugins) { key, value in plugins.read(key, value) }
+        persistence.frozenPlugins = plugins
+        persistence.frozenImport = importing
+        // Sealed before the records can be read, and opened after they have been replaced.
+        if importing != nil { store.seal(true) }
+        defer { if importing == nil, store.isSealed { store.seal(false) } }
         do throws(MVCCError) {
             let lessor = self.lessor
             let records: StoreContents

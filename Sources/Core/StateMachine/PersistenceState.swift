@@ -5,8 +5,13 @@ struct PersistenceState {
     var alarms: Set<Alarm> = []
     var members: Set<UInt64> = []
     var clusterVersion = false
+    /// Users and roles as the last commit wrote them.
+    var frozenAuth = AuthState()
+    /// The cluster's plugins as the last commit wrote them.
+    var frozenPlugins = PluginState()
     var deletedRevisions: [Revision] = []
     var frozenIndex: UInt64 = 0
     var frozenConfState: [UInt8] = []
     var frozenFinishedCompactRevision: Int64 = -1
+    var frozenImport: ImportState?
 }

@@ -9,12 +9,20 @@
 //   meta             finishedCompactRev               the same; written with the last deletes of a compaction
 //   meta             leaseClock                       8 bytes big endian: milliseconds; absent while 0
 //   meta             forcedMembershipIndex            8 bytes big endian; only after `--force-new-cluster`
+//   meta             newestCommand                    1 byte: what a member must know to apply the log (Command.swift);
+//                                                     absent while every release does
+//   meta             import                           24 bytes (Import/ImportState.swift); only while data moves in
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
-//                                                     4 the lease clock at the last checkpoint
+//                                                     4 the lease clock at the last checkpoint, 5 the owner
 //   alarm            etcdserverpb.AlarmMember         empty
+//   auth             authEnabled                      1 byte: 1 while authentication is on
+//   auth             authRevision                     8 bytes big endian
+//   authRoles        name of the role                 authpb.Role
+//   authUsers        name of the user                 authpb.User, the password as a bcrypt hash
 //   members          member id in hexadecimal          etcdserverpb.Member
 //   members_removed  member id in hexadecimal          "removed"; this id can never be used again
 //   cluster          clusterVersion                   "3.6.0"
+//   plugins          see Plugins/PluginState+Storage.swift
 //
 // `currentRevision` is stored so that the revision never goes back after a restart, even when the newest records
 // were tombstones and have been compacted away (etcd issue 17780). The keys of a lease are not stored, because the
@@ -25,12 +33,16 @@ package enum StateBucket: String, CaseIterable, Sendable {
     case meta
     case lease
     case alarm
+    case auth
+    case authRoles
+    case authUsers
     case members
     case membersRemoved = "members_removed"
     case cluster
+    case plugins
 }
 
-/// Keys in the buckets `meta` and `cluster`.
+/// Keys in the buckets `meta`, `auth` and `cluster`.
 package enum StateKey {
     package static let appliedIndex = "consistent_index"
     package static let appliedTerm = "term"
@@ -39,9 +51,15 @@ package enum StateKey {
     package static let scheduledCompactRevision = "scheduledCompactRev"
     package static let finishedCompactRevision = "finishedCompactRev"
     package static let clusterVersion = "clusterVersion"
+    package static let authEnabled = "authEnabled"
+    package static let authRevision = "authRevision"
     /// The lease clock in milliseconds, 8 bytes big endian; absent while it is 0. Field 4 of the records in bucket
     /// `lease` refers to it.
     package static let leaseClock = "leaseClock"
+    package static let newestCommand = "newestCommand"
+    /// Where a migration from etcd stands.
+    package static let importing = "import"
+    package static let importedFrom = "importedFrom"
 }
 
 /// Reads buckets at start. The node implements it with LMDB, tests with a dictionary.

@@ -26,6 +26,11 @@ extension StateMachine {
         writer.uint64(10, UInt64(recordsHash()))
         for id in removedMembers { writer.uint64(11, id) }
         writer.int64(12, lessor.clock)
+        writer.nested(13) { auth.encode(into: &$0) }
+        if !plugins.isUnused { writer.nested(14) { plugins.encode(into: &$0) } }
+        writer.uint64(15, UInt64(newestCommand))
+        if let importing { writer.message(16, importing.stored) }
+        writer.uint64(17, importedFrom)
         return Self.fold(writer.bytes)
     }
 

@@ -23,6 +23,20 @@ package final class StateMachine {
     /// The version that the cluster has agreed on, such as "3.6.0"; nil before the first agreement.
     package internal(set) var clusterVersion: String?
 
+    /// What a member must know to apply the log up to here, as a number of `Command.Kind.newest`; 0 if every release
+    /// does. Users and roles do not count here, see `newestCommandInUse`.
+    package internal(set) var newestCommand: UInt8 = 0
+
+    /// Users and roles.
+    package internal(set) var auth = AuthState()
+    /// The plugins that all members share.
+    package internal(set) var plugins = PluginState()
+
+    /// Nil unless data is moving in from etcd.
+    package internal(set) var importing: ImportState?
+    /// The id of the cluster whose data has moved in; 0 if there is none.
+    package internal(set) var importedFrom: UInt64 = 0
+
     /// Index and term of the last applied entry.
     package internal(set) var appliedIndex: UInt64 = 0
     package internal(set) var appliedTerm: UInt64 = 0
@@ -85,18 +99,43 @@ package final class StateMachine {
         -> ApplyResult
     {
         let command = try Command.parse(entry)
-        return switch command.kind {
-        case .put: try applyPut(command.body, command.origin)
+        if command.activation != plugins.activation { try checkActivation(command) }
+        if importing != nil, command.kind.isStoppedByImport { throw .importing }
+        let requester = try admit(command)
+        if command.requirements.isEmpty { return try carryOut(command, requester, now) }
+        newestCommand = max(newestCommand, Command.Kind.requirements)
+        let (unmet, forbids) = try judge(command.requirements, of: command.kind, command.body)
+        if forbids {
+            return ApplyResult(error: .requirementNotMet, unmet: unmet, revision: store.currentRevision)
+        }
+        var result = try carryOut(command, requester, now)
+        result.unmet = unmet
+        return result
+    }
+
+    @inline(__always)
+    private func carryOut(_ command: Command.Parts, _ requester: Requester?, _ now: LeaseTime) throws(ApplyError)
+        -> ApplyResult
+    {
+        switch command.kind {
+        case .put: try applyPut(command.body, command.origin, requester)
         case .deleteRange: try applyDeleteRange(command.body, command.origin)
-        case .txn: try applyTxn(command.body, command.origin)
+        case .txn: try applyTxn(command.body, command.origin, requester)
         case .compact: try applyCompact(command.body)
-        case .leaseGrant: try applyLeaseGrant(command.body, now: now)
-        case .leaseRevoke: try applyLeaseRevoke(command.body, command.origin)
+        case .leaseGrant: try applyLeaseGrant(command.body, owner: requester?.name ?? "", now: now)
+        case .leaseRevoke: try applyLeaseRevoke(command.body, command.origin, requester)
         case .leaseCheckpoint: try applyLeaseCheckpoint(command.body, now: now)
         case .alarm: try applyAlarm(command.body)
         case .memberUpdate: try applyMemberUpdate(command.body)
         case .clusterVersion: try applyClusterVersion(command.body)
         case .memberURLs: try applyMemberURLs(command.body)
+        case .authenticate: try applyAuthenticate(command.body)
+        case .importData: try applyImport(command.body, now: now)
+        case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
+            .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
+            try applyAuth(command.kind, command.body)
+        case .pluginPiece, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude:
+            try applyPlugins(command.kind, command.body)
         }
     }
 
@@ -123,18 +162,5 @@ package final class StateMachine {
         guard cost > 0, let quota = configuration.effectiveQuotaBytes else { return true }
         let (sum, overflow) = storageBytes.addingReportingOverflow(cost)
         return !overflow && sum < quota
-    }
-}
-
-/// Decodes a request from an entry. Any decoding error becomes `malformed`.
-@inline(__always)
-func decode<Request>(
-    _ bytes: UnsafeRawBufferPointer,
-    as initializer: (UnsafeRawBufferPointer) throws(DecodeError) -> Request
-) throws(ApplyError) -> Request {
-    do throws(DecodeError) {
-        return try initializer(bytes)
-    } catch {
-        throw .malformed
     }
 }

@@ -119,9 +119,18 @@ package enum StoredState {
         switch bucket {
         case .meta: return true
         case .lease:
-            guard let fields = try? NumberFields(value), fields[1] != 0 else { return false }
-            return StateBytes.number(key) == UInt64(bitPattern: fields[1])
+            guard let lease = try? LeaseRecord(value) else { return false }
+            return StateBytes.number(key) == UInt64(bitPattern: lease.id)
         case .alarm: return (try? Alarm(key)) != nil
+        case .auth:
+            var state = AuthState()
+            return state.read(key, value)
+        case .authRoles:
+            guard let role = try? AuthRole(value) else { return false }
+            return role.permissions.allSatisfy(\.isValid) && role.name.text.utf8.elementsEqual(key)
+        case .authUsers:
+            guard let user = try? AuthUser(value) else { return false }
+            return user.name.text.utf8.elementsEqual(key)
         case .members:
             guard let member = try? Member(value) else { return false }
             return StateBytes.hex(member.id).elementsEqual(key)
@@ -130,6 +139,9 @@ package enum StoredState {
                 let id = UInt64(text, radix: 16)
             else { return false }
             return StateBytes.hex(id).elementsEqual(key)
+        case .plugins:
+            var state = PluginState()
+            return state.read(key, value)
         case .cluster:
             return String(decoding: key, as: UTF8.self) != StateKey.clusterVersion
                 || StateMachine.checkedVersion(value) != nil

@@ -27,14 +27,18 @@ package enum TxnReader {
     ///
     /// `request` must have passed `RequestCheck.txn` and be read-only (`isReadOnly`).
     /// - Returns: the revision for the header of the reply.
-    /// - Throws: `compacted`, `futureRevision`, `replyTooLarge`, `corrupt`. The writer is then unchanged.
+    /// - Throws: `importing`, `compacted`, `futureRevision`, `replyTooLarge`, `corrupt`. The writer is then unchanged.
     package static func execute(
         _ request: TxnRequestView, store: MVCCStore, reader: RecordReader,
         into writer: inout ByteWriter
     ) throws(ApplyError) -> Int64 {
         let start = writer.count
         for _ in 0..<chunkedAttempts {
-            let look = store.withSnapshot(reader: reader) { Self.look(request, &$0) }
+            let look = try store.withSnapshot(reader: reader) { (snapshot) throws(ApplyError) in
+                // Comparisons alone would tell something about the data, too.
+                if snapshot.isSealed { throw .importing }
+                return Self.look(request, &snapshot)
+            }
             do throws(ApplyError) {
                 try answer(
                     request, look, compactRevision: store.compactRevision, into: &writer

@@ -24,6 +24,10 @@ extension Checker {
             "operation \(operation.number) is acknowledged at entry \(index), but was applied at "
                 + "\(String(describing: place(of: operation.number)))")
         acknowledgedIndex = max(acknowledgedIndex, index)
+        if case .add(let key, _, let limit) = operation.kind, result.error == nil || result.error == .requirementNotMet
+        {
+            checkLimit(operation, key, limit, result)
+        }
         if let error = result.error { return refused(operation, error) }
         // A write must get a higher revision than everything that was known when it was requested.
         let isChange = result.events != nil
@@ -32,6 +36,10 @@ extension Checker {
             "operation \(operation.number) got revision \(result.revision), and \(operation.floor) was known before")
         acknowledgedRevision = max(acknowledgedRevision, result.revision)
         switch operation.kind {
+        case .add(let key, let value, _):
+            require(
+                history.version(of: key, at: result.revision)?.value == value,
+                "put \(operation.number) of \(text(key)) at revision \(result.revision) is not there")
         case .put(let key, let value, let lease):
             let version = history.version(of: key, at: result.revision)
             require(
@@ -62,6 +70,17 @@ extension Checker {
         }
     }
 
+    /// Checks a put with a limit: it is refused exactly when its key is new and there are enough others.
+    private func checkLimit(_ operation: Operation, _ key: [UInt8], _ limit: Int, _ result: ApplyResult) {
+        let before = result.error == nil ? result.revision - 1 : result.revision
+        let fits = history.version(of: key, at: before) != nil || history.count(at: before) < limit
+        require(
+            fits == (result.error == nil) && fits == (result.events != nil),
+            "put \(operation.number) of \(text(key)) with a limit of \(limit) keys is \(fits ? "refused" : "applied") "
+                + "after revision \(before)")
+        if !fits { requirementsFailed += 1 }
+    }
+
     private func refused(_ operation: Operation, _ error: ApplyError) {
         let isPossible: Bool
         switch (operation.kind, error) {
@@ -69,6 +88,10 @@ extension Checker {
             isPossible = lease != 0 && leases[lease]?.endedAt != nil || leases[lease]?.ttlSeconds ?? 0 == 0
         case (.revoke(let lease), .leaseNotFound):
             isPossible = leases[lease]?.endedAt != nil || leases[lease]?.ttlSeconds ?? 0 == 0
+        // Whether it was right to refuse them has been checked when they were applied.
+        case (.add, .requirementNotMet), (_, .permissionDenied), (_, .userNameEmpty), (_, .sessionEnded), (.users, _):
+            isPossible = true
+        case (_, .pluginsChanged), (.plugins, _): isPossible = true
         case (.compact, .compacted), (.compact, .futureRevision): isPossible = true
         default: isPossible = false
         }

@@ -28,6 +28,17 @@ final class Checker {
     private var stateHashes: [LogIndex: StateDigest] = [:]
     private var results: [LogIndex: UInt64] = [:]
 
+    // Users and roles.
+    /// The commands of clients, by operation, with the caller and the activation of plugins in them.
+    var asked: [UInt64: (kind: Operation.Kind, caller: Caller?, activation: UInt64)] = [:]
+    private var auth = AuthModel()
+    private var verdicts: [LogIndex: AuthModel.Verdict] = [:]
+
+    /// The activation of plugins in force after the last applied entry.
+    private var activation: UInt64 = 0
+    /// Activations that took effect.
+    private(set) var activations = 0
+
     // Clients.
     var history = KeyHistory()
     /// The highest revision that any client has seen.
@@ -40,6 +51,10 @@ final class Checker {
     var stateHashesCompared = 0
     var readsChecked = 0
     var writesAcknowledged = 0
+    /// Commands that members refused because of their users, once for each member.
+    var writesDenied = 0
+    /// Puts with a limit that were rightly refused.
+    var requirementsFailed = 0
     var eventsChecked = 0
     var operationsAnswered = 0
 
@@ -212,6 +227,10 @@ final class Checker {
                     return fail("member \(member) commits entry \(next) before \(next - 1) was")
                 }
                 committed.append(Committed(term: slot.term, digest: slot.digest))
+                let operation = known[Position(index: next, term: slot.term)]?.operation
+                if let command = operation.flatMap({ asked[$0] }) {
+                    verdicts[next] = auth.judge(command.kind, by: command.caller)
+                }
             }
             next += 1
         }
@@ -251,6 +270,10 @@ final class Checker {
         require(
             isCommitted(index: entry.index, term: entry.term),
             "member \(member) applies entry \(entry.index) of term \(entry.term), which is not committed")
+        // Plugins are looked at before users.
+        if let verdict = verdicts[entry.index], entry.result.error != .pluginsChanged {
+            check(entry, verdict, of: member)
+        }
         var digest = fold(entry.result.body, UInt64(bitPattern: entry.result.revision))
         if let events = entry.result.events { digest = fold(events.bytes, digest) }
         digest = fold(Array("\(entry.result.effect) \(String(describing: entry.result.error))".utf8), digest)
@@ -264,12 +287,32 @@ final class Checker {
         }
     }
 
+    /// Checks that a command is applied exactly when its user has the right to it at this place in the log.
+    private func check(_ entry: AppliedEntry, _ verdict: AuthModel.Verdict, of member: NodeID) {
+        let error = entry.result.error
+        let isDenied = error == .permissionDenied || error == .userNameEmpty
+        let isAsExpected =
+            switch verdict {
+            case .allowed: !isDenied && error != .sessionEnded
+            case .valid: error == nil
+            case .denied: isDenied
+            case .ended: error == .sessionEnded
+            case .invalid: error != nil && !isDenied
+            case .unknown: error != .userNameEmpty
+            }
+        require(
+            isAsExpected,
+            "entry \(entry.index) should be \(verdict); member \(member) gives \(String(describing: error))")
+        if isDenied { writesDenied += 1 }
+    }
+
     private func firstApplied(_ entry: AppliedEntry) {
         if let operation = known[Position(index: entry.index, term: entry.term)]?.operation {
             if let other = placed[operation], other != entry.index {
                 fail("operation \(operation) was applied at \(other) and at \(entry.index)")
             }
             placed[operation] = entry.index
+            if let command = asked[operation] { checkPlugins(entry, command.kind, judgedUnder: command.activation) }
             if let error = refused[operation] {
                 fail("operation \(operation) was refused for good with \(error) and is applied at \(entry.index)")
             }
@@ -282,10 +325,22 @@ final class Checker {
         case .leaseRevoked(let id, let expired, _):
             leaseRevoked(
                 id, expired: expired, proposed: firstSeen(index: entry.index, term: entry.term) ?? now)
+        case .pluginsDecided(let decided) where decided.reason.isEmpty:
+            activation = decided.id
+            activations += 1
         case .alarmChanged(let member, let type, let active):
             if active { fail("alarm \(type) is raised for member \(member)") }
         default: break
         }
+    }
+
+    /// Checks that a write only passes if it was judged by the plugins in force at its place in the log.
+    private func checkPlugins(_ entry: AppliedEntry, _ kind: Operation.Kind, judgedUnder judged: UInt64) {
+        let isOld = kind.isJudgedByPlugins && judged != activation
+        require(
+            (entry.result.error == .pluginsChanged) == isOld,
+            "entry \(entry.index) was judged under activation \(judged), \(activation) is in force, and it gives "
+                + "\(String(describing: entry.result.error))")
     }
 
     /// Records that a client was told that its operation was not applied. A timeout does not say that.

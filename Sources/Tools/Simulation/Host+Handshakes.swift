@@ -10,7 +10,11 @@ extension Simulation {
     func connect(_ member: SimulatedMember, _ process: MemberProcess, to peers: [Member]) {
         // Members that leave through a joint configuration vote until it has been left.
         let leaving = process.replica.raft.confState.members.filter { id in !peers.contains { $0.id == id } }
-        let ids = (peers.map(\.id) + leaving).filter { $0 != member.id }
+        var ids = (peers.map(\.id) + leaving).filter { $0 != member.id }
+        // Peers that were let in before this member knew them stay until the log says who they are.
+        ids += process.links.filter { id in
+            !ids.contains(id) && !process.refusedPeers.contains(id) && knowsLaterMembership(id, than: process)
+        }
         for id in ids where !process.links.contains(id) {
             schedule(.greet(from: member.id, run: member.run, to: id), after: hostRandom.within(knobs.delay))
         }
@@ -33,6 +37,10 @@ extension Simulation {
             ? known : known + [Self.describe(member.id, isLearner: member.isLearner)]
     }
 
+    private func knowsLaterMembership(_ id: NodeID, than process: MemberProcess) -> Bool {
+        member(id)?.process?.replica.standing.knowsLaterMembership(than: process.replica.standing) == true
+    }
+
     /// Greets repeatedly until the process is admitted, as long as both run.
     func greet(from: NodeID, run: Int, to: NodeID) {
         guard let (_, sender) = process(from, run), let receiver = member(to), let process = receiver.process
@@ -41,9 +49,9 @@ extension Simulation {
         if process.admitted.contains(peer) || !sender.links.contains(to) { return }
         schedule(.greet(from: from, run: run, to: to), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
         if network.isCut(from: from, to: to) || network.isCut(from: to, to: from) { return }
-        // A joining member accepts every greeting, because its list of members may be outdated.
-        let isMember = process.links.contains(from) || process.replica.machine.members.isEmpty
-        if process.refusedPeers.contains(from) || !isMember { return }
+        // The same rule as in the transport (Admission.swift).
+        let isAcceptable = process.links.contains(from) || knowsLaterMembership(from, than: process)
+        if process.refusedPeers.contains(from) || !isAcceptable { return }
         process.undecided[nextHandshake] = peer
         post(
             .greeted(PeerGreeting(peer: from, standing: sender.replica.standing, handshake: nextHandshake)),

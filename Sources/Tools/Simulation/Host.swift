@@ -101,6 +101,7 @@ extension Simulation {
         replica.catchUpEntries = UInt64(knobs.catchUpEntries)
         replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
         replica.clusterVersion = "3.6.0"
+        replica.activationTimeoutMilliseconds = 3_000
         // Longer than any fault, so members that know more are always heard in time.
         replica.foundingWaitMilliseconds = 40_000
         var options = RecoveryOptions(

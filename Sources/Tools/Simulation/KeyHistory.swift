@@ -85,6 +85,9 @@ struct KeyHistory {
         return found?.isLive == true ? found : nil
     }
 
+    /// How many keys existed at `revision`.
+    func count(at revision: Int64) -> Int { keys.count { version(of: $0, at: revision) != nil } }
+
     /// Compares the keys in a RangeResponse with the keys that existed at `revision`.
     func check(_ reply: [UInt8], at revision: Int64, key only: [UInt8]?) -> String? {
         guard revision <= self.revision else { return "revision \(revision) has not happened yet" }

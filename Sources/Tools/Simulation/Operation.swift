@@ -11,12 +11,16 @@ import StateMachine
 struct Operation {
     enum Kind {
         case put(key: [UInt8], value: [UInt8], lease: Int64)
+        /// Writes the key with the requirement that there are then at most `limit` keys.
+        case add(key: [UInt8], value: [UInt8], limit: Int)
         case delete(key: [UInt8])
         /// Writes the key if it was last changed at `expected` (0: it does not exist); otherwise reads it.
         case swap(key: [UInt8], expected: Int64, value: [UInt8])
         case grant(lease: Int64, seconds: Int64)
         case revoke(lease: Int64)
         case compact(revision: Int64)
+        case users(UserChange)
+        case plugins(PluginRequest)
         case keepAlive(lease: Int64)
         case timeToLive(lease: Int64)
         /// Reads one key, or all keys if `key` is nil.
@@ -50,17 +54,28 @@ extension Operation.Kind {
     var name: String {
         switch self {
         case .put: "PUT"
+        case .add: "ADD"
         case .delete: "DELETE"
         case .swap: "SWAP"
         case .grant: "GRANT"
         case .revoke: "REVOKE"
         case .compact: "COMPACT"
+        case .users: "USERS"
+        case .plugins: "PLUGINS"
         case .change: "CHANGE"
         case .keepAlive: "keepAlive"
         case .timeToLive: "timeToLive"
         case .read(_, let isSerializable, _): isSerializable ? "serializableRead" : "read"
         case .members: "members"
         case .transfer: "transfer"
+        }
+    }
+
+    /// Whether plugins must have judged the request when it is applied.
+    var isJudgedByPlugins: Bool {
+        switch self {
+        case .put, .add, .delete, .swap, .grant, .revoke, .compact: true
+        default: false
         }
     }
 
@@ -73,6 +88,10 @@ extension Operation.Kind {
             writer.data(2, value)
             writer.int64(3, lease)
             return OperationMark.append(number, to: Command.encode(kind: .put, body: writer.bytes))
+        case .add(let key, let value, let limit):
+            let put = Self.put(key: key, value: value, lease: 0).command(number)
+            let few = Condition(.keysAtMost, key: [0], rangeEnd: [0], limit: Int64(limit))
+            return put.map { Command.requiring(Requirement.encode([Requirement([few])]), for: $0) }
         case .delete(let key):
             var writer = ByteWriter()
             writer.data(1, key)
@@ -86,6 +105,10 @@ extension Operation.Kind {
             return OperationMark.append(number, to: Command.leaseRevoke(id: lease))
         case .compact(let revision):
             return OperationMark.append(number, to: Command.compact(revision: revision))
+        case .users(let change):
+            return OperationMark.append(number, to: change.command)
+        case .plugins(let request):
+            return OperationMark.append(number, to: request.command)
         case .keepAlive, .timeToLive, .read, .members, .change, .transfer:
             return nil
         }

@@ -16,6 +16,8 @@ package struct SimulationResult: Sendable {
     package var operations: Int
     package var answered: Int
     package var writes: Int
+    /// Commands that members refused because of the client's user.
+    package var denied: Int
     package var reads: Int
     package var events: Int
     package var faults: Int
@@ -41,6 +43,11 @@ extension Simulation {
         for client in 0..<knobs.clients { schedule(.client(client), after: workRandom.within(knobs.thinkTime)) }
         schedule(.operatorTurn, after: second)
         schedule(.compareStates, after: second)
+        if usesUsers { schedule(.administratorTurn, after: 0) }
+        if usesPlugins {
+            schedule(.pluginTurn, after: 0)
+            schedule(.voteTurn, after: 0)
+        }
         scheduleFault()
         // This limit also applies when no request is ever answered.
         let limit = 120 * second
@@ -76,7 +83,7 @@ extension Simulation {
             let before = checker.writesAcknowledged
             while checker.writesAcknowledged == before {
                 if active.isEmpty {
-                    issue(.put(key: Array("last".utf8), value: [1], lease: 0), client: nil, to: member)
+                    issue(.put(key: Array("last".utf8), value: [1], lease: 0), client: nil, to: member, by: "root")
                 }
                 guard step() else { return }
                 if now > limit { return checker.fail("member \(member.id) accepts no write: \(restReport)") }
@@ -124,7 +131,7 @@ extension Simulation {
             guard replica.leader == leader, replica.term == first.replica.term,
                 replica.machine.appliedIndex == first.replica.machine.appliedIndex,
                 replica.machine.appliedIndex == replica.lastIndex,
-                replica.machine.leaseCount == 0, replica.pendingRequests == 0
+                replica.machine.leaseCount == 0, replica.pendingRequests == 0, replica.machine.plugins.pending == nil
             else { return false }
         }
         return leaders == 1
@@ -146,7 +153,8 @@ extension Simulation {
             seed: seed, failure: checker.failure.map { "at \(now / microsecond) µs: \($0)" },
             digest: trace.digest, knobs: knobs.summary, operations: Int(nextOperation) - 1,
             answered: checker.operationsAnswered, writes: checker.writesAcknowledged,
-            reads: checker.readsChecked, events: eventsHandled, faults: faults.values.reduce(0, +),
+            denied: checker.writesDenied, reads: checker.readsChecked, events: eventsHandled,
+            faults: faults.values.reduce(0, +),
             compared: checker.stateHashesCompared, snapshots: snapshotsInstalled,
             simulatedSeconds: Int(now / second))
     }

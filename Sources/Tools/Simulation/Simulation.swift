@@ -29,6 +29,11 @@ enum SimulationEvent {
     case client(Int)
     case clientTimeout(UInt64)
     case operatorTurn
+    case administratorTurn
+    /// The operator pushes or activates plugins.
+    case pluginTurn
+    /// The members answer an activation of plugins.
+    case voteTurn
     case fault
     case endFault(FaultEnd)
     case compareStates
@@ -62,6 +67,16 @@ package final class Simulation {
     var hostRandom: SimulationRandom
     var workRandom: SimulationRandom
     var faultRandom: SimulationRandom
+    var authRandom: SimulationRandom
+    var pluginRandom: SimulationRandom
+    /// Whether there are users and roles in this run.
+    let usesUsers: Bool
+    /// Whether the cluster has plugins in this run.
+    let usesPlugins: Bool
+    /// Whether some commands have requirements.
+    var usesRequirements: Bool { seed % 4 == 3 }
+    /// How many changes of users and roles the administrator has asked for.
+    var changesMade = 0
 
     // Workload.
     var active: [UInt64: Operation] = [:]
@@ -89,6 +104,10 @@ package final class Simulation {
         hostRandom = random.fork()
         workRandom = random.fork()
         faultRandom = random.fork()
+        authRandom = random.fork()
+        pluginRandom = random.fork()
+        usesUsers = authRandom.chance(500)
+        usesPlugins = pluginRandom.chance(500)
         trace = Trace(isOn: isTraced)
         trace.write(0, "seed \(seed): \(knobs.summary)")
         let ids = (1...NodeID(knobs.founders)).map { $0 }
@@ -139,6 +158,9 @@ package final class Simulation {
         case .client(let client): clientTurn(client)
         case .clientTimeout(let number): clientTimeout(number)
         case .operatorTurn: operatorTurn()
+        case .administratorTurn: administratorTurn()
+        case .pluginTurn: pluginTurn()
+        case .voteTurn: voteTurn()
         case .fault: nextFault()
         case .endFault(let end): endFault(end)
         case .compareStates: compareStates()

@@ -20,14 +20,15 @@ extension Simulation {
         let leaders = candidates.filter { $0.process?.replica.role == .leader }
         let member =
             !leaders.isEmpty && workRandom.chance(350) ? workRandom.pick(leaders) : workRandom.pick(candidates)
-        issue(kind(member), client: client, to: member)
+        issue(kind(member), client: client, to: member, by: nextUser())
     }
 
     private func rest(_ client: Int?) {
         if let client { schedule(.client(client), after: workRandom.within(knobs.thinkTime) + microsecond) }
     }
 
-    func issue(_ kind: Operation.Kind, client: Int?, to member: SimulatedMember) {
+    /// - Parameter user: who asks; by default nobody while there are no users.
+    func issue(_ kind: Operation.Kind, client: Int?, to member: SimulatedMember, by user: AuthName? = nil) {
         let number = nextOperation
         nextOperation += 1
         issued += client == nil ? 0 : 1
@@ -40,8 +41,13 @@ extension Simulation {
         active[number] = operation
         schedule(.clientTimeout(number), after: knobs.clientTimeout)
         let waiter = OperationWaiter(number: number)
-        if let command = kind.command(number) {
-            return post(.propose(Proposal(entry: command, waiter: waiter)), to: member)
+        if let plain = kind.command(number) {
+            let (command, caller) = entry(plain, by: user, at: member)
+            // The plugins that the member has at this moment judge the request.
+            let activation = member.process?.replica.machine.plugins.activation ?? 0
+            checker.asked[number] = (kind, caller, activation)
+            let judged = Command.judged(command, under: activation)
+            return post(.propose(Proposal(entry: judged, waiter: waiter)), to: member)
         }
         switch kind {
         case .keepAlive(let lease): post(.leaseRenew(lease, waiter), to: member)
@@ -52,7 +58,7 @@ extension Simulation {
         case .read(_, let isSerializable, _):
             guard isSerializable else { return post(.read(waiter), to: member) }
             if let process = member.process, !process.isPaused { serve(operation, member, process) }
-        case .put, .delete, .swap, .grant, .revoke, .compact: break
+        case .put, .add, .delete, .swap, .grant, .revoke, .compact, .users, .plugins: break
         }
     }
 
@@ -69,6 +75,9 @@ extension Simulation {
         switch workRandom.below(100) {
         case 0..<34:
             let lease = !liveLeases.isEmpty && workRandom.chance(250) ? workRandom.pick(liveLeases) : 0
+            if usesRequirements && nextOperation.isMultiple(of: 2) {
+                return .add(key: key(), value: value, limit: knobs.keys / 2)
+            }
             return .put(key: key(), value: value, lease: lease)
         case 34..<41: return .delete(key: key())
         case 41..<51:
@@ -147,8 +156,8 @@ extension Simulation {
         case .refused(let error):
             checker.refused(operation, error)
             trace.write(now, "#\(number) refused: \(error)")
-        case .leaseKeys, .leases, .members, .alarms, .leadershipTransferred, .committedToBackend,
-            .defragmented:
+        case .leaseKeys, .leaseAccess, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
+            .committedToBackend, .defragmented:
             break
         }
         active[number] = nil

@@ -113,7 +113,7 @@ func run(_ arguments: Arguments) -> Int32 {
         if arguments.isVerbose || arguments.isTraced {
             print(
                 "seed \(seed): digest \(String(result.digest, radix: 16)), \(result.simulatedSeconds) s simulated, "
-                    + "\(result.operations) operations, \(result.answered) answered, \(result.writes) writes, "
+                    + "\(result.operations) operations, \(result.answered) answered, \(result.writes) writes, \(result.denied) denied, "
                     + "\(result.reads) reads, \(result.faults) faults, \(result.snapshots) snapshots, "
                     + "\(result.compared) states compared, \(result.events) events")
         }

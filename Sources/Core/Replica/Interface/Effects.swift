@@ -82,13 +82,15 @@ package struct Effects: Sendable {
 
     package init() {}
 
-    /// Whether there is anything to do.
+    /// Whether there is anything to do. It is `mutating` only to spare the replica a copy of all effects.
     var hasAny: Bool {
-        !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !answers.isEmpty
-            || softState != nil || peers != nil || commit != nil || release != nil
-            || !snapshots.isEmpty || !hurriedSnapshots.isEmpty || unusedSnapshot != nil || install != nil
-            || restoredRevision != nil || hashCompaction != nil || followerLag != nil || complaint != nil
-            || !facts.isEmpty || fatal != nil || isStopped || isRemoved || defragment || interruptDefragmentation
+        mutating get {
+            !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !answers.isEmpty
+                || softState != nil || peers != nil || commit != nil || release != nil
+                || !snapshots.isEmpty || !hurriedSnapshots.isEmpty || unusedSnapshot != nil || install != nil
+                || restoredRevision != nil || hashCompaction != nil || followerLag != nil || complaint != nil
+                || !facts.isEmpty || fatal != nil || isStopped || isRemoved || defragment || interruptDefragmentation
+        }
     }
 }
 

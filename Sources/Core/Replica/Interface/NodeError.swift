@@ -25,6 +25,8 @@ package enum NodeError: UInt8, Error, Sendable, Equatable, CaseIterable {
     case peerURLExists = 16
     case notLearner = 17
     case tooManyLearners = 18
+    /// A member has not told this one yet that it knows the command.
+    case notCapable = 19
 }
 
 extension NodeError {

@@ -23,6 +23,11 @@ package enum NodeFact: Sendable, Equatable {
     case memberPromoted(Member, by: Asker)
     case memberRemoved(Member, by: Asker)
     case memberUpdated(Member, was: Member, by: Asker)
+    case usersChanged(AuthChange, by: Asker)
+    /// The members check a set of plugins before it takes effect. Set 0 has no plugins.
+    case pluginsProposed(set: UInt64, by: Asker)
+    /// A set of plugins has taken effect, or the named member has refused it.
+    case pluginsDecided(PluginActivation, MemberName)
     /// The records have been deleted from the backend. `requests`: how many compactions this one completed.
     case compacted(revision: Int64, records: Int, requests: Int, took: UInt64, by: Asker)
     /// The backend's file was rebuilt without its free pages; sizes in bytes.
@@ -33,11 +38,21 @@ package enum NodeFact: Sendable, Equatable {
     case snapshotSent(to: MemberName, index: LogIndex, bytes: UInt64, entriesBehind: UInt64, took: UInt64)
     case snapshotReceived(from: MemberName, index: LogIndex, bytes: UInt64, took: UInt64)
 
+    // Scheduled backups.
+    /// `removed`: how many old backups made room.
+    case backupSaved(file: String, revision: Int64, bytes: UInt64, took: UInt64, removed: Int)
+    case backupFailed(folder: String, reason: String)
+    /// `newest`: the file with the highest revision.
+    case backupsOfOtherData(folder: String, count: Int, newest: String)
+
     // What is slow.
     case slowSync(took: UInt64, limit: UInt64)
     case slowCommit(took: UInt64, limit: UInt64)
     case slowApply(entries: Int, through: LogIndex, took: UInt64, limit: UInt64)
     case slowRequest(SlowRequest)
+
+    // Users and roles.
+    case requestRefused(RefusedRequest)
 
     // Other members.
     case peerLost(MemberName, reason: String)
@@ -59,7 +74,7 @@ extension NodeFact {
     package struct Topic: Hashable, Sendable {
         package enum Kind: Sendable {
             case leadership, pause, alarm, membership, compaction, snapshot, slowSync, slowCommit, slowApply,
-                slowRequest, peer, start, note
+                slowRequest, refusal, peer, start, users, plugins, backup, note
         }
 
         package var kind: Kind
@@ -76,13 +91,19 @@ extension NodeFact {
         case .memberAdded(let member, _), .memberPromoted(let member, _), .memberRemoved(let member, _),
             .memberUpdated(let member, _, _):
             Topic(kind: .membership, subject: member.id)
+        case .usersChanged: Topic(kind: .users)
+        case .pluginsProposed, .pluginsDecided: Topic(kind: .plugins)
         case .compacted, .defragmented: Topic(kind: .compaction)
         case .snapshotSent(let member, _, _, _, _): Topic(kind: .snapshot, subject: member.id)
         case .snapshotReceived: Topic(kind: .snapshot)
+        case .backupSaved, .backupFailed: Topic(kind: .backup)
+        case .backupsOfOtherData: Topic(kind: .backup, subject: 1)
         case .slowSync: Topic(kind: .slowSync)
         case .slowCommit: Topic(kind: .slowCommit)
         case .slowApply: Topic(kind: .slowApply)
         case .slowRequest: Topic(kind: .slowRequest)
+        case .requestRefused(let request):
+            Topic(kind: .refusal, subject: UInt64(truncatingIfNeeded: request.user.hashValue))
         case .peerLost(let peer, _), .peerMissing(let peer, _, _), .peerBack(let peer, _):
             Topic(kind: .peer, subject: peer.id)
         case .unfinishedWriteCut, .slowRecovery: Topic(kind: .start)
@@ -175,6 +196,28 @@ package struct SlowRequest: Sendable, Equatable {
     }
 
     package init() {}
+}
+
+/// A request to which its user has no right.
+package struct RefusedRequest: Sendable, Equatable {
+    package var method: String
+    /// Empty if the client is not known.
+    package var user: String
+    /// The first key and the end of the range.
+    package var key: [UInt8]
+    package var rangeEnd: [UInt8]
+    /// What the request would have needed.
+    package var rule: String
+    package var client: String
+
+    package init(method: String, user: String, key: [UInt8], rangeEnd: [UInt8], rule: String, client: String) {
+        self.method = method
+        self.user = user
+        self.key = key
+        self.rangeEnd = rangeEnd
+        self.rule = rule
+        self.client = client
+    }
 }
 
 /// What the replica knows about a proposal that was answered late.

@@ -28,7 +28,11 @@ package enum ReplicaAnswer: Sendable {
     case leaseTimeToLive(LeaseStatus?)
     /// Nil when the lease does not exist.
     case leaseKeys(LeaseKeys?)
-    case leases([Int64])
+    case leaseAccess(isAllowed: Bool)
+    /// Nil when the user has no right to the list.
+    case leases([Int64]?)
+    /// Nil unless this member leads.
+    case nextLeases([EndingLease]?)
     case members([Member])
     case alarms([Alarm])
     /// The members after the change.

@@ -12,7 +12,12 @@ package enum ReplicaInput: Sendable {
     case leaseTimeToLive(Int64, withKeys: Bool, any ReplyWaiter)
     /// The keys of a lease, according to the entries applied on this member.
     case leaseKeys(Int64, atMost: Int, any ReplyWaiter)
-    case leases(any ReplyWaiter)
+    /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
+    case leaseAccess(Int64, user: AuthName, any ReplyWaiter)
+    /// The ids of all leases, for a user or, while authentication is off, for nobody in particular.
+    case leases(for: AuthName?, any ReplyWaiter)
+    /// The leases that end next, as this member knows them.
+    case nextLeases(Int, any ReplyWaiter)
     case members(any ReplyWaiter)
     case alarms(any ReplyWaiter)
     /// The changes take effect together, through a joint configuration, or not at all.

@@ -34,14 +34,7 @@ package struct EntryTag: Sendable, Hashable {
     }
 
     package var bytes: [UInt8] {
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(Self.size)
-        for word in [run, number] {
-            for shift in stride(from: UInt64(0), to: 64, by: 8) {
-                bytes.append(UInt8(truncatingIfNeeded: word >> shift))
-            }
-        }
-        return bytes
+        withUnsafeBytes(of: (run.littleEndian, number.littleEndian)) { [UInt8]($0) }
     }
 }
 

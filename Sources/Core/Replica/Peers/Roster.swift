@@ -3,17 +3,20 @@
 // A member's votes and acknowledgements bind it for ever. A member that has lost its disk has forgotten them and
 // could help to elect a leader that lacks writes it once acknowledged. Every data directory therefore has a random
 // number, its instance, and every member stores the instances of the others on its disk. Members exchange these
-// lists at the handshake, and a peer is on the list before its first message reaches Raft. An entry never changes:
+// lists at the handshake, and a peer is on the list before its first message reaches Raft. An instance never changes:
 // a member that has lost its disk gets a new id.
 
 import KVCodec
 import RaftCore
+import StateMachine
 
 /// The known instances, by member.
 package struct Roster: Equatable, Sendable {
     package struct Entry: Equatable, Sendable {
         package var id: NodeID
         package var instance: UInt64
+        /// The newest command that the member knew when it was last met.
+        package var newestCommand = Command.Kind.newestKnownToAll
     }
 
     /// Most entries; far more than a cluster has members. Removed members are dropped. A longer roster is
@@ -34,6 +37,12 @@ package struct Roster: Equatable, Sendable {
         entries.insert(Entry(id: id, instance: instance), at: position)
     }
 
+    /// Records the newest command that a member on the roster knows.
+    mutating func note(_ id: NodeID, newestCommand: UInt8) {
+        guard let position = entries.firstIndex(where: { $0.id == id }) else { return }
+        entries[position].newestCommand = newestCommand
+    }
+
     /// Removes members. Their ids are never used again.
     mutating func remove(where isGone: (NodeID) -> Bool) { entries.removeAll { isGone($0.id) } }
 
@@ -44,12 +53,14 @@ package struct Roster: Equatable, Sendable {
 }
 
 extension Roster {
-    /// Writes the roster as repeated field `field`: {1 member id, 2 instance}.
+    /// Writes the roster as repeated field `field`: {1 member id, 2 instance, 3 newest command}. Field 3 is absent while
+    /// it says nothing.
     package func encode(into writer: inout ByteWriter, field: UInt32) {
         for entry in entries {
             writer.nested(field) {
                 $0.uint64(1, entry.id)
                 $0.uint64(2, entry.instance)
+                if entry.newestCommand != Command.Kind.newestKnownToAll { $0.uint64(3, UInt64(entry.newestCommand)) }
             }
         }
     }
@@ -64,12 +75,14 @@ extension Roster {
             switch tag.field {
             case 1: entry.id = try reader.uint64(tag)
             case 2: entry.instance = try reader.uint64(tag)
+            case 3: entry.newestCommand = UInt8(clamping: try reader.uint64(tag))
             default: try reader.skip(tag)
             }
         }
         guard entry.id != 0, entry.instance != 0, entries.count < Self.maxEntries, self[entry.id] == nil
         else { return false }
         add(entry.id, entry.instance)
+        note(entry.id, newestCommand: entry.newestCommand)
         return true
     }
 }
@@ -81,8 +94,16 @@ package struct Standing: Equatable, Sendable {
     /// Whether the member is new, holds nothing, and waits for the other members' greetings before it takes part.
     package var isWaiting = false
     package var roster = Roster()
+    /// The number of the newest command that the member knows. Versions before 0.4 do not say.
+    package var newestCommand = Command.Kind.newestKnownToAll
+    /// The log index up to which the member knows the membership; 0 before it has received the log, and for versions
+    /// before 0.4.
+    package var membershipIndex: LogIndex = 0
 
     package init() {}
+
+    /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
+    package func knowsLaterMembership(than other: Standing) -> Bool { membershipIndex > other.membershipIndex }
 
     /// The instance of a data directory. It is derived from the random number in the log, so that older directories
     /// have one too. That number protects the log and cannot be derived from the instance.
@@ -115,6 +136,8 @@ package struct HandshakeRefusal: Equatable, Sendable {
         case otherFolder
         /// They know different data directories for a third member.
         case otherHistory
+        /// The peer's release does not know commands that the cluster uses.
+        case oldRelease
         /// One of them does not take part yet. This is normal.
         case waiting
     }

@@ -3,6 +3,8 @@ import RaftCore
 /// The replica's state for handshakes.
 struct Handshakes {
     var standing: Standing
+    /// The newest command that each peer knows.
+    var newestCommands: [NodeID: UInt8] = [:]
     /// Members that have not greeted this one yet; empty once this member takes part.
     var awaited: [NodeID] = []
     var waitingSince: UInt64

@@ -46,15 +46,11 @@ package struct WaiterQueue {
         index: LogIndex, term: Term, lost: (QueuedProposal) -> Void
     ) -> QueuedProposal? {
         while head < slots.count {
-            guard let front = slots[head] else {
-                head += 1
-                shrink()
-                continue
-            }
-            if front.index > index { return nil }
-            slots[head] = nil
+            if let first = slots[head]?.index, first > index { return nil }
+            let taken = slots[head].take()
             head += 1
             defer { shrink() }
+            guard let front = taken else { continue }
             if front.index == index && front.term == term { return front.proposal }
             lost(front.proposal)
         }

@@ -18,6 +18,7 @@ package enum BackendBucket: Int, CaseIterable, Sendable {
     case membersRemoved
     /// Applied index, term, compaction revisions, and the format version of this backend.
     case meta
+    case plugins
 
     /// The name of the database in the file.
     package var name: String {
@@ -32,6 +33,7 @@ package enum BackendBucket: Int, CaseIterable, Sendable {
         case .members: "members"
         case .membersRemoved: "members_removed"
         case .meta: "meta"
+        case .plugins: "plugins"
         }
     }
 }

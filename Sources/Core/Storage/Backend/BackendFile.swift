@@ -69,6 +69,9 @@ package struct BackendFile {
     let free: Database
     let main: Database
 
+    /// Whether the bytes of a meta page begin like those of an LMDB file.
+    package static func isBackend(_ firstBytes: [UInt8]) -> Bool { PageBytes(bytes: firstBytes).u32(16) == magic }
+
     /// Reads the meta pages.
     ///
     /// - Parameters:

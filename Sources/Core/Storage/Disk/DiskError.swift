@@ -76,8 +76,8 @@ extension DiskError: CustomStringConvertible {
         case .closed:
             return "cannot \(operation.rawValue) \"\(path)\": it was closed"
         case .etcd:
-            return "\"\(path)\" is a data directory of etcd, which has another format. Choose another --data-dir, and "
-                + "copy the keys from the running etcd with \"etcdctl make-mirror\""
+            return "\"\(path)\" is a data directory of etcd, which has another format. \"moonraft snapshot restore\" "
+                + "makes one of Moonraft from it"
         case .incomplete:
             return "data directory \"\(path)\" is incomplete: a restore into it was interrupted; remove it and "
                 + "restore again"

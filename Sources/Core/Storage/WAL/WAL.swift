@@ -11,6 +11,8 @@
 /// One thread at a time may use the log. After a failed disk operation every later call throws `.poisoned`. The
 /// process must then stop, because the contents of the disk are unknown.
 package final class WAL {
+    package static let formatVersion = WALFormat.version
+
     package let directory: String
     package let configuration: WALConfiguration
     package let metadata: WALMetadata

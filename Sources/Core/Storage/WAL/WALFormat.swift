@@ -52,7 +52,7 @@ enum WALFormat {
     static let spareName = "next.tmp"
 
     static func segmentName(sequence: UInt64, firstIndex: UInt64) -> String {
-        "\(Hex.sortable(sequence))-\(Hex.sortable(firstIndex)).wal"
+        "\(SortableNumber.text(sequence))-\(SortableNumber.text(firstIndex)).wal"
     }
 
     /// Nil when this is not the name of a segment.

@@ -10,10 +10,14 @@ extension WAL {
         return file
     }
 
+    /// Linux caches a file in pieces as large as the writes that filled it, and ext4 walks through a whole piece at each
+    /// later write and sync.
+    private static let zeroWriteBytes: UInt64 = 32 << 10
+
     static func writeZeros(
         _ file: DiskFile, from start: UInt64, count: UInt64, disk: any Disk
     ) throws(DiskError) {
-        let zeros = [UInt8](repeating: 0, count: Int(min(count, UInt64(preparationStepBytes))))
+        let zeros = [UInt8](repeating: 0, count: Int(min(count, zeroWriteBytes)))
         var left = count
         while left > 0 {
             let part = min(left, UInt64(zeros.count))

@@ -1,0 +1,54 @@
+import Storage
+
+/// The part of a file that is in memory. It grows to the largest piece that was asked for. Used by one thread.
+package final class FileWindow {
+    private let source: any ByteSource
+    private var memory: UnsafeMutableRawBufferPointer
+    private var offset: UInt64 = 0
+    private var count = 0
+
+    private let leastBytes: Int
+
+    /// - Parameter leastBytes: read at a time if the piece is smaller. The pages of a tree are all over the file, so
+    ///   more than a page would be wasted.
+    package init(_ source: any ByteSource, leastBytes: Int = 4 << 10) {
+        self.source = source
+        self.leastBytes = leastBytes
+        memory = .allocate(byteCount: leastBytes, alignment: 16)
+    }
+
+    deinit { memory.deallocate() }
+
+    /// Bytes of the file, valid until the next call.
+    ///
+    /// - Parameter place: names the part of the file in a fault.
+    package func bytes(
+        at start: UInt64, count wanted: Int, _ place: @autoclosure () -> String
+    ) throws(BackendFileFault) -> UnsafeRawBufferPointer {
+        let size = source.byteCount
+        guard wanted >= 0, start <= size, UInt64(wanted) <= size - start else {
+            throw BackendFileFault(place(), "lies beyond the end of the file")
+        }
+        if start < offset || start - offset > UInt64(count) || wanted > count - Int(start - offset) {
+            try load(from: start, wanted, place())
+        }
+        let first = Int(start - offset)
+        return UnsafeRawBufferPointer(rebasing: memory[first..<(first + wanted)])
+    }
+
+    private func load(from start: UInt64, _ wanted: Int, _ place: String) throws(BackendFileFault) {
+        if memory.count < wanted {
+            memory.deallocate()
+            memory = .allocate(byteCount: wanted, alignment: 16)
+        }
+        let length = Int(min(UInt64(max(wanted, leastBytes)), source.byteCount - start))
+        offset = start
+        count = 0
+        do throws(DiskError) {
+            try source.read(at: start, into: UnsafeMutableRawBufferPointer(rebasing: memory[..<length]))
+        } catch {
+            throw BackendFileFault(place, "\(error)")
+        }
+        count = length
+    }
+}

@@ -1,0 +1,48 @@
+// The leader's part in an activation of plugins: it ends the activation when all members have answered. A member that
+// cannot be reached does not hold it up, and loads the set when it returns.
+
+import RaftCore
+import StateMachine
+
+/// The activation that this member last saw under way. A new leader begins to count anew.
+struct ActivationWatch {
+    let id: UInt64
+    let since: UInt64
+    /// When the leader last proposed to end it. The proposal may be lost.
+    var endedAt: UInt64?
+}
+
+extension Replica {
+    /// Runs at each tick of a leader.
+    func watchActivation(_ now: UInt64) {
+        guard let pending = machine.plugins.pending else { return activation = nil }
+        if activation?.id != pending.id { activation = ActivationWatch(id: pending.id, since: now) }
+        guard let watch = activation, watch.endedAt.map({ now &- $0 >= configuration.electionNanoseconds }) ?? true
+        else { return }
+        let silent = machine.members.map(\.id).filter { !pending.agreed.contains($0) }
+        let absent = silent.filter { !isPresent($0, now) }
+        let waited = now &- watch.since
+        // A new leader has not heard from everybody yet.
+        let isSettled = silent.isEmpty || waited >= 2 &* configuration.electionNanoseconds
+        if isSettled, silent == absent {
+            proposeOwn(Command.pluginConclude(pending.id, absent: absent), now: now)
+        } else if waited >= configuration.activationTimeoutMilliseconds &* 1_000_000,
+            let late = silent.first(where: { !absent.contains($0) })
+        {
+            let limit = configuration.activationTimeoutMilliseconds / 1000
+            proposeOwn(
+                Command.pluginConclude(
+                    pending.id, absent: [], member: late, refusal: "no answer within \(limit) seconds"),
+                now: now)
+        } else {
+            return
+        }
+        activation?.endedAt = now
+    }
+
+    private func isPresent(_ id: NodeID, _ now: UInt64) -> Bool {
+        if id == raft.id { return true }
+        guard !unreachable.contains(id), let heard = heard(id) else { return false }
+        return now &- min(now, heard) < 2 &* configuration.electionNanoseconds
+    }
+}

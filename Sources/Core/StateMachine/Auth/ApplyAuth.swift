@@ -1,0 +1,111 @@
+// Users and roles in the state machine: who may do what when a command is applied, and the commands that change it.
+
+import KVCodec
+
+/// A user whose command is applied, or who asks about a lease.
+struct Requester {
+    let name: AuthName
+    let rights: UserRights
+}
+
+extension StateMachine {
+    /// Refuses a client's command while authentication is on if its caller has no right to it. Commands of members
+    /// and plugins always pass.
+    ///
+    /// The rights are only checked again if users or roles have changed since the caller was checked. Leases are
+    /// always judged here, because their keys change with every entry.
+    ///
+    /// - Returns: the caller, to judge leases by; nil when nothing needs to be judged.
+    /// - Throws: `userNameEmpty` without a caller, `sessionEnded`, `permissionDenied`.
+    func admit(_ command: Command.Parts) throws(ApplyError) -> Requester? {
+        guard auth.isEnabled, command.origin == .client, command.kind.neededRight != .none else { return nil }
+        if command.caller.isEmpty { throw .userNameEmpty }
+        let caller = try Caller(command.caller)
+        if caller.user.isEmpty { throw .userNameEmpty }
+        guard let user = auth.users[caller.user], let rights = auth.rights(of: caller.user) else {
+            throw .permissionDenied
+        }
+        // The member that proposed it did not know yet that the session had ended.
+        if caller.revision < user.sessionsSince { throw .sessionEnded }
+        if caller.revision != auth.revision { try rights.check(command.kind, command.body) }
+        return Requester(name: caller.user, rights: rights)
+    }
+
+    // MARK: Leases
+
+    /// Whether a user may add keys to a lease, revoke it, renew it, and list its keys: root, the user to whom it was
+    /// granted, and everyone who may write all its keys. A lease that does not exist is free for everyone, because
+    /// the request itself then gives the right error.
+    package func mayUse(lease id: Int64, by user: AuthName) -> Bool {
+        guard auth.isEnabled else { return true }
+        guard let rights = auth.rights(of: user) else { return false }
+        return mayUse(id, Requester(name: user, rights: rights))
+    }
+
+    private func mayUse(_ id: Int64, _ requester: Requester) -> Bool {
+        if id == 0 || requester.rights.isRoot { return true }
+        guard let lease = lessor.lease(id), lease.owner != requester.name else { return true }
+        if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester.name {
+            return true
+        }
+        let mayWriteAll = lease.keys.allSatisfy { key in
+            key.bytes.withUnsafeBytes { requester.rights.allows(.write, key: $0) }
+        }
+        if mayWriteAll { lease.writer = (requester.name, auth.revision) }
+        return mayWriteAll
+    }
+
+    /// Checks the lease of a revocation.
+    ///
+    /// - Throws: `permissionDenied`.
+    func checkLease(_ id: Int64, _ requester: Requester?) throws(ApplyError) {
+        if let requester, !mayUse(id, requester) { throw .permissionDenied }
+    }
+
+    /// Checks the lease to which a put adds its key.
+    ///
+    /// - Throws: `permissionDenied`.
+    @inline(__always)
+    func checkLease(of put: PutRequestView, _ requester: Requester?) throws(ApplyError) {
+        if put.lease == 0 || !auth.isEnabled { return }
+        try checkLease(put.lease, requester)
+        // The new key may be one that the other user may not write.
+        if let lease = lessor.lease(put.lease), lease.writer?.user != requester?.name { lease.writer = nil }
+    }
+
+    /// Checks the leases of all puts, whichever branch will run.
+    ///
+    /// - Throws: `permissionDenied`.
+    func checkLeases(_ txn: TxnRequestView, _ requester: Requester?) throws(ApplyError) {
+        if !auth.isEnabled { return }
+        for operations in [txn.success, txn.failure] {
+            for operation in operations {
+                switch operation {
+                case .put(let put): try checkLease(of: put, requester)
+                case .txn(let nested): try checkLeases(nested, requester)
+                case .range, .deleteRange, .none: break
+                }
+            }
+        }
+    }
+
+    // MARK: Commands
+
+    func applyAuth(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+        let change = try auth.apply(kind, body)
+        // A new user of the same name is somebody else.
+        if let change, kind == .userDelete { lessor.disown(change.name) }
+        return ApplyResult(
+            revision: store.currentRevision,
+            effect: change.map(ApplyEffect.authChanged) ?? .none)
+    }
+
+    /// The reply is AuthenticateResponse {2 token}.
+    func applyAuthenticate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
+        let (user, token) = try auth.authenticate(body)
+        var reply = ByteWriter(capacity: 64)
+        reply.string(2, token)
+        return ApplyResult(
+            revision: store.currentRevision, body: reply.bytes, effect: .authenticated(user: user, token: token))
+    }
+}

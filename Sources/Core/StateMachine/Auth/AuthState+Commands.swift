@@ -1,0 +1,160 @@
+// The rules for changing users and roles, with etcd's errors (server/auth/store.go).
+
+import KVCodec
+
+extension AuthState {
+    /// The longest name of a user or role in bytes. The backend takes no longer keys.
+    package static let maximumNameBytes = 511
+
+    /// Carries out a command that changes users and roles. An error changes nothing.
+    ///
+    /// - Returns: nil when the command asks for what is already so.
+    mutating func apply(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> AuthChange? {
+        let request = try AuthRequest(kind, body)
+        if try !change(kind, request) { return nil }
+        if kind != .authEnable { revision += 1 }
+        return AuthChange(kind: kind, name: request.name, role: request.role)
+    }
+
+    /// - Returns: whether anything has changed.
+    private mutating func change(_ kind: Command.Kind, _ request: AuthRequest) throws(ApplyError) -> Bool {
+        switch kind {
+        case .authEnable: return try enable()
+        case .authDisable:
+            if !isEnabled { return false }
+            isEnabled = false
+        case .userAdd: try addUser(request)
+        case .userDelete:
+            if isEnabled && request.name == Self.root { throw .invalidAuthManagement }
+            removeUser(try user(request.name).name)
+        case .userChangePassword:
+            var user = try user(request.name)
+            // A user without a password never gets one.
+            if user.hasPassword {
+                if request.passwordHash.isEmpty { throw .malformed }
+                user.passwordHash = request.passwordHash
+            }
+            user.sessionsSince = revision + 1
+            set(user)
+        case .userGrantRole:
+            var user = try user(request.name)
+            // The role `root` needs no record.
+            if request.role != Self.root { _ = try role(request.role) }
+            if user.roles.contains(request.role) { return false }
+            user.roles.append(request.role)
+            user.roles.sort()
+            set(user)
+        case .userRevokeRole:
+            if isEnabled && request.name == Self.root && request.role == Self.root { throw .invalidAuthManagement }
+            var user = try user(request.name)
+            guard let index = user.roles.firstIndex(of: request.role) else { throw .roleNotGranted }
+            user.roles.remove(at: index)
+            set(user)
+        case .roleAdd:
+            if request.name.isEmpty { throw .roleNameEmpty }
+            if request.name.text.utf8.count > Self.maximumNameBytes { throw .nameTooLong }
+            if roles[request.name] != nil { throw .roleExists }
+            set(AuthRole(name: request.name))
+        case .roleDelete:
+            if isEnabled && request.name == Self.root { throw .invalidAuthManagement }
+            removeRole(try role(request.name).name)
+        case .roleGrantPermission: try grant(request)
+        case .roleRevokePermission:
+            var role = try role(request.name)
+            let index = role.permissions.firstIndex { $0.key == request.key && $0.rangeEnd == request.rangeEnd }
+            guard let index else { throw .permissionNotGranted }
+            role.permissions.remove(at: index)
+            set(role)
+        default: throw .unknownCommand
+        }
+        return true
+    }
+
+    private mutating func enable() throws(ApplyError) -> Bool {
+        if isEnabled { return false }
+        guard let user = users[Self.root] else { throw .rootUserMissing }
+        if !user.isRoot { throw .rootRoleMissing }
+        isEnabled = true
+        return true
+    }
+
+    private mutating func addUser(_ request: AuthRequest) throws(ApplyError) {
+        if request.name.isEmpty { throw .userNameEmpty }
+        if request.name.text.utf8.count > Self.maximumNameBytes { throw .nameTooLong }
+        if users[request.name] != nil { throw .userExists }
+        if request.passwordHash.isEmpty != request.hasNoPassword { throw .malformed }
+        var user = AuthUser(name: request.name, passwordHash: request.passwordHash)
+        user.sessionsSince = revision + 1
+        set(user)
+    }
+
+    /// A permission for the same range is replaced.
+    private mutating func grant(_ request: AuthRequest) throws(ApplyError) {
+        guard let permission = request.permission else { throw .permissionNotGiven }
+        if !permission.isValid { throw .invalidAuthManagement }
+        var role = try role(request.name)
+        role.permissions.removeAll { $0.key == permission.key && $0.rangeEnd == permission.rangeEnd }
+        let index = role.permissions.firstIndex(where: permission.precedes) ?? role.permissions.endIndex
+        role.permissions.insert(permission, at: index)
+        set(role)
+    }
+
+    private func user(_ name: AuthName) throws(ApplyError) -> AuthUser {
+        guard let user = users[name] else { throw .userNotFound }
+        return user
+    }
+
+    private func role(_ name: AuthName) throws(ApplyError) -> AuthRole {
+        guard let role = roles[name] else { throw .roleNotFound }
+        return role
+    }
+
+    /// Checks that a user may get a token. The member that proposes it has checked the password at auth revision
+    /// `checkedAt`.
+    ///
+    /// - Returns: the user and the token.
+    func authenticate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> (user: AuthName, token: String) {
+        let request = try AuthRequest(.authenticate, body)
+        if !isEnabled { throw .authNotEnabled }
+        guard let user = users[request.name], user.hasPassword else { throw .authenticationFailed }
+        if request.checkedAt < user.sessionsSince { throw .authRevisionOld }
+        if request.token.isEmpty { throw .malformed }
+        return (user.name, request.token)
+    }
+}
+
+/// The fields of all messages about users and roles. `Command` lists their numbers.
+private struct AuthRequest {
+    /// The user, or the role if the message is about a role.
+    var name: AuthName = ""
+    /// The role to grant or revoke.
+    var role: AuthName = ""
+    var passwordHash = ""
+    var hasNoPassword = false
+    var permission: AuthPermission?
+    var key: [UInt8] = []
+    var rangeEnd: [UInt8] = []
+    var token = ""
+    var checkedAt: UInt64 = 0
+
+    init(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) {
+        try readFields(body) { (reader, tag) throws(DecodeError) in
+            switch (kind, tag.field) {
+            case (_, 1): name = AuthName(try reader.text(tag))
+            case (.userGrantRole, 2), (.userRevokeRole, 2): role = AuthName(try reader.text(tag))
+            case (.userAdd, 3):
+                guard let options = try? NumberFields(try reader.slice(tag)) else { throw .truncated }
+                hasNoPassword = options[1] != 0
+            case (.userAdd, 4), (.userChangePassword, 3): passwordHash = try reader.text(tag)
+            case (.roleGrantPermission, 2):
+                guard let permission = try? AuthPermission(try reader.slice(tag)) else { throw .truncated }
+                self.permission = permission
+            case (.roleRevokePermission, 2): key = try reader.slice(tag).array
+            case (.roleRevokePermission, 3): rangeEnd = try reader.slice(tag).array
+            case (.authenticate, 3): token = try reader.text(tag)
+            case (.authenticate, 4): checkedAt = try reader.uint64(tag)
+            default: try reader.skip(tag)
+            }
+        }
+    }
+}

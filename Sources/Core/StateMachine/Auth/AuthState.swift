@@ -1,0 +1,67 @@
+// Users and roles. The rules and their errors are etcd's (server/auth/store.go). The state only changes when commands
+// are applied, so all members have the same.
+
+import KVCodec
+
+/// All users and roles, and whether requests are checked against them. An immutable copy can be read on any thread.
+package struct AuthState: Sendable, Equatable {
+    /// The name of the user and the role that administrate the cluster.
+    package static let root = AuthRole.root
+
+    /// Whether requests need a user with the right to make them.
+    package internal(set) var isEnabled = false
+    /// etcd's auth revision. Grows with every change of users and roles and when authentication is switched off, not
+    /// when it is switched on.
+    package internal(set) var revision: UInt64 = 1
+    package private(set) var users: [AuthName: AuthUser] = [:]
+    package private(set) var roles: [AuthName: AuthRole] = [:]
+    /// The rights that follow from `users` and `roles`.
+    private var rightsByUser: [AuthName: UserRights] = [:]
+
+    package init() {}
+
+    /// The revision while authentication is on, else 0. It differs between any two states that requests are checked
+    /// against.
+    package var activeRevision: UInt64 { isEnabled ? revision : 0 }
+
+    /// Nil when there is no such user.
+    package func rights(of user: AuthName) -> UserRights? { rightsByUser[user] }
+
+    package var sortedUsers: [AuthUser] { users.values.sorted { $0.name < $1.name } }
+    package var sortedRoles: [AuthRole] { roles.values.sorted { $0.name < $1.name } }
+
+    /// The permissions that a role shows. The role `root` always shows all keys.
+    package func permissions(ofRole name: AuthName) -> [AuthPermission]? {
+        guard let role = roles[name] else { return nil }
+        return name == Self.root ? [AuthPermission(.readWrite, key: [], rangeEnd: [0])] : role.permissions
+    }
+
+    // MARK: Records
+
+    /// Adds or replaces a user.
+    mutating func set(_ user: AuthUser) {
+        users[user.name] = user
+        rightsByUser[user.name] = UserRights(
+            isRoot: user.isRoot, permissions: user.roles.flatMap { roles[$0]?.permissions ?? [] })
+    }
+
+    mutating func removeUser(_ name: AuthName) {
+        users[name] = nil
+        rightsByUser[name] = nil
+    }
+
+    /// Adds or replaces a role, with its effect on the users who have it.
+    mutating func set(_ role: AuthRole) {
+        roles[role.name] = role
+        for user in users.values where user.roles.contains(role.name) { set(user) }
+    }
+
+    /// Removes a role, also from all users.
+    mutating func removeRole(_ name: AuthName) {
+        roles[name] = nil
+        for var user in users.values where user.roles.contains(name) {
+            user.roles.removeAll { $0 == name }
+            set(user)
+        }
+    }
+}

@@ -1,0 +1,60 @@
+// Who asks for a command. While authentication is on, the member that proposes a client's command writes the user into
+// the log entry, with the auth revision at which it checked the user's rights. If users and roles are still the same
+// when the entry is applied, that check counts; otherwise every member checks again.
+//
+//   varint   the auth revision
+//   varint   the length of the name
+//   bytes    the name of the user
+
+import KVCodec
+
+/// The user who asks for a command.
+package struct Caller: Hashable, Sendable {
+    package var user: AuthName
+    /// The auth revision at which the user's rights were checked.
+    package var revision: UInt64
+
+    package init(user: AuthName, revision: UInt64) {
+        self.user = user
+        self.revision = revision
+    }
+
+    var encodedSize: Int {
+        let length = user.text.utf8.count
+        return varintSize(revision) + varintSize(UInt64(length)) + length
+    }
+
+    func write(to entry: inout RawCursor) {
+        entry.varint(revision)
+        entry.varint(UInt64(user.text.utf8.count))
+        for byte in user.text.utf8 { entry.byte(byte) }
+    }
+
+    /// The size of the caller at the start of `bytes`.
+    ///
+    /// - Throws: `unknownCommand` when it is incomplete.
+    @usableFromInline static func size(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> Int {
+        var reader = ProtoReader(bytes)
+        do throws(DecodeError) {
+            _ = try reader.varint()
+            let name = try reader.slice(ProtoTag(field: 0, wireType: 2))
+            guard let end = name.baseAddress, let start = bytes.baseAddress else { throw .truncated }
+            return end - start + name.count
+        } catch {
+            throw .unknownCommand
+        }
+    }
+
+    /// Reads a caller.
+    ///
+    /// - Throws: `unknownCommand`.
+    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+        var reader = ProtoReader(bytes)
+        do throws(DecodeError) {
+            revision = try reader.varint()
+            user = AuthName(try reader.text(ProtoTag(field: 0, wireType: 2)))
+        } catch {
+            throw .unknownCommand
+        }
+    }
+}

@@ -1,0 +1,45 @@
+// Records whose bytes differ between our buckets and those of etcd's database. All others are equal.
+
+import KVCodec
+
+package enum EtcdRecords {
+    /// A lease for etcd, which has no lease clock: the remaining time is counted at this moment.
+    ///
+    /// - Parameter clock: the value of `leaseClock`.
+    /// - Returns: nil when the record is malformed.
+    package static func lease(_ record: UnsafeRawBufferPointer, clock: Int64) -> [UInt8]? {
+        guard let lease = try? LeaseRecord(record) else { return nil }
+        var remaining = lease.remainingSeconds
+        if remaining > 0, let begin = lease.checkpointedAt {
+            // Rounded up, because a lease must not end early. 0 would mean the full time.
+            remaining = max(1, remaining - max(0, clock - begin) / 1000)
+        }
+        var writer = ByteWriter(capacity: 32)
+        writer.int64(1, lease.id)
+        writer.int64(2, lease.ttlSeconds)
+        writer.int64(3, remaining)
+        // etcd has no field 5 and passes over it.
+        writer.string(5, lease.owner.text)
+        return writer.bytes
+    }
+
+    /// A user of etcd with the roles in our order, which is etcd's too, but etcd does not check what it reads.
+    package static func user(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard var user = try? AuthUser(record) else { return nil }
+        user.roles = Set(user.roles).sorted()
+        return encoded { user.encode(into: &$0) }
+    }
+
+    /// A role of etcd with its permissions in our order. etcd sorts them by key only.
+    package static func role(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard var role = try? AuthRole(record) else { return nil }
+        role.permissions.sort { $0.precedes($1) }
+        return encoded { role.encode(into: &$0) }
+    }
+
+    private static func encoded(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
+        var writer = ByteWriter(capacity: 128)
+        write(&writer)
+        return writer.bytes
+    }
+}

@@ -1,0 +1,156 @@
+// Data moves in from a running etcd. The cluster must be empty at the beginning, and serves no clients until the end. So
+// it never holds anything that etcd does not have, and nobody can read what etcd would refuse. `moonctl migrate` sends
+// the steps: users and roles come before the records, and from then on only a user with role root can send more.
+
+import KVCodec
+import MVCC
+
+extension StateMachine {
+    /// - Throws: changes nothing then.
+    func applyImport(_ body: UnsafeRawBufferPointer, now: LeaseTime) throws(ApplyError) -> ApplyResult {
+        let step = try ImportStep(body)
+        if step.action == .ask { return importResult() }
+        if step.action == .begin {
+            try begin(step)
+            return importResult()
+        }
+        guard let state = importing, state.source == step.source else { throw .notImporting }
+        guard state.run == step.run else { throw .importTakenOver }
+        switch step.action {
+        case .ask, .begin: return importResult()
+        case .records: return try take(step, state)
+        case .accounts:
+            try takeAccounts(step)
+            return importResult(.usersImported)
+        case .leases:
+            try takeLeases(step)
+            return importResult()
+        case .compact: return try compactImported(step.revision)
+        case .finish:
+            finishImport(now: now)
+            return importResult(.importEnded)
+        }
+    }
+
+    /// The position, for the sender.
+    private func importResult(_ effect: ApplyEffect = .none) -> ApplyResult {
+        var reply = ByteWriter(capacity: 32)
+        if let importing {
+            reply.int64(2, importing.last.main)
+            reply.int64(3, importing.last.sub)
+            reply.uint64(4, importing.source)
+            reply.int64(5, Int64(store.liveKeyCount))
+        }
+        return ApplyResult(revision: store.currentRevision, body: reply.bytes, effect: effect)
+    }
+
+    private func begin(_ step: ImportStep) throws(ApplyError) {
+        guard step.source != 0, step.run != 0 else { throw .malformed }
+        if let state = importing {
+            // The sender goes on after a break, or another one takes its place.
+            guard state.source == step.source else { throw .importing }
+            importing?.run = step.run
+            return
+        }
+        let isEmpty =
+            store.currentRevision == 1 && store.compactRevision <= 0 && lessor.count == 0 && !auth.isEnabled
+            && auth.users.isEmpty && auth.roles.isEmpty
+        guard isEmpty else { throw step.source == importedFrom ? .importOver : .notEmpty }
+        newestCommand = max(newestCommand, Command.Kind.importData.rawValue)
+        importing = ImportState(source: step.source, run: step.run, last: Revision(main: 1, sub: 0))
+        store.seal(true)
+    }
+
+    // MARK: Records
+
+    private func take(_ step: ImportStep, _ state: ImportState) throws(ApplyError) -> ApplyResult {
+        if step.previous > state.last { throw .importGap }
+        var records: [ImportRecord] = []
+        records.reserveCapacity(step.records.count)
+        var last = state.last
+        for pair in step.records {
+            let record = try ImportRecord(pair)
+            if record.revision <= state.last { continue }
+            guard record.revision > last else { throw .malformed }
+            last = record.revision
+            records.append(record)
+        }
+        var bytes = 0
+        for record in records {
+            store.adopt(record.revision, isTombstone: record.isTombstone, record.view, record: record.bytes)
+            bytes += record.bytes.count
+        }
+        if step.revision > last.main, step.revision <= Int64.max / 2 {
+            // etcd has compacted its newest records, so there is nothing at these revisions.
+            store.adoptRevision(step.revision)
+            last = Revision(main: step.revision, sub: 0)
+        }
+        importing?.last = last
+        return importResult(.imported(bytes: bytes))
+    }
+
+    /// etcd has compacted its history. Ours must be equal to it.
+    private func compactImported(_ revision: Int64) throws(ApplyError) -> ApplyResult {
+        if revision <= store.compactRevision { return importResult() }
+        do throws(MVCCError) {
+            try store.compact(to: revision)
+        } catch {
+            throw ApplyError(error)
+        }
+        return importResult(.compactionStarted(revision: revision, physical: false))
+    }
+
+    // MARK: Users, roles and leases
+
+    /// Thousands of users need several steps. Only the last one can switch authentication on, because the sender's user
+    /// may not be there earlier.
+    private func takeAccounts(_ step: ImportStep) throws(ApplyError) {
+        var accounts = step.isFirst ? AuthState() : auth
+        for account in step.accounts { try take(account, &accounts) }
+        accounts.isEnabled = step.enablesAuth
+        auth = accounts
+    }
+
+    private func takeLeases(_ step: ImportStep) throws(ApplyError) {
+        var leases: [LeaseRecord] = []
+        for lease in step.leases { leases.append(try LeaseRecord(lease)) }
+        if step.isFirst { for lease in lessor.sortedByID { lessor.remove(lease.id) } }
+        for lease in leases { lessor.adopt(lease) }
+    }
+
+    private func take(_ account: UnsafeRawBufferPointer, _ accounts: inout AuthState) throws(ApplyError) {
+        var parts = [UnsafeRawBufferPointer](repeating: .init(start: nil, count: 0), count: 3)
+        try readFields(account) { (reader, tag) throws(DecodeError) in
+            if (1...3).contains(tag.field) {
+                parts[Int(tag.field) - 1] = try reader.slice(tag)
+            } else {
+                try reader.skip(tag)
+            }
+        }
+        switch StateBucket(rawValue: String(decoding: parts[0], as: UTF8.self)) {
+        case .auth: guard accounts.read(parts[1], parts[2]) else { throw .malformed }
+        case .authRoles:
+            var role = try AuthRole(parts[2])
+            role.permissions.sort { $0.precedes($1) }
+            guard role.permissions.allSatisfy(\.isValid) else { throw .malformed }
+            accounts.set(role)
+        case .authUsers:
+            var user = try AuthUser(parts[2])
+            user.roles = Set(user.roles).sorted()
+            accounts.set(user)
+        default: throw .malformed
+        }
+    }
+
+    /// The cluster belongs to its clients from here on.
+    private func finishImport(now: LeaseTime) {
+        importedFrom = importing?.source ?? 0
+        importing = nil
+        store.seal(false)
+        store.forEachLiveKey { key, metadata in
+            if metadata.lease != 0 { lessor.attach(key, to: metadata.lease) }
+        }
+        // The time of the leases begins now, with what was left of it in etcd.
+        if lessor.isPrimary { lessor.promote(now: now, extendMilliseconds: 0) }
+    }
+}

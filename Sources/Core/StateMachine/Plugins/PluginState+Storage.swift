@@ -1,0 +1,110 @@
+// The cluster's plugins in the backend. Bucket `plugins`:
+//
+//   key                        value
+//   numbers                    `PluginState.encodeNumbers`
+//   set/NUMBER                 moonraftpb.PluginSet; 16 hexadecimal digits
+//   piece/DIGEST/INDEX/COUNT   {1 order, 2 data}; two hexadecimal digits each
+
+import KVCodec
+
+extension PluginState {
+    private static let numbersKey = "numbers"
+    private static let setPrefix = "set/"
+    private static let piecePrefix = "piece/"
+
+    /// The changes of the backend that lead from `old` to this state, in key order.
+    func changes(since old: PluginState) -> [BucketChange] {
+        if old.changes == changes { return [] }
+        var written: [BucketChange] = []
+        func add(_ key: String, _ write: ((inout ByteWriter) -> Void)?) {
+            let value = write.map { write in
+                var writer = ByteWriter(capacity: 128)
+                write(&writer)
+                return writer.bytes
+            }
+            written.append(BucketChange(bucket: .plugins, key: [UInt8](key.utf8), value: value))
+        }
+        add(Self.numbersKey, encodeNumbers)
+        for digest in Set(old.packages.keys).union(packages.keys).sorted() {
+            let (was, now) = (old.packages[digest], packages[digest])
+            // With the same order it is the same upload, to which pieces were added.
+            let known = was.map { Self.keys(of: $0, digest) } ?? [:]
+            let wanted = now.map { Self.keys(of: $0, digest) } ?? [:]
+            for key in Set(known.keys).union(wanted.keys).sorted() {
+                guard let now, let index = wanted[key], let piece = now.pieces[index] else {
+                    add(key, nil)
+                    continue
+                }
+                if was?.order == now.order, known[key] != nil { continue }
+                add(key) {
+                    $0.uint64(1, now.order)
+                    $0.data(2, piece)
+                }
+            }
+        }
+        for number in Set(old.sets.keys).union(sets.keys).sorted() where old.sets[number] != sets[number] {
+            add(Self.setPrefix + Self.hex(number, 16), sets[number].map { set in { set.encode(into: &$0) } })
+        }
+        return written
+    }
+
+    /// The keys of the pieces that have arrived, with their indexes.
+    private static func keys(of package: StoredPackage, _ digest: String) -> [String: Int] {
+        var keys: [String: Int] = [:]
+        for (index, piece) in package.pieces.enumerated() where piece != nil {
+            keys["\(piecePrefix)\(digest)/\(hex(UInt64(index), 2))/\(hex(UInt64(package.pieces.count), 2))"] = index
+        }
+        return keys
+    }
+
+    private static func hex(_ number: UInt64, _ width: Int) -> String {
+        let digits = String(number, radix: 16)
+        return String(repeating: "0", count: max(0, width - digits.count)) + digits
+    }
+
+    /// Takes one pair of bucket `plugins`. Ignores unknown keys.
+    ///
+    /// - Returns: false when the pair is malformed.
+    mutating func read(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
+        let name = String(decoding: key, as: UTF8.self)
+        if name == Self.numbersKey { return (try? restore(value)) != nil }
+        if name.hasPrefix(Self.setPrefix) {
+            guard let set = try? PluginSetRecord(value), name == Self.setPrefix + Self.hex(set.number, 16) else {
+                return false
+            }
+            restore(set)
+        } else if name.hasPrefix(Self.piecePrefix) {
+            let parts = name.dropFirst(Self.piecePrefix.count).split(separator: "/")
+            guard parts.count == 3, let index = Int(parts[1], radix: 16), let count = Int(parts[2], radix: 16),
+                (1...Self.maximumPieces).contains(count), (0..<count).contains(index)
+            else { return false }
+            var order: UInt64 = 0
+            var data: [UInt8] = []
+            let isSound: Void? = try? readFields(value) { (reader, tag) throws(DecodeError) in
+                switch tag.field {
+                case 1: order = try reader.uint64(tag)
+                case 2: data = try reader.slice(tag).array
+                default: try reader.skip(tag)
+                }
+            }
+            guard isSound != nil else { return false }
+            let digest = String(parts[0])
+            var package =
+                packages[digest] ?? StoredPackage(pieces: Array(repeating: nil, count: count), order: order)
+            guard package.pieces.count == count, package.order == order else { return false }
+            package.pieces[index] = data
+            restore(package, digest: digest)
+        }
+        return true
+    }
+
+    /// Everything, for the hash of the state.
+    func encode(into writer: inout ByteWriter) {
+        writer.nested(1) { encodeNumbers(into: &$0) }
+        for set in sortedSets { writer.nested(2) { set.encode(into: &$0) } }
+        for digest in packages.keys.sorted() {
+            writer.string(3, digest)
+            for piece in packages[digest]?.pieces ?? [] { writer.message(4, piece ?? []) }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+// What plugins require for a command. Each member checks it when it applies the command, against the same state as all
+// others, so no write of another client can come in between. If a requirement is not met, the command changes nothing.
+//
+// An entry has its requirements between the caller and the body (Command.swift), as a message:
+//
+//   Requirements  1 requirements*
+//   Requirement   1 is_advisory, 2 alternatives*, of which one must hold
+//   Condition     1 kind, 2 key, 3 range_end, 4 limit, 5 operand
+//
+// The texts for clients are not in the log. The result says which requirements failed, and the member that proposed the
+// command knows what to tell its client.
+
+import KVCodec
+
+/// One thing that a plugin requires for a command.
+package struct Requirement: Equatable, Sendable {
+    /// One of these must hold.
+    package var alternatives: [Condition]
+    /// Whether the command is applied in any case, and a failure only reported.
+    package var isAdvisory: Bool
+
+    package init(_ alternatives: [Condition], isAdvisory: Bool = false) {
+        self.alternatives = alternatives
+        self.isAdvisory = isAdvisory
+    }
+
+    /// Most requirements of one command.
+    package static let maximumCount = 256
+    /// Most bytes of the requirements of one command. An entry may be larger than a request by this much.
+    package static let maximumBytes = 64 << 10
+
+    package static func encode(_ requirements: [Requirement]) -> [UInt8] {
+        var writer = ByteWriter(capacity: 64 * requirements.count)
+        for requirement in requirements {
+            writer.nested(1) { writer in
+                writer.bool(1, requirement.isAdvisory)
+                for condition in requirement.alternatives { writer.nested(2) { condition.encode(into: &$0) } }
+            }
+        }
+        return writer.bytes
+    }
+}
+
+/// A condition on the keys of a range. Ranges have the form of requests (`KeyRange`).
+package struct Condition: Equatable, Sendable {
+    package enum Kind: Int64, Sendable {
+        /// An etcd compare holds before the command. On a range it must hold for every key.
+        case compare = 1
+        /// The range has at least one key before the command.
+        case present = 2
+        /// The range has no key before the command.
+        case absent = 3
+        /// The command does not raise the number of keys above the limit.
+        case keysAtMost = 4
+        /// The command does not lower the number of keys below the limit.
+        case keysAtLeast = 5
+        /// The command does not raise the bytes of keys and values above the limit.
+        case bytesAtMost = 6
+        /// The command deletes at most this many keys of the range.
+        case deletesAtMost = 7
+        /// The key in `operand` exists before the command, and no key of the range was created earlier. It holds the lock
+        /// whose queue the range is.
+        case oldest = 8
+        /// Each key of the range that the command puts has a lease, which was granted for at most this many seconds.
+        case leaseAtMost = 9
+    }
+
+    package var kind: Kind
+    package var key: [UInt8]
+    package var rangeEnd: [UInt8]
+    package var limit: Int64
+    /// `compare`: an encoded `etcdserverpb.Compare`, which also has the range. `oldest`: a key.
+    package var operand: [UInt8]
+
+    package init(_ kind: Kind, key: [UInt8], rangeEnd: [UInt8] = [], limit: Int64 = 0, operand: [UInt8] = []) {
+        self.kind = kind
+        self.key = key
+        self.rangeEnd = rangeEnd
+        self.limit = limit
+        self.operand = operand
+    }
+
+    package init(comparison: [UInt8]) { self.init(.compare, key: [], operand: comparison) }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.int64(1, kind.rawValue)
+        writer.data(2, key)
+        writer.data(3, rangeEnd)
+        writer.int64(4, limit)
+        writer.data(5, operand)
+    }
+}
+
+/// A condition as it stands in an entry. Its slices point into the entry.
+struct ConditionView {
+    private(set) var kind = Condition.Kind.compare
+    private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
+    private(set) var rangeEnd = UnsafeRawBufferPointer(start: nil, count: 0)
+    private(set) var limit: Int64 = 0
+    private(set) var operand = UnsafeRawBufferPointer(start: nil, count: 0)
+
+    /// - Throws: `malformed`.
+    init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+        var number: Int64 = 0
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: number = try reader.int64(tag)
+            case 2: key = try reader.slice(tag)
+            case 3: rangeEnd = try reader.slice(tag)
+            case 4: limit = try reader.int64(tag)
+            case 5: operand = try reader.slice(tag)
+            default: try reader.skip(tag)
+            }
+        }
+        guard let kind = Condition.Kind(rawValue: number) else { throw .malformed }
+        self.kind = kind
+    }
+}
