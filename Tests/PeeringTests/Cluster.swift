@@ -141,13 +141,15 @@ final class TestPeer {
     let transport: PeerTransport
     let directory: TemporaryDirectory
     private(set) var port = 0
+    let isSecure: Bool
     private let group: MultiThreadedEventLoopGroup
 
     init(
-        _ id: NodeID, identity own: PeerIdentity? = nil,
-        configuration: PeerConfiguration = quickConfiguration(), port: Int? = 0
+        _ id: NodeID, identity own: PeerIdentity? = nil, members: [Member] = [],
+        configuration: PeerConfiguration = quickConfiguration(), port: Int? = 0, isSecure: Bool = false
     ) throws {
         self.id = id
+        self.isSecure = isSecure
         inbox = RecordingInbox(
             cluster: ClusterDescription(
                 clusterID: clusterID,
@@ -159,13 +161,13 @@ final class TestPeer {
         directory = try TemporaryDirectory()
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         transport = try PeerTransport(
-            identity: own ?? identity(id), configuration: configuration,
+            identity: own ?? identity(id), members: members, configuration: configuration,
             snapshotDirectory: directory.path, inbox: inbox, group: group)
         inbox.transport.withLockedValue { [transport] in $0 = transport }
-        if let port { self.port = try transport.listen(on: [("127.0.0.1", port)])[0] }
+        if let port { self.port = try transport.listen(on: [("127.0.0.1", port, isSecure)])[0] }
     }
 
-    var url: String { "http://127.0.0.1:\(port)" }
+    var url: String { "\(isSecure ? "https" : "http")://127.0.0.1:\(port)" }
 
     var member: Member { Member(id: id, name: "n\(id)", peerURLs: [url], clientURLs: []) }
 

@@ -64,6 +64,7 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         sender.run = .max
         sender.standing.instance = 7
         sender.standing.isWaiting = true
+        sender.standing.membershipIndex = 8
         let roster: [[UInt8]] = [[8, 1, 16, 5], [8, 3, 16, 6]]
         for entry in roster { #expect(try entry.withUnsafeBytes { try sender.standing.roster.take($0) }) }
         var greeting = Greeting(

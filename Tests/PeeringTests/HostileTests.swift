@@ -115,24 +115,25 @@ import Testing
         #expect(eventually { two.inbox.hasNote("no handshake") })
     }
 
-    @Test func connectionsWithoutHandshakeAreBounded() throws {
+    /// Whoever holds silent connections does not keep members out.
+    @Test func theOldestConnectionWithoutHandshakeMakesRoom() throws {
         var configuration = quickConfiguration()
         configuration.maxPendingHandshakes = 4
-        configuration.handshakeTimeout = .seconds(2)
+        configuration.handshakeTimeout = .seconds(30)
         let two = try victim(configuration)
         defer { two.close() }
         // Connections are accepted in the order they were made.
-        let waiting = (0..<4).map { _ in RawSocket(port: two.port) }
-        for _ in 0..<10 {
-            #expect(RawSocket(port: two.port).readToEnd() == [])
-        }
-        // The limit applies to connections without a handshake: each completed handshake makes room.
-        waiting[0].send(frame(.hello, hello()))
-        #expect(waiting[0].readFrame()?.kind == .welcome)
+        let silent = (0..<4).map { _ in RawSocket(port: two.port) }
+        let member = RawSocket(port: two.port)
+        #expect(silent[0].readToEnd() == [])
+        member.send(frame(.hello, hello()))
+        #expect(member.readFrame()?.kind == .welcome)
+        // The limit applies to connections without a handshake: the completed one has made room.
         let next = RawSocket(port: two.port)
         next.send(frame(.hello, hello(.lookup)))
         #expect(next.readFrame()?.kind == .welcome)
-        withExtendedLifetime(waiting) {}
+        silent[1].send(frame(.hello, hello(.lookup)))
+        #expect(silent[1].readFrame()?.kind == .welcome)
     }
 
     @Test func linesAboutStrangersAreBounded() throws {
@@ -140,12 +141,16 @@ import Testing
         configuration.maxStrangerNotesPerMinute = 5
         let two = try victim(configuration)
         defer { two.close() }
-        for _ in 0..<30 {
+        func offend(length: Int) {
             let socket = RawSocket(port: two.port)
-            socket.send([0, 0, 0, 0])
+            socket.send(littleEndianBytes(UInt32(length)))
             #expect(socket.readToEnd() != nil)
         }
-        #expect(two.inbox.now.notes.count { $0.contains("frame of 0 bytes") } == 5)
+        // Whoever repeats himself gets one line.
+        for _ in 0..<10 { offend(length: 0) }
+        #expect(two.inbox.now.notes.count { $0.contains("frame of 0 bytes") } == 1)
+        for number in 0..<20 { offend(length: 1 << 20 + number) }
+        #expect(two.inbox.now.notes.count { $0.contains("a connection from 127.0.0.1") } == 5)
     }
 
     @Test func aNewerConnectionOfAMemberReplacesTheLast() throws {

@@ -278,7 +278,7 @@ import Testing
 }
 
 /// A snapshot in memory.
-private final class BytesSource: ByteSource {
+final class BytesSource: ByteSource {
     private let bytes: [UInt8]
     private let failsAt: UInt64
 

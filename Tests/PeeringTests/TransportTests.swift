@@ -234,6 +234,16 @@ import Testing
         #expect(eventually { one.inbox.now.reachable == [2] })
     }
 
+    /// At a first start, members arrive while this one still opens its threads.
+    @Test func aMemberGetsInBeforeTheHostHasNamedTheMembers() throws {
+        let one = try TestPeer(1)
+        let two = try TestPeer(2, members: [one.member])
+        defer { one.close(); two.close() }
+        one.transport.setMembers([two.member], removed: [])
+        #expect(eventually { one.inbox.now.reachable == [2] })
+        #expect(!two.inbox.hasNote("refused"))
+    }
+
     @Test func membersWithOtherPluginsConnectAndAreTold() throws {
         var own = identity(1)
         own.pluginDigest = "a=1"

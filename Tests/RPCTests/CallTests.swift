@@ -105,6 +105,18 @@ import Testing
         #expect(server.journal.waitFor("closed"))
     }
 
+    /// A stopped server takes neither the rest of a message nor the reset of its stream.
+    @Test func clientDeadlineEndsACallThatIsNotEvenRead() throws {
+        let server = try SilentServer()
+        let client = try RPCClient.connectAndWait(host: "127.0.0.1", port: server.port)
+        defer { client.close() }
+        // The server's windows are open, so the message is stuck in the socket.
+        #expect(server.hasGreeted())
+        let result = client.unary(
+            TestMethod.echo.path, [UInt8](repeating: 0, count: 64 << 20), timeout: .milliseconds(500))
+        #expect(throws: RPCStatus.deadlineExceeded) { try result.get() }
+    }
+
     @Test func bidirectionalStreamEchoesAndEndsWithTrailers() throws {
         let server = try TestServer()
         defer { server.stop() }
@@ -184,7 +196,10 @@ import Testing
     }
 
     @Test func sharedBlocksKeepOrderUnderBackPressure() throws {
-        let server = try TestServer()
+        let server = try TestServer {
+            $0.writeBufferHighWaterBytes = 256 << 10
+            $0.writeBufferLowWaterBytes = 64 << 10
+        }
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }

@@ -34,6 +34,43 @@ import Testing
         #expect(peer.isClosed())
     }
 
+    /// `nc -N` and some proxies close their side after the request.
+    @Test func aHalfClosedClientGetsItsAnswers() throws {
+        let server = try TestServer()
+        defer { server.stop() }
+        let get = "GET /v3/late HTTP/1.1\r\nHost: h\r\n\r\n"
+        let simple = "POST /v3/late HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n{}"
+        for requests in [[get], [simple], [get, simple], [simple, simple], [simple, get]] {
+            let peer = try RawPeer(port: server.port)
+            peer.write(Array(requests.joined().utf8))
+            peer.closeOutput()
+            let answers = read(peer, until: "never")
+            let count = answers.components(separatedBy: "late answer").count - 1
+            #expect(count == requests.count, "\(requests) \(answers)")
+            #expect(peer.isClosedByPeer)
+        }
+        // Nobody answers half a request, and an answer that may never come is not waited for.
+        for request in [String(simple.dropLast()), "GET /watch HTTP/1.1\r\nHost: h\r\n\r\n"] {
+            let peer = try RawPeer(port: server.port)
+            peer.write(Array(request.utf8))
+            peer.closeOutput()
+            #expect(peer.isClosed())
+        }
+        #expect(server.journal.waitFor("http closed"))
+    }
+
+    /// A client that reads slowly gets the whole answer, although the connection ends after it.
+    @Test func theLastAnswerIsNotCutShort() throws {
+        let server = try TestServer { $0.lingerTimeout = .milliseconds(50) }
+        defer { server.stop() }
+        let peer = try RawPeer(port: server.port)
+        peer.write(Array("GET /long HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n".utf8))
+        usleep(300_000)
+        var answer: [UInt8] = []
+        while let bytes = peer.readBytes() { answer += bytes }
+        #expect(answer.suffix(7) == Array("the end".utf8)[...])
+    }
+
     @Test func bytesMayComeOneByOne() throws {
         let server = try TestServer()
         defer { server.stop() }
@@ -65,7 +102,7 @@ import Testing
         #expect(text.contains("4\r\none \r\n") && text.contains("3\r\ntwo\r\n"))
         do {
             let lost = try RawPeer(port: server.port)
-            lost.write(Array("GET /never HTTP/1.1\r\nHost: h\r\n\r\n".utf8))
+            lost.write(Array("GET /watch HTTP/1.1\r\nHost: h\r\n\r\n".utf8))
             usleep(100_000)
         }
         #expect(server.journal.waitFor("http closed"))

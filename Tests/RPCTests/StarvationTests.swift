@@ -26,8 +26,8 @@ import Testing
         let refused = peer.find { $0.type == RawFrame.headers && $0.flags & 1 != 0 }
         #expect(refused.map(peer.decode)?["grpc-status"] == "8")
         let held = try server.bufferedBytes()
-        // Five replies of 1 MB fit before the bound; each stream may hold its high-water mark.
-        #expect(held < 6 << 20 + 20 * (260 << 10))
+        // Five replies of 1 MB fit before the bound; each stream may hold its high-water mark and one message.
+        #expect(held < 6 << 20 + 20 * (RPCServerConfiguration().writeBufferHighWaterBytes + 4096))
     }
 
     /// Replies that wait for room are produced as the peer reads; none is refused.

@@ -148,30 +148,6 @@ import Testing
         }
     }
 
-    @Test func grpcMessageTextSurvivesTheWire() {
-        for text in ["", "plain", "100%", "%41", "ümlaut\r\n\u{0}", "\u{1F600}~ "] {
-            let encoded = RPCStatus.percentEncoded(text)
-            #expect(encoded.allSatisfy { $0 >= 0x20 && $0 < 0x7F })
-            #expect(RPCStatus.percentDecoded(encoded) == text)
-        }
-        #expect(RPCStatus.percentEncoded("a%b\n") == Array("a%25b%0A".utf8))
-        #expect(RPCStatus.percentDecoded(Array("%zz%4".utf8)) == "%zz%4")
-    }
-
-    @Test func base64DecodesWithAndWithoutPadding() {
-        var random = Random(state: 5)
-        for length in 0..<60 {
-            let bytes = (0..<length).map { _ in UInt8(random.next(256)) }
-            let text = Base64.encode(bytes)
-            let padded = text + [UInt8](repeating: 0x3D, count: (4 - text.count % 4) % 4)
-            text.withUnsafeBytes { #expect(Base64.decode($0) == bytes) }
-            padded.withUnsafeBytes { #expect(Base64.decode($0) == bytes) }
-        }
-        for bad in ["A", "A===", "AA*A", "AAAA=AA"] {
-            Array(bad.utf8).withUnsafeBytes { #expect(Base64.decode($0) == nil, "\(bad)") }
-        }
-    }
-
     @Test func timeoutsAreReadAndWritten() {
         func parse(_ text: String) -> UInt64? {
             Array(text.utf8).withUnsafeBytes { RequestHead.parseTimeout($0) }

@@ -21,8 +21,11 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     private let hub: PeerHub
     private var context: PeerContext { hub.context }
     var connection: PeerConnection?
+    var isSecure = false
+    /// Whether the peer's certificate is good for a host; nil if it needs no check.
+    var certificatePermits: ((_ host: String) -> Bool)?
     private var state = State.greeting
-    private let acceptedAt = NIODeadline.now()
+    let acceptedAt = NIODeadline.now()
     /// The peer's id, known after the handshake.
     private(set) var peerID: NodeID?
     /// Identifies the run of the peer's process.
@@ -117,6 +120,10 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         }
         do throws(Refusal) {
             try Admission.acceptor(hello, own: own, directory: context.directory)
+            if let certificatePermits {
+                try Admission.certificate(
+                    hello, at: connection.remoteHost, directory: context.directory, permits: certificatePermits)
+            }
         } catch {
             if error.code == .unknownMember {
                 // A member that joined later may know whether this member is still valid.
@@ -154,6 +161,10 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             let text = "\(own.description) is receiving another snapshot already"
             return refuse(Refusal(code: .busy, text: text), purpose: hello.purpose, sender)
         }
+        if hello.purpose == .messages, !hub.meet(hello.sender, on: connection) {
+            let text = "\(own.description) has let in too many members that it does not know yet"
+            return refuse(Refusal(code: .busy, text: text), purpose: hello.purpose, sender)
+        }
         var welcome = Greeting(purpose: hello.purpose, sender: own, targetID: sender)
         run = hello.sender.run
         switch hello.purpose {
@@ -167,7 +178,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             peerID = sender
             state = .messages
             connection.maxFrameBytes = context.configuration.maxFrameBytes
-            hub.messagesBegin(from: sender, on: self)
+            hub.messagesBegin(from: hello.sender, on: self)
             connection.send(.welcome, welcome.encoded())
             context.inbox.greeted(hello.sender)
         case .snapshot:
@@ -196,7 +207,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         if refusal.code?.concernsData == true {
             hub.noteRefusal(of: sender, refusal)
         } else if refusal.code != .waiting {
-            context.strangerNote("refused a connection from \(connection?.remote ?? "?"): \(refusal.text)")
+            context.strangerNote("refused", connection, refusal.text)
         }
         state = .ending(since: .now())
         connection?.sendLast(.refusal, answer.encoded(), reason: refusal.text)
@@ -206,7 +217,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
 
     func membershipChanged(_ directory: PeerDirectory, at now: NIODeadline) {
         guard let peerID else { return }
-        if directory.members.contains(peerID) {
+        if directory.hasMember(peerID) {
             strangeSince = nil
         } else if strangeSince == nil {
             strangeSince = now
@@ -249,7 +260,13 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         switch state {
         case .deciding(_, let handshake): hub.forget(handshake)
         case .greeting:
-            context.strangerNote("closed a connection from \(connection.remote): \(reason)")
+            if connection.securityRefusal != nil {
+                context.strangerNote("refused", connection, reason)
+            } else if isSecure, !connection.isClosedHere {
+                context.strangerNote("lost", connection, "\(reason); it may have refused this member's certificate")
+            } else {
+                context.strangerNote("closed", connection, reason)
+            }
         case .messages:
             deliver()
             // If the network or the other side ended the connection, the link to this peer breaks as well and

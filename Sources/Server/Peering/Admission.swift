@@ -3,11 +3,28 @@
 
 import RaftCore
 import Replica
+import StateMachine
 
-/// The ids that a member knows.
+/// The other members that a member knows.
 struct PeerDirectory {
-    var members: Set<NodeID> = []
-    var removed: Set<NodeID> = []
+    /// The hosts in the peer URLs of each member.
+    private let hosts: [NodeID: [String]]
+    let removed: Set<NodeID>
+
+    init(_ members: [Member] = [], removed: Set<NodeID> = []) {
+        hosts = Dictionary(
+            members.map { ($0.id, Self.hosts(in: $0.peerURLs)) },
+            uniquingKeysWith: { first, _ in first })
+        self.removed = removed
+    }
+
+    static func hosts(in urls: [String]) -> [String] { urls.compactMap { PeerEndpoint(url: $0)?.host } }
+
+    func hasMember(_ id: NodeID) -> Bool { hosts[id] != nil }
+
+    func hosts(of id: NodeID) -> [String] { hosts[id] ?? [] }
+
+    var allHosts: [String] { hosts.values.flatMap { $0 } }
 }
 
 enum Admission {
@@ -33,7 +50,9 @@ enum Admission {
                 code: .removed,
                 text: removalText(peer.description, own))
         }
-        guard directory.members.contains(peer.memberID) else {
+        // This member may have been away while the peer was added. Only the peer may then be able to send it the log that
+        // says so, so it must be let in. Raft needs no list of senders: whose votes count is decided by the log.
+        guard directory.hasMember(peer.memberID) || peer.standing.knowsLaterMembership(than: own.standing) else {
             throw Refusal(
                 code: .unknownMember,
                 text: """
@@ -41,6 +60,29 @@ enum Admission {
                     \(own.description) knows
                     """)
         }
+    }
+
+    /// Checks that the dialler's certificate is its own. It must be good for one of the hosts at which the member is
+    /// known, or for the address that the connection comes from. Otherwise a member could act as another one.
+    ///
+    /// A member that looks up the cluster has no id yet, so its host may be that of any member. Of a member that was added
+    /// while this one was away, only the greeting says where it is.
+    static func certificate(
+        _ hello: Greeting, at remote: String, directory: PeerDirectory, permits: (_ host: String) -> Bool
+    ) throws(Refusal) {
+        let isLookup = hello.purpose == .lookup
+        let id = hello.sender.memberID
+        let hosts =
+            isLookup
+            ? directory.allHosts
+            : directory.hasMember(id) ? directory.hosts(of: id) : PeerDirectory.hosts(in: hello.sender.peerURLs)
+        if permits(remote) || hosts.contains(where: permits) { return }
+        throw Refusal(
+            code: .otherCertificate,
+            text: """
+                the certificate of \(hello.sender.description) is valid neither for its address \(remote) nor for \
+                \(isLookup ? "a host of this cluster" : "a host in its peer URLs (\(hosts.joined(separator: ", ")))")
+                """)
     }
 
     /// The message for a removed member.
@@ -106,6 +148,7 @@ extension RefusalCode {
         switch reason {
         case .otherFolder: self = .otherFolder
         case .otherHistory: self = .otherHistory
+        case .oldRelease: self = .productVersion
         case .waiting: self = .waiting
         }
     }

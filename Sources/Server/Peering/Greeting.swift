@@ -8,9 +8,11 @@
 //              8 lowest product version   9 cluster token   10 plugin digest
 //              14 instance of the data directory   15 random number of this run of the process
 //              16 does not take part yet   17 known instances* {1 member id, 2 instance}
+//              18 newest known command   19 log index of the known membership
 //              welcome to a lookup: 11 etcdserverpb.Member*
 //              refusal: 12 code   13 text
-//              20 plugins*, a line each (PeerIdentity.plugins)
+//              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
+//              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
 
 import KVCodec
 import RaftCore
@@ -44,6 +46,8 @@ enum RefusalCode: UInt64 {
     case waiting = 13
     /// Another process with the same data directory is connected.
     case runsTwice = 14
+    /// The certificate does not belong to the member that the greeting names.
+    case otherCertificate = 15
 
     /// Whether the data of the two members contradict each other. The replica decides this, and it is logged once
     /// for each peer.
@@ -110,8 +114,13 @@ struct Greeting: Equatable {
         writer.uint64(15, sender.run)
         writer.bool(16, sender.standing.isWaiting)
         sender.standing.roster.encode(into: &writer, field: 17)
+        writer.uint64(18, UInt64(sender.standing.newestCommand))
+        writer.uint64(19, sender.standing.membershipIndex)
         for member in members { writer.nested(11) { member.encode(into: &$0) } }
         for plugin in sender.plugins { writer.string(20, plugin) }
+        for feed in sender.feeds { writer.string(21, feed) }
+        for rate in sender.rates { writer.string(22, rate) }
+        for backup in sender.backups { writer.string(23, backup) }
         if let refusal {
             writer.uint64(12, refusal.code?.rawValue ?? 0)
             writer.string(13, refusal.text)
@@ -180,11 +189,22 @@ struct Greeting: Equatable {
             case 14: sender.standing.instance = try reader.uint64(tag)
             case 15: sender.run = try reader.uint64(tag)
             case 16: sender.standing.isWaiting = try reader.bool(tag)
+            case 18: sender.standing.newestCommand = UInt8(clamping: try reader.uint64(tag))
+            case 19: sender.standing.membershipIndex = try reader.uint64(tag)
             case 17:
                 guard try sender.standing.roster.take(try reader.slice(tag)) else { throw Malformed() }
             case 20:
                 guard sender.plugins.count < Self.maxPlugins else { throw Malformed() }
                 sender.plugins.append(try Self.text(&reader, tag))
+            case 21:
+                guard sender.feeds.count < Self.maxPlugins else { throw Malformed() }
+                sender.feeds.append(try Self.text(&reader, tag))
+            case 22:
+                guard sender.rates.count < Self.maxPlugins else { throw Malformed() }
+                sender.rates.append(try Self.text(&reader, tag))
+            case 23:
+                guard sender.backups.count < Self.maxPlugins else { throw Malformed() }
+                sender.backups.append(try Self.text(&reader, tag))
             default: try reader.skip(tag)
             }
         }

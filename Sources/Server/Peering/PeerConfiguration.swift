@@ -2,17 +2,6 @@
 
 import NIOCore
 
-/// The side of a connection.
-package enum PeerSide: Sendable, Equatable {
-    case accepting
-    /// `host` is the host name in the member's URL. It is needed to check a certificate.
-    case dialling(host: String)
-}
-
-/// Makes the handlers between the socket and the frames, for example for TLS.
-package typealias PeerTransportHandlers =
-    @Sendable (any Channel, PeerSide) throws -> [any ChannelHandler]
-
 /// The limits of a `PeerTransport`.
 package struct PeerConfiguration: Sendable {
     /// Largest frame (kind and payload) in bytes. It must hold the largest message: an append with
@@ -54,6 +43,8 @@ package struct PeerConfiguration: Sendable {
     /// A process that was heard from within this time counts as running, so another process with its id is refused.
     /// Members ping each other every `pingInterval`.
     package var rivalSilence = TimeAmount.seconds(3)
+    /// Most peers at a time that are let in although this member does not know them yet.
+    package var maxNewcomers = 16
     /// How long a removed member stays connected, so that it can learn of its removal.
     package var removalGrace = TimeAmount.seconds(2)
 
@@ -78,7 +69,8 @@ package struct PeerConfiguration: Sendable {
     /// the number of omitted ones.
     package var maxStrangerNotesPerMinute = 20
 
-    package var transportHandlers: PeerTransportHandlers?
+    /// For `https://` URLs, of this member and of others.
+    package var makeSecurity: MakePeerSecurity?
 
     package init() {}
 }

@@ -34,6 +34,8 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     private var closeReason: String?
     /// The system's error when the connection broke.
     private var failure: String?
+    /// Why encryption ended the connection.
+    private(set) var securityRefusal: String?
     private var isPaused: Bool
     private var readIsPending = false
     private var address: SocketAddress?
@@ -56,7 +58,10 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
         return "\(address.ipAddress ?? "?"):\(address.port ?? 0)"
     }
 
-    var isOpen: Bool { context != nil && closeReason == nil && failure == nil }
+    /// The address of the other side without its port.
+    var remoteHost: String { address?.ipAddress ?? "?" }
+
+    var isOpen: Bool { context != nil && closeReason == nil && failure == nil && securityRefusal == nil }
 
     var isWritable: Bool { isOpen && context?.channel.isWritable == true }
 
@@ -134,6 +139,12 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
         context.fireChannelInactive()
     }
 
+    /// The handler below closes the connection when the other side has had time to read the reason.
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if let refusal = event as? PeerSecurityRefusal { securityRefusal = refusal.reason }
+        context.fireUserInboundEventTriggered(event)
+    }
+
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         failure = "\(error)"
         context.close(promise: nil)
@@ -188,7 +199,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
         input = ByteBuffer()
         guard let owner else { return }
         self.owner = nil
-        owner.closed(self, reason: closeReason ?? failure ?? reason)
+        owner.closed(self, reason: closeReason ?? securityRefusal ?? failure ?? reason)
     }
 }
 

@@ -22,6 +22,8 @@ final class PeerContext: @unchecked Sendable {
     private var wasToldOfRemoval = false
     private var strangerWindowStart = NIODeadline.now()
     private var strangerNotes = 0
+    /// What has been logged in this window. A peer that tries again and again is logged once.
+    private var knownStrangers: Set<String> = []
 
     init(
         loop: any EventLoop, identity: PeerIdentity, configuration: PeerConfiguration,
@@ -80,18 +82,24 @@ final class PeerContext: @unchecked Sendable {
 
     func note(_ level: PeerNoteLevel, _ text: String) { inbox.note(level, text) }
 
-    /// Logs a line that unknown peers can cause at will. The number of these lines is limited.
-    func strangerNote(_ text: String) {
+    /// Logs what happened to a connection of a peer that is not known or not accepted. Peers can cause these lines at
+    /// will, so their number is limited.
+    func strangerNote(
+        _ event: String, _ connection: PeerConnection?, _ reason: String, _ level: PeerNoteLevel = .warning
+    ) {
         let now = NIODeadline.now()
         var suffix = ""
         if strangerWindowStart + .minutes(1) <= now {
-            let hidden = strangerNotes - configuration.maxStrangerNotesPerMinute
+            let hidden = strangerNotes - knownStrangers.count
             if hidden > 0 { suffix = " (and \(hidden) such lines before)" }
             strangerWindowStart = now
             strangerNotes = 0
+            knownStrangers = []
         }
         strangerNotes += 1
-        guard strangerNotes <= configuration.maxStrangerNotesPerMinute else { return }
-        note(.warning, text + suffix)
+        guard knownStrangers.count < configuration.maxStrangerNotesPerMinute,
+            knownStrangers.insert("\(connection?.remoteHost ?? "") \(reason)").inserted
+        else { return }
+        note(level, "\(event) a connection from \(connection?.remote ?? "?"): \(reason)\(suffix)")
     }
 }

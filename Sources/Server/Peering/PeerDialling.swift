@@ -15,8 +15,9 @@ func dialPeer(
         .channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
-                if let handlers = configuration.transportHandlers {
-                    try pipeline.addHandlers(handlers(channel, .dialling(host: endpoint.host)))
+                if endpoint.isSecure {
+                    guard let make = configuration.makeSecurity else { throw SecurityIsMissing() }
+                    try pipeline.addHandlers(make(channel, .dialling(host: endpoint.host)).handlers)
                 }
                 try pipeline.addHandler(
                     PeerConnection(owner: nil, maxFrameBytes: configuration.maxHandshakeBytes))
@@ -31,7 +32,7 @@ func dialPeer(
 /// A member's URL that cannot be dialled.
 struct InvalidPeerURL: Error, CustomStringConvertible {
     let url: String
-    var description: String { "\"\(url)\" is not of the form http://HOST:PORT" }
+    var description: String { "\"\(url)\" is not of the form http://HOST:PORT or https://HOST:PORT" }
 }
 
 extension PeerConfiguration {

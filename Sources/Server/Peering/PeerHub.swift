@@ -10,6 +10,11 @@ import StateMachine
 final class PeerHub: @unchecked Sendable {
     let context: PeerContext
     private var links: [NodeID: PeerLink] = [:]
+    /// The other members, as far as this member has applied the log.
+    private var members: [Member] = []
+    /// Connected peers that were added while this member was away (`Admission`). They are treated like members until the
+    /// log says who they are.
+    private var newcomers: [NodeID: PeerIdentity] = [:]
     private var accepted: [ObjectIdentifier: AcceptedConnection] = [:]
     /// For each peer, the connection on which it sends its messages.
     private var senders: [NodeID: AcceptedConnection] = [:]
@@ -41,10 +46,34 @@ final class PeerHub: @unchecked Sendable {
     // MARK: Membership
 
     func setMembers(_ members: [Member], removed: Set<NodeID>) {
+        self.members = members.filter { $0.id != context.identity.memberID && !removed.contains($0.id) }
+        let known = removed.union(self.members.map(\.id))
+        newcomers = newcomers.filter { id, peer in
+            !known.contains(id) && peer.standing.knowsLaterMembership(than: context.identity.standing)
+        }
+        connect(removed: removed)
+    }
+
+    /// Lets in a peer that this member does not know yet, and dials it for the answers. Returns false if there are too
+    /// many such peers.
+    func meet(_ peer: PeerIdentity, on connection: PeerConnection) -> Bool {
+        let id = peer.memberID
+        if members.contains(where: { $0.id == id }) { return true }
+        guard newcomers[id] != nil || newcomers.count < context.configuration.maxNewcomers else { return false }
+        newcomers[id] = peer
+        connect(removed: context.directory.removed)
+        context.strangerNote(
+            "accepted", connection,
+            "\(peer.description) is not a known member yet, but it knows a later membership than this member", .info)
+        return true
+    }
+
+    /// Keeps a link to each member and newcomer, and ends the others.
+    private func connect(removed: Set<NodeID>) {
         guard !context.isClosed else { return }
         let now = NIODeadline.now()
-        let others = members.filter { $0.id != context.identity.memberID && !removed.contains($0.id) }
-        context.directory = PeerDirectory(members: Set(others.map(\.id)), removed: removed)
+        let others = members + newcomers.values.map(\.asMember)
+        context.directory = PeerDirectory(others, removed: removed)
         for member in others {
             if let link = links[member.id] {
                 link.update(member)
@@ -55,13 +84,28 @@ final class PeerHub: @unchecked Sendable {
                 link.start()
             }
         }
-        for (id, link) in links where !context.directory.members.contains(id) { link.retire(at: now) }
+        for (id, link) in links where !context.directory.hasMember(id) { link.retire(at: now) }
         for connection in accepted.values { connection.membershipChanged(context.directory, at: now) }
     }
 
     func setPlugins(_ plugins: [String], digest: String) {
         context.identity.plugins = plugins
         context.identity.pluginDigest = digest
+        for link in links.values { link.greetAgain() }
+    }
+
+    func setFeeds(_ feeds: [String]) {
+        context.identity.feeds = feeds
+        for link in links.values { link.greetAgain() }
+    }
+
+    func setRates(_ rates: [String]) {
+        context.identity.rates = rates
+        for link in links.values { link.greetAgain() }
+    }
+
+    func setBackups(_ backups: [String]) {
+        context.identity.backups = backups
         for link in links.values { link.greetAgain() }
     }
 
@@ -79,15 +123,21 @@ final class PeerHub: @unchecked Sendable {
 
     // MARK: Accepting
 
-    func accept(_ channel: any Channel) throws {
-        let pending = accepted.values.count { $0.isPending }
-        guard !context.isClosed, pending < context.configuration.maxPendingHandshakes else {
-            throw TooManyHandshakes()
+    func accept(_ channel: any Channel, isSecure: Bool) throws {
+        if context.isClosed { throw TransportIsClosed() }
+        let pending = accepted.values.filter(\.isPending)
+        if pending.count >= context.configuration.maxPendingHandshakes {
+            // A member greets at once. The connection that has been silent for longest is none, or can try again.
+            pending.min { $0.acceptedAt < $1.acceptedAt }?.connection?.close("a newer connection needs the place")
         }
         let handler = AcceptedConnection(hub: self)
         let pipeline = channel.pipeline.syncOperations
-        if let handlers = context.configuration.transportHandlers {
-            try pipeline.addHandlers(handlers(channel, .accepting))
+        if isSecure {
+            guard let make = context.configuration.makeSecurity else { throw SecurityIsMissing() }
+            let security = try make(channel, .accepting)
+            try pipeline.addHandlers(security.handlers)
+            handler.isSecure = true
+            handler.certificatePermits = security.permits
         }
         let connection = PeerConnection(
             owner: handler, maxFrameBytes: context.configuration.maxHandshakeBytes)
@@ -96,7 +146,7 @@ final class PeerHub: @unchecked Sendable {
         try pipeline.addHandler(connection)
     }
 
-    private struct TooManyHandshakes: Error {}
+    private struct TransportIsClosed: Error {}
 
     /// Asks the host whether a peer's data directory matches its id. The answer goes to
     /// `AcceptedConnection.decided`.
@@ -139,10 +189,12 @@ final class PeerHub: @unchecked Sendable {
     }
 
     /// Makes this the peer's connection for messages. It replaces an older one, which the peer has abandoned.
-    func messagesBegin(from id: NodeID, on connection: AcceptedConnection) {
+    func messagesBegin(from peer: PeerIdentity, on connection: AcceptedConnection) {
+        let id = peer.memberID
         loggedRefusals[id] = nil
         rivals[id] = nil
         // The peer is running, so dial it now instead of waiting for the next attempt.
+        links[id]?.heard(peer.peerURLs)
         links[id]?.hurry()
         senders.updateValue(connection, forKey: id)?.connection?.close("replaced by a newer connection")
     }
@@ -161,7 +213,9 @@ final class PeerHub: @unchecked Sendable {
 
     func ended(_ connection: AcceptedConnection) {
         accepted[ObjectIdentifier(connection)] = nil
-        if let id = connection.peerID, senders[id] === connection { senders[id] = nil }
+        guard let id = connection.peerID, senders[id] === connection else { return }
+        senders[id] = nil
+        if newcomers.removeValue(forKey: id) != nil { connect(removed: context.directory.removed) }
     }
 
     // MARK: Sending
@@ -185,7 +239,7 @@ final class PeerHub: @unchecked Sendable {
         }
         lastTransfer += 1
         let number = lastTransfer
-        let sender = SnapshotSender(request, urls: link.urls, counters: link.counters, context: context) {
+        let sender = SnapshotSender(request, urls: link.addresses.all, counters: link.counters, context: context) {
             [self] succeeded in
             outgoingSnapshots[number] = nil
             request.completion(succeeded)

@@ -20,6 +20,12 @@ package struct PeerIdentity: Sendable, Equatable {
     package var pluginDigest: String
     /// The plugins with their bindings. The host compares them; the transport only carries them.
     package var plugins: [String]
+    /// How far the change feeds have come that only the leader delivers. The transport only carries them.
+    package var feeds: [String] = []
+    /// What the plugins of this member have let pass in the last second. The transport only carries it.
+    package var rates: [String] = []
+    /// The newest backup that this member knows. The transport only carries it.
+    package var backups: [String] = []
     /// A random number for each run of a process; 0 for a version before 0.3.
     package var run: UInt64 = 0
     /// Identifies its own data directory and those of the members that it knows.
@@ -43,6 +49,11 @@ package struct PeerIdentity: Sendable, Equatable {
 
     /// The name for log lines. It comes from an unknown sender.
     package var shownName: String { printable(name) }
+
+    /// The sender as its greeting describes it. The texts end up in log lines.
+    var asMember: Member {
+        Member(id: memberID, name: shownName, peerURLs: peerURLs.map { printable($0) }, clientURLs: [])
+    }
 
     /// Whether the two know different data directories for the same member.
     func contradicts(_ other: PeerIdentity) -> Bool {
@@ -105,21 +116,18 @@ func printable(_ text: String) -> String {
     return String(result)
 }
 
-/// Host and port of `http://HOST:PORT`, where a member listens for its peers.
+/// A URL where a member listens for its peers: `http://HOST:PORT`, or `https://HOST:PORT` with TLS.
 struct PeerEndpoint: Equatable {
+    let isSecure: Bool
     let host: String
     let port: Int
 
     /// Nil when the text is not such a URL.
     init?(url: String) {
         var rest = Substring(url)
-        if rest.hasPrefix("http://") {
-            rest = rest.dropFirst(7)
-        } else if rest.hasPrefix("https://") {
-            rest = rest.dropFirst(8)
-        } else {
-            return nil
-        }
+        isSecure = rest.hasPrefix("https://")
+        guard isSecure || rest.hasPrefix("http://") else { return nil }
+        rest = rest.dropFirst(isSecure ? 8 : 7)
         if rest.hasSuffix("/") { rest = rest.dropLast() }
         guard let colon = rest.lastIndex(of: ":"), let port = UInt16(rest[rest.index(after: colon)...])
         else { return nil }

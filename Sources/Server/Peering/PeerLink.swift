@@ -21,11 +21,10 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     let id: NodeID
     let counters: PeerCounters
     private let context: PeerContext
-    private(set) var urls: [String]
+    private(set) var addresses: PeerURLs
     private(set) var name: MemberName
     private var state = State.waiting(nil)
-    /// Selects the URL of the next attempt. `failures` counts failed attempts in a row.
-    private var attempts = 0
+    /// The number of failed attempts in a row.
     private var failures = 0
     private var openedAt = NIODeadline.now()
     /// Since when there has been no connection.
@@ -54,7 +53,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     init(_ member: Member, context: PeerContext) {
         id = member.id
         name = MemberName(id: member.id, name: member.name)
-        urls = member.peerURLs
+        addresses = PeerURLs(member.peerURLs)
         self.context = context
         counters = PeerCounters(id: member.id)
         context.queues.add(counters)
@@ -70,10 +69,13 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         start()
     }
 
+    /// Takes over the URLs that the peer gave in its greeting.
+    func heard(_ greeted: [String]) { addresses.heard(greeted) }
+
     /// Updates the member. New URLs are used from the next attempt on.
     func update(_ member: Member) {
         name.name = member.name
-        urls = member.peerURLs
+        addresses.update(member.peerURLs)
         retiredAt = nil
     }
 
@@ -99,9 +101,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
 
     func start() {
         guard case .waiting = state else { return }
-        guard !urls.isEmpty else { return failed("it has no peer URL") }
-        let url = urls[attempts % urls.count]
-        attempts &+= 1
+        guard let url = addresses.next else { return failed("it has no peer URL") }
         state = .dialling
         context.dial(url).whenComplete { [self] result in
             guard case .dialling = state else {
@@ -142,6 +142,12 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     /// Handles a failed attempt. Members start one after the other, so a peer that was never reached is only
     /// reported after a while.
     private func failed(_ trouble: String) {
+        addresses.failed()
+        retry(trouble)
+    }
+
+    /// Schedules the next attempt.
+    private func retry(_ trouble: String) {
         let now = NIODeadline.now()
         if !isToldDown, retiredAt == nil, downSince + context.configuration.firstContactGrace <= now {
             isToldDown = true
@@ -185,7 +191,6 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         connection.maxFrameBytes = context.configuration.maxHandshakeBytes
         state = .open(connection)
         openedAt = .now()
-        attempts &-= 1
         toldUnreachable = false
         if isToldDown {
             isToldDown = false
@@ -245,7 +250,10 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     func closed(_ connection: PeerConnection, reason: String) {
         switch state {
         case .greeting:
-            if let refusal { tell(refusal) }
+            // A certificate that does not fit will not fit next time either.
+            if let refusal = refusal ?? connection.securityRefusal.map({ Refusal(code: nil, text: $0) }) {
+                tell(refusal)
+            }
             refusal = nil
             failed(reason)
         case .open:
@@ -258,7 +266,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
                 isToldDown = true
                 context.inbox.report(.peerLost(name, reason: reason))
             }
-            failed(reason)
+            retry(reason)
         case .waiting, .dialling, .stopped: break
         }
     }

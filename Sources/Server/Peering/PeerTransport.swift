@@ -14,6 +14,8 @@ import Storage
 /// Every member dials every other member and sends its own messages on that connection. On accepted connections it
 /// only reads. The caller owns the event loop group; the transport uses one of its loops.
 package final class PeerTransport: Sendable {
+    package static let protocolVersion = Greeting.protocolVersion
+
     private let loop: any EventLoop
     private let hub: PeerHub
     private let queues: PeerQueues
@@ -23,8 +25,10 @@ package final class PeerTransport: Sendable {
 
     /// Creates `snapshotDirectory` if it is missing and removes the files of interrupted transfers. Complete
     /// snapshots stay, because they belong to the host (`SnapshotFileName.durable`).
+    ///
+    /// - Parameter members: lets these members in from the first connection. ``setMembers(_:removed:)`` dials them.
     package init(
-        identity: PeerIdentity, configuration: PeerConfiguration, snapshotDirectory: String,
+        identity: PeerIdentity, members: [Member] = [], configuration: PeerConfiguration, snapshotDirectory: String,
         inbox: any PeerInbox, group: any EventLoopGroup
     ) throws(DiskError) {
         try prepareSnapshotDirectory(snapshotDirectory)
@@ -36,15 +40,28 @@ package final class PeerTransport: Sendable {
                 loop: loop, identity: identity, configuration: configuration, inbox: inbox,
                 queues: queues, disk: disk, snapshotDirectory: snapshotDirectory))
         disk.start()
-        loop.execute { [hub] in hub.start() }
+        loop.execute { [hub] in
+            hub.context.directory = PeerDirectory(members, removed: [])
+            hub.start()
+        }
     }
 
-    /// Listens on each address. With port 0 the system chooses a port. Blocks, so do not call it on an event loop.
+    /// Listens on each address, with encryption if `isSecure`. With port 0 the system chooses a port. Blocks, so do not
+    /// call it on an event loop.
     ///
     /// - Returns: the ports, in the same order.
     @discardableResult
-    package func listen(on addresses: [(host: String, port: Int)]) throws -> [Int] {
-        let bootstrap = ServerBootstrap(group: loop)
+    package func listen(on addresses: [(host: String, port: Int, isSecure: Bool)]) throws -> [Int] {
+        try addresses.map { address in
+            let channel = try bootstrap(isSecure: address.isSecure)
+                .bind(host: address.host, port: address.port).wait()
+            listeners.withLockedValue { $0.append(channel) }
+            return channel.localAddress?.port ?? address.port
+        }
+    }
+
+    private func bootstrap(isSecure: Bool) -> ServerBootstrap {
+        ServerBootstrap(group: loop)
             .serverChannelOption(.backlog, value: 128)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -55,13 +72,8 @@ package final class PeerTransport: Sendable {
                     minimum: 4 << 10, initial: 64 << 10, maximum: 1 << 20)
             )
             .childChannelInitializer { [hub] channel in
-                channel.eventLoop.makeCompletedFuture { try hub.accept(channel) }
+                channel.eventLoop.makeCompletedFuture { try hub.accept(channel, isSecure: isSecure) }
             }
-        return try addresses.map { address in
-            let channel = try bootstrap.bind(host: address.host, port: address.port).wait()
-            listeners.withLockedValue { $0.append(channel) }
-            return channel.localAddress?.port ?? address.port
-        }
     }
 
     /// Sets the members, with or without this one, and the ids that were removed for good. Dials new members.
@@ -84,6 +96,21 @@ package final class PeerTransport: Sendable {
     /// Tells the other members which plugins this member now runs (`PeerIdentity`).
     package func setPlugins(_ plugins: [String], digest: String) {
         loop.execute { [hub] in hub.setPlugins(plugins, digest: digest) }
+    }
+
+    /// Tells the other members how far this one has delivered events (`PeerIdentity`).
+    package func setFeeds(_ feeds: [String]) {
+        loop.execute { [hub] in hub.setFeeds(feeds) }
+    }
+
+    /// Tells the other members what the plugins of this one have let pass (`PeerIdentity`).
+    package func setRates(_ rates: [String]) {
+        loop.execute { [hub] in hub.setRates(rates) }
+    }
+
+    /// Tells the other members which backup is the newest that this one knows (`PeerIdentity`).
+    package func setBackups(_ backups: [String]) {
+        loop.execute { [hub] in hub.setBackups(backups) }
     }
 
     /// Sends messages in order, or drops them (`PeerConfiguration.maxQueuedMessages`). On the event loop, outside

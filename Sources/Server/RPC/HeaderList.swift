@@ -21,6 +21,8 @@ struct HeaderList {
     private var storage: [UInt8] = []
     private var spans: [(name: Range<Int>, value: Range<Int>)] = []
 
+    var isEmpty: Bool { spans.isEmpty }
+
     mutating func add(_ name: String, _ value: some Collection<UInt8>) {
         let start = storage.count
         storage.append(contentsOf: name.utf8)

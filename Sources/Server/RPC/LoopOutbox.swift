@@ -34,7 +34,7 @@ package final class LoopOutbox<Element>: @unchecked Sendable {
     package func push(contentsOf elements: sending [Element]) {
         if elements.isEmpty { return }
         let mustWake = state.withLockedValue { state in
-            state.pending.append(contentsOf: elements)
+            if state.pending.isEmpty { state.pending = elements } else { state.pending.append(contentsOf: elements) }
             defer { state.isScheduled = true }
             return !state.isScheduled
         }
@@ -43,7 +43,7 @@ package final class LoopOutbox<Element>: @unchecked Sendable {
 
     private func wake() {
         loop.eventLoop.execute { [self] in
-            let batch = state.withLockedValue { state in
+            var batch = state.withLockedValue { state in
                 state.isScheduled = false
                 var taken: [Element] = []
                 swap(&taken, &state.pending)
@@ -51,7 +51,11 @@ package final class LoopOutbox<Element>: @unchecked Sendable {
             }
             // This loop may have waited for a disk since it last read the time.
             loop.now = .now()
-            loop.batch { deliver(batch) }
+            loop.batch {
+                deliver(batch)
+                // Its references end before the answers are written. Otherwise no call could be used again.
+                batch = []
+            }
         }
     }
 }

@@ -16,6 +16,8 @@ struct OutputQueue: ~Copyable {
 
     /// Messages up to this many bytes are copied rather than retained.
     static let copyLimitBytes = 2048
+    /// The same for shared blocks. It is lower, because thousands of queues may each hold a copy.
+    private static let sharedCopyLimitBytes = 512
     /// A buffer larger than this is freed when the queue becomes empty.
     private static let keepBytes = 8192
 
@@ -53,11 +55,14 @@ struct OutputQueue: ~Copyable {
         }
     }
 
+    /// Queues bytes that are no gRPC message.
+    mutating func append(plain bytes: UnsafeRawBufferPointer) { appendCopy(bytes) }
+
     /// Queues one message made of private bytes followed by a shared block.
     mutating func append(head: UnsafeRawBufferPointer, shared: SharedBytes) {
         appendPrefix(head.count + shared.count)
         appendCopy(head)
-        if shared.count <= 64 {
+        if shared.count <= Self.sharedCopyLimitBytes {
             appendCopy(shared.bytes)
         } else {
             appendSegment(.shared(shared), shared.count)

@@ -1,8 +1,11 @@
 import NIOCore
 
-/// The address of a client: `127.0.0.1:52110`, or the path of a Unix socket.
+/// A client as its connection shows it: the address, `127.0.0.1:52110` or the path of a Unix socket, and the name in its
+/// certificate.
 package struct PeerAddress: Sendable, CustomStringConvertible {
     package let socketAddress: SocketAddress?
+    /// See ``ServerCall/certificateName``.
+    package var certificateName: String?
 
     init(_ address: SocketAddress?) { socketAddress = address }
 

@@ -131,6 +131,9 @@ final class RawPeer {
         return true
     }
 
+    /// Tells the server that nothing more follows. Answers can still be read.
+    func closeOutput() { shutdown(descriptor, Int32(SHUT_WR)) }
+
     @discardableResult
     func write(_ frame: RawFrame) -> Bool { write(frame.bytes) }
 

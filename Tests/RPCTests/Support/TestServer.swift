@@ -113,6 +113,9 @@ final class TestServer {
         var configuration = RPCServerConfiguration()
         configuration.sweepInterval = .milliseconds(20)
         configuration.lingerTimeout = .milliseconds(300)
+        // The tests send a few megabytes, which must reach these marks several times.
+        configuration.writeBufferHighWaterBytes = 256 << 10
+        configuration.writeBufferLowWaterBytes = 64 << 10
         adjust(&configuration)
         group = MultiThreadedEventLoopGroup(numberOfThreads: threads)
         let journal = journal
@@ -167,8 +170,15 @@ final class TestServer {
                     responder.write(Array("two".utf8))
                     responder.end()
                 }
-            case "/never":
+            case "/never", "/watch":
+                responder.endsWithInput = request.path == "/watch"
                 responder.onClose = { journal.note("http closed") }
+            case "/v3/late":
+                loop.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(20)) {
+                    responder.respond(200, body: Array("late answer".utf8))
+                }
+            case "/long":
+                responder.respond(200, body: [UInt8](repeating: 0x61, count: 8 << 20) + Array("the end".utf8))
             default:
                 let text = "\(request.method) \(request.uri) \(request.body.count)"
                 responder.respond(200, headers: [("x-test", "1")], body: Array(text.utf8))

@@ -1,5 +1,6 @@
 import CNGHTTP2
 import NIOCore
+import Text
 
 /// What a stream reports to its owner, on the connection's loop.
 package enum ClientStreamEvent: Sendable {
@@ -60,7 +61,7 @@ final class ClientCall {
         } else if name.equals("grpc-status") {
             grpcStatus = Int(String(decoding: value, as: UTF8.self)) ?? Int(RPCCode.unknown.rawValue)
         } else if name.equals("grpc-message") {
-            grpcMessage = RPCStatus.percentDecoded(value)
+            grpcMessage = Percent.decode(Array(value))
         } else {
             trailers.append(
                 (String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self)))
@@ -128,6 +129,10 @@ final class ClientCall {
         output.removeAll()
         isFinishing = true
         connection?.reset(self)
+        // A server that reads nothing does not take the reset either, so nobody waits for that.
+        let report = event
+        event = nil
+        report?(.closed(status, trailers: trailers))
     }
 
     func noteWritable() {

@@ -40,9 +40,10 @@ package final class RPCClient: Sendable {
     /// Connects to a Unix socket.
     package static func connect(
         unixPath: String, configuration: RPCClientConfiguration = .init(),
-        group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
+        group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
+        transport: TransportHandlers? = nil
     ) -> EventLoopFuture<RPCClient> {
-        make("localhost", configuration, group, nil) { $0.connect(unixDomainSocketPath: unixPath) }
+        make("localhost", configuration, group, transport) { $0.connect(unixDomainSocketPath: unixPath) }
     }
 
     /// Connects over TCP and waits. If this fails, it throws Unavailable with the reason.

@@ -43,7 +43,8 @@ package struct CallDurations: Sendable {
         cells[row + Self.rowWidth - 1] &+= nanoseconds
     }
 
-    mutating func add(_ other: CallDurations) {
+    /// Sums the durations of two loops.
+    package mutating func add(_ other: CallDurations) {
         while cells.count < other.cells.count { cells.append(0) }
         for index in other.cells.indices { cells[index] &+= other.cells[index] }
     }

@@ -1,4 +1,5 @@
 import CNGHTTP2
+import Text
 
 /// The request headers of a call, without those that belong to HTTP/2 and gRPC.
 ///
@@ -12,23 +13,36 @@ package struct CallMetadata {
     }
 
     private var fields: [Field] = []
+    /// The headers of a call that came another way than through nghttp2.
+    private var carried: [(name: [UInt8], value: [UInt8])] = []
 
-    package var isEmpty: Bool { fields.isEmpty }
-    package var count: Int { fields.count }
+    init() {}
+
+    /// - Parameter carried: names in lower case, and their values.
+    init(carried: [(name: [UInt8], value: [UInt8])]) { self.carried = carried }
+
+    package var isEmpty: Bool { fields.isEmpty && carried.isEmpty }
+    package var count: Int { fields.count + carried.count }
 
     /// Calls `body` with the first value of `name`. The bytes are valid only inside.
-    package func withValue<R>(
+    @inlinable @inline(__always) package func withValue<R>(
         _ name: StaticString, _ body: (UnsafeRawBufferPointer) throws -> R
     ) rethrows -> R? {
-        for field in fields where rcbufBytes(field.name).equals(name) {
-            return try body(rcbufBytes(field.value))
-        }
-        return nil
+        if let value = receivedValue(name) { return try body(value) }
+        return try carriedValue(name)?.withUnsafeBytes(body)
+    }
+
+    @usableFromInline func receivedValue(_ name: StaticString) -> UnsafeRawBufferPointer? {
+        fields.first { rcbufBytes($0.name).equals(name) }.map { rcbufBytes($0.value) }
+    }
+
+    @usableFromInline func carriedValue(_ name: StaticString) -> [UInt8]? {
+        carried.first { $0.name.withUnsafeBytes { $0.equals(name) } }?.value
     }
 
     /// Whether a header of that name was sent.
     package func contains(_ name: StaticString) -> Bool {
-        fields.contains { rcbufBytes($0.name).equals(name) }
+        withValue(name) { _ in true } ?? false
     }
 
     /// The first value of `name`.
@@ -52,16 +66,17 @@ package struct CallMetadata {
         _ body: (_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Void
     ) {
         for field in fields { body(rcbufBytes(field.name), rcbufBytes(field.value)) }
+        for field in carried {
+            field.name.withUnsafeBytes { name in field.value.withUnsafeBytes { body(name, $0) } }
+        }
     }
 
     /// All names and values. Binary values stay encoded, and invalid UTF-8 is repaired.
     package var strings: [(name: String, value: String)] {
-        fields.map { field in
-            (
-                String(decoding: rcbufBytes(field.name), as: UTF8.self),
-                String(decoding: rcbufBytes(field.value), as: UTF8.self)
-            )
-        }
+        var all: [(name: String, value: String)] = []
+        all.reserveCapacity(count)
+        forEach { all.append((String(decoding: $0, as: UTF8.self), String(decoding: $1, as: UTF8.self))) }
+        return all
     }
 
     mutating func append(name: OpaquePointer, value: OpaquePointer) {
@@ -77,54 +92,6 @@ package struct CallMetadata {
             nghttp2_rcbuf_decref(field.value)
         }
         fields.removeAll(keepingCapacity: fields.count <= 32)
-    }
-}
-
-/// Base64 as gRPC's `-bin` headers use it: standard alphabet, padding optional.
-enum Base64 {
-    static func decode(_ text: UnsafeRawBufferPointer) -> [UInt8]? {
-        var end = text.count
-        while end > 0, text.count - end < 2, text[end - 1] == 0x3D { end -= 1 }
-        if end % 4 == 1 { return nil }
-        var out: [UInt8] = []
-        out.reserveCapacity(end * 3 / 4)
-        var bits: UInt32 = 0
-        var bitCount = 0
-        for index in 0..<end {
-            let value: UInt8
-            switch text[index] {
-            case let c where c >= 0x41 && c <= 0x5A: value = c - 0x41
-            case let c where c >= 0x61 && c <= 0x7A: value = c - 0x61 + 26
-            case let c where c >= 0x30 && c <= 0x39: value = c - 0x30 + 52
-            case 0x2B: value = 62
-            case 0x2F: value = 63
-            default: return nil
-            }
-            bits = (bits << 6 | UInt32(value)) & 0xFF_FFFF
-            bitCount += 6
-            if bitCount >= 8 {
-                bitCount -= 8
-                out.append(UInt8(truncatingIfNeeded: bits >> UInt32(bitCount)))
-            }
-        }
-        return out
-    }
-
-    static func encode(_ bytes: [UInt8]) -> [UInt8] {
-        let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-        var out: [UInt8] = []
-        out.reserveCapacity((bytes.count * 4 + 2) / 3)
-        var bits: UInt32 = 0
-        var bitCount = 0
-        for byte in bytes {
-            bits = (bits << 8 | UInt32(byte)) & 0xFFFF
-            bitCount += 8
-            while bitCount >= 6 {
-                bitCount -= 6
-                out.append(alphabet[Int(bits >> UInt32(bitCount) & 63)])
-            }
-        }
-        if bitCount > 0 { out.append(alphabet[Int(bits << UInt32(6 - bitCount) & 63)]) }
-        return out
+        if !carried.isEmpty { carried = [] }
     }
 }

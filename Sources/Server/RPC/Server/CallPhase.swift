@@ -49,6 +49,9 @@ extension CallPhase {
     /// Whether the handler should stop sending for now.
     var isFull: Bool { if case .open(_, .sending(_, isFull: true)) = self { true } else { false } }
 
+    /// Whether the status or a reset has been submitted.
+    var hasEnded: Bool { if case .ended = self { true } else { false } }
+
     /// Whether the response headers have been submitted.
     var hasResponse: Bool {
         switch self {

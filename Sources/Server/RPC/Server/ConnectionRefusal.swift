@@ -12,6 +12,14 @@ package enum ConnectionRefusal: Int, CaseIterable, Sendable {
     case flood
     /// The input is not HTTP, or breaks its rules.
     case malformed
+    /// The TLS handshake failed.
+    case tls
+    /// The peer showed no certificate, or one that did not pass the checks.
+    case certificate
+    /// The peer spoke plain text to a port with TLS, or TLS to a port without.
+    case scheme
+    /// Too many TLS handshakes were waiting.
+    case busy
 
     /// The name in metrics and log lines.
     package var name: String { "\(self)" }

@@ -9,18 +9,25 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
 
     /// The HTTP/2 preface begins with a method that HTTP/1 does not have.
     private static let prefaceStart: [UInt8] = Array("PRI ".utf8)
+    /// A TLS connection begins with a record of the type "handshake" and the major version 3.
+    private static let handshakeStart: [UInt8] = [0x16, 0x03]
 
     private let loop: ServerLoop
     private let sessions: ServerConnection.Shared
     private let http: HTTPRequestHandler?
-    private let acceptedAt = NIODeadline.now()
+    private let client: ArrivingClient
     private var context: ChannelHandlerContext?
     private var buffered = ByteBuffer()
+    /// After a refusal, input is discarded until this time, so that the peer can read the answer.
+    private var lingersUntil: NIODeadline?
 
-    init(loop: ServerLoop, sessions: ServerConnection.Shared, http: HTTPRequestHandler?) {
+    init(
+        loop: ServerLoop, sessions: ServerConnection.Shared, http: HTTPRequestHandler?, client: ArrivingClient
+    ) {
         self.loop = loop
         self.sessions = sessions
         self.http = http
+        self.client = client
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -34,21 +41,27 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard lingersUntil == nil else { return }
         var bytes = unwrapInboundIn(data)
         buffered.writeBuffer(&bytes)
         guard buffered.readableBytes >= Self.prefaceStart.count else { return }
+        if buffered.readableBytesView.starts(with: Self.handshakeStart) { return refuseTLS(context) }
         let isHTTP2 = buffered.readableBytesView.starts(with: Self.prefaceStart)
         let pipeline = context.pipeline.syncOperations
         do {
-            let peer = PeerAddress(context.channel.remoteAddress)
+            let peer = client.peer
+            let acceptedAt = client.acceptedAt
             if isHTTP2 {
                 try pipeline.addHandler(
-                    ServerConnection(loop: loop, shared: sessions, peer: peer, acceptedAt: acceptedAt),
+                    ServerConnection(
+                        loop: loop, shared: sessions, peer: peer, acceptedAt: acceptedAt,
+                        pages: client.isSecure ? http : nil),
                     position: .after(self))
             } else if let http {
                 try HTTP1Connection.install(
-                    loop: loop, peer: peer, acceptedAt: acceptedAt, handler: http, after: self,
-                    context.pipeline)
+                    loop: loop, peer: peer, isSecure: client.isSecure, acceptedAt: acceptedAt, handler: http,
+                    after: self,
+                    context.channel)
             } else {
                 context.close(promise: nil)
                 return
@@ -64,6 +77,15 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
         pipeline.removeHandler(self, promise: nil)
     }
 
+    /// Answers a client that expects TLS here. Go's clients understand this answer and say what is wrong.
+    private func refuseTLS(_ context: ChannelHandlerContext) {
+        client.refused(.scheme, "a TLS handshake on a port without TLS")
+        lingersUntil = .now() + loop.configuration.lingerTimeout
+        let answer = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent a TLS handshake to an HTTP server.\n"
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: answer)), promise: nil)
+        context.close(mode: .output, promise: nil)
+    }
+
     func channelInactive(context: ChannelHandlerContext) {
         loop.remove(self)
         context.fireChannelInactive()
@@ -74,10 +96,10 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     }
 
     func sweep(now: NIODeadline) {
-        if acceptedAt + loop.configuration.handshakeTimeout <= now {
-            loop.refused(.handshake, PeerAddress(context?.channel.remoteAddress))
-            context?.close(promise: nil)
-        }
+        let end = lingersUntil ?? client.acceptedAt + loop.configuration.handshakeTimeout
+        guard end <= now else { return }
+        client.refused(.handshake, "")
+        context?.close(promise: nil)
     }
 
     func beginDrain() { context?.close(promise: nil) }
@@ -87,4 +109,5 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
 
 extension ProtocolSniffer {
     typealias InboundOut = ByteBuffer
+    typealias OutboundOut = ByteBuffer
 }

@@ -18,7 +18,7 @@ package struct LoopServices {
     }
 }
 
-/// Makes handlers that stand before the protocol sniffer, such as a TLS handler.
+/// Makes the handlers that stand before the protocol of a connection to a server, such as a TLS handler.
 package typealias TransportHandlers = @Sendable (any Channel) throws -> [any ChannelHandler]
 
 /// A gRPC and HTTP/1 server on the event loops of one group.
@@ -74,14 +74,14 @@ package final class RPCServer: Sendable {
     /// Listens on a TCP address and returns it. With port 0 the system chooses one. Waits.
     @discardableResult
     package func bind(
-        host: String, port: Int, transport: TransportHandlers? = nil
+        host: String, port: Int, transport: ServerTransport? = nil
     ) throws -> SocketAddress? {
         try keep(bootstrap(transport, isTCP: true).bind(host: host, port: port).wait())
     }
 
     /// Listens on a Unix socket, and replaces an old socket file. Waits.
-    package func bind(unixPath: String) throws {
-        let bootstrap = bootstrap(nil, isTCP: false)
+    package func bind(unixPath: String, transport: ServerTransport? = nil) throws {
+        let bootstrap = bootstrap(transport, isTCP: false)
         try keep(
             bootstrap.bind(unixDomainSocketPath: unixPath, cleanupExistingSocketFile: true).wait())
     }
@@ -145,7 +145,7 @@ package final class RPCServer: Sendable {
         return channel.localAddress
     }
 
-    private func bootstrap(_ transport: TransportHandlers?, isTCP: Bool) -> ServerBootstrap {
+    private func bootstrap(_ transport: ServerTransport?, isTCP: Bool) -> ServerBootstrap {
         var bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: configuration.listenBacklog)
             .childChannelOption(
@@ -166,7 +166,7 @@ package final class RPCServer: Sendable {
 
     private struct ConnectionRefused: Error {}
 
-    private func install(_ channel: any Channel, _ transport: TransportHandlers?) throws {
+    private func install(_ channel: any Channel, _ transport: ServerTransport?) throws {
         let admitted = openConnections.withLockedValue { count in
             guard count < maxConnections else { return false }
             count += 1
@@ -186,9 +186,10 @@ package final class RPCServer: Sendable {
         // Without services, the server has been closed.
         guard let sessions = services[index].sessions else { throw ConnectionRefused() }
         let pipeline = channel.pipeline.syncOperations
-        if let transport { try pipeline.addHandlers(transport(channel)) }
+        let client = ArrivingClient(channel, loops[index], isSecure: transport != nil)
+        if let transport { try pipeline.addHandlers(transport(channel, client)) }
         try pipeline.addHandler(
-            ProtocolSniffer(loop: loops[index], sessions: sessions, http: services[index].http))
+            ProtocolSniffer(loop: loops[index], sessions: sessions, http: services[index].http, client: client))
     }
 
     /// The limit on open files, less the 150 that etcd reserves for the process itself (embed/etcd.go).

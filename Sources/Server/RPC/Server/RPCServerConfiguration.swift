@@ -1,12 +1,12 @@
+import Limits
 import NIOCore
 
-/// Every limit of the server, with the reason for its default.
+/// Every limit of the server. Those that operators can set have their defaults in `Limits`.
 package struct RPCServerConfiguration: Sendable {
     // MARK: Messages
 
-    /// Longest request message in bytes. As in etcd, this is max-request-bytes (1.5 MiB) plus 512 KiB for the overhead
-    /// of gRPC. Longer messages are answered with ResourceExhausted.
-    package var maxReceiveMessageBytes = 1_572_864 + 524_288
+    /// Longest request message in bytes. Longer messages are answered with ResourceExhausted.
+    package var maxReceiveMessageBytes: Int
     /// Bytes of incomplete request messages that are held for one connection.
     package var maxPartialBytesPerConnection = 64 << 20
     /// Bytes of incomplete request messages that are held for all connections of one loop.
@@ -14,26 +14,24 @@ package struct RPCServerConfiguration: Sendable {
 
     // MARK: Streams and windows
 
-    /// Open streams per connection, announced in SETTINGS. etcd allows 2^32−1. This is far more than a client library
-    /// opens, and still limits what one connection can cost.
-    package var maxConcurrentStreams = 16_384
+    /// Open streams per connection, announced in SETTINGS.
+    package var maxConcurrentStreams: Int
     /// Receive window of each stream in bytes.
-    package var initialWindowBytes = 1 << 20
+    package var initialWindowBytes: Int
     /// Receive window of each connection in bytes.
-    package var connectionWindowBytes = 8 << 20
+    package var connectionWindowBytes: Int
     /// Size of the header list of one request (RFC 9113, section 6.5.2: names, values, and 32 bytes for each header).
-    /// It has room for large tokens.
-    package var maxHeaderListBytes = 64 << 10
+    package var maxHeaderListBytes: Int
 
     // MARK: Output
 
     /// Above this many unsent bytes a streaming call reports that it is not writable.
-    package var writeBufferHighWaterBytes = 256 << 10
+    package var writeBufferHighWaterBytes: Int
     /// Below this many unsent bytes it becomes writable again.
-    package var writeBufferLowWaterBytes = 64 << 10
+    package var writeBufferLowWaterBytes: Int
     /// Unsent response bytes per connection. Above it, responses of 4 KiB or more are replaced by ResourceExhausted
     /// until the peer reads. A single response may exceed it.
-    package var maxBufferedBytesPerConnection = 64 << 20
+    package var maxBufferedBytesPerConnection: Int
     /// The same for all connections of one loop.
     package var maxBufferedBytesPerLoop = 512 << 20
     /// A stream whose unsent bytes have not moved for this long is reset.
@@ -45,25 +43,25 @@ package struct RPCServerConfiguration: Sendable {
 
     /// A ping that follows the one before sooner than this is a strike. After more than two strikes the connection ends
     /// with ENHANCE_YOUR_CALM "too_many_pings". The strikes are cleared when the server sends headers or data.
-    package var keepaliveMinInterval = TimeAmount.seconds(5)
+    package var keepaliveMinInterval: TimeAmount
     /// Whether clients may ping at that rate without an open stream. If not, their pings must be 2 hours apart.
     package var keepalivePermitWithoutStream = false
     /// The server pings after this time without input.
-    package var keepaliveInterval = TimeAmount.hours(2)
+    package var keepaliveInterval: TimeAmount
     /// The connection is closed if the ping is not answered in this time.
-    package var keepaliveTimeout = TimeAmount.seconds(20)
+    package var keepaliveTimeout: TimeAmount
 
     // MARK: Time limits
 
     /// Time for a new connection to send a complete HTTP/2 preface with SETTINGS, or a complete HTTP/1 request head. It
     /// also limits each later HTTP/1 head and HTTP/2 header block, from its first byte.
-    package var handshakeTimeout = TimeAmount.seconds(10)
+    package var handshakeTimeout: TimeAmount
     /// Time from the head of a request to its complete message (unary) or body (HTTP/1).
-    package var requestReceiveTimeout = TimeAmount.minutes(2)
+    package var requestReceiveTimeout: TimeAmount
     /// A connection without a stream or request for this long is closed gracefully.
-    package var idleTimeout = TimeAmount.hours(1)
+    package var idleTimeout: TimeAmount
     /// How long a drain waits for open calls before it closes their connections.
-    package var drainTimeout = TimeAmount.seconds(5)
+    package var drainTimeout: TimeAmount
     /// After an error, input is discarded for this time, so that the peer can read the GOAWAY.
     package var lingerTimeout = TimeAmount.seconds(1)
     /// How often the time limits above are checked, and so their precision.
@@ -72,9 +70,9 @@ package struct RPCServerConfiguration: Sendable {
     // MARK: Abuse, per connection
 
     /// Calls that the peer may cancel within `earlyCancelTime` and before any answer: at once, and per second after
-    /// that. No ordinary client cancels a thousand calls per second on one connection.
-    package var maxResetBurst = 3000
-    package var resetsPerSecond = 1000
+    /// that.
+    package var maxResetBurst: Int
+    package var resetsPerSecond: Int
     /// A call that was open for longer had to wait for the server. Its client may cancel it freely.
     package var earlyCancelTime = TimeAmount.milliseconds(100)
     /// While this process is paused, the deadlines of its clients pass. Afterwards it reads all their cancellations at
@@ -85,8 +83,8 @@ package struct RPCServerConfiguration: Sendable {
     package var provokedResetsPerSecond = 10
     /// SETTINGS, PING, PRIORITY, WINDOW_UPDATE, unknown, empty and tiny DATA frames: at once, and per second after
     /// that. Each frame that the server sends allows `controlFrameCredit` more.
-    package var maxControlFrameBurst = 10_000
-    package var controlFramesPerSecond = 5000
+    package var maxControlFrameBurst: Int
+    package var controlFramesPerSecond: Int
     package var controlFrameCredit = 4
     /// DATA frames below this size that complete no message count as control frames.
     package var tinyDataFrameBytes = 64
@@ -108,8 +106,45 @@ package struct RPCServerConfiguration: Sendable {
 
     /// Bytes of request line and headers.
     package var maxHTTPHeadBytes = 64 << 10
-    /// Bytes of request body.
-    package var maxHTTPBodyBytes = 2 << 20
+    /// Bytes of request body. The longest message fits in JSON, where bytes take a third more.
+    package var maxHTTPBodyBytes: Int
 
-    package init() {}
+    package init(
+        _ limits: ConnectionLimits = ConnectionLimits(), _ keepalive: KeepaliveLimits = KeepaliveLimits(),
+        requestBytes: Int = MessageLimits.requestBytes, streamBufferBytes: Int = MessageLimits.streamBufferBytes
+    ) {
+        maxReceiveMessageBytes = requestBytes + MessageLimits.overheadBytes
+        maxHTTPBodyBytes = maxReceiveMessageBytes + maxReceiveMessageBytes / 3 + (64 << 10)
+        maxConcurrentStreams = limits.maximumConcurrentStreams
+        initialWindowBytes = limits.streamWindowBytes
+        connectionWindowBytes = limits.connectionWindowBytes
+        maxHeaderListBytes = limits.headerListBytes
+        writeBufferHighWaterBytes = streamBufferBytes
+        writeBufferLowWaterBytes = streamBufferBytes / 4
+        maxBufferedBytesPerConnection = limits.unreadBytes
+        keepaliveMinInterval = TimeAmount(limit: keepalive.minimumTime)
+        keepaliveInterval = Self.orNever(keepalive.interval)
+        keepaliveTimeout = TimeAmount(limit: keepalive.timeout)
+        handshakeTimeout = TimeAmount(limit: limits.handshakeTimeout)
+        requestReceiveTimeout = TimeAmount(limit: limits.requestTimeout)
+        idleTimeout = Self.orNever(limits.idleTimeout)
+        drainTimeout = TimeAmount(limit: limits.drainTimeout)
+        maxResetBurst = limits.streamResetBurst
+        resetsPerSecond = limits.streamResetsPerSecond
+        maxControlFrameBurst = limits.controlFrameBurst
+        controlFramesPerSecond = limits.controlFramesPerSecond
+    }
+
+    private static func orNever(_ duration: Duration) -> TimeAmount {
+        duration == .zero ? .hours(24 * 365) : TimeAmount(limit: duration)
+    }
+}
+
+extension TimeAmount {
+    /// A limit of at most 292 years.
+    fileprivate init(limit duration: Duration) {
+        let (seconds, attoseconds) = duration.components
+        let (whole, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
+        self = .nanoseconds(overflow ? .max : whole &+ attoseconds / 1_000_000_000)
+    }
 }

@@ -19,6 +19,9 @@ struct RequestHead {
 
     var unknownPath: RPCStatus?
     private var isPost = false
+    /// For requests that may be for a page: what the checks of gRPC do not keep.
+    private(set) var pageMethod = "POST"
+    private(set) var pageType: String?
     private var isGRPC = false
     private var refused: Refused?
     /// A name or value is not allowed in HTTP/2. The stream must be reset.
@@ -30,11 +33,13 @@ struct RequestHead {
     private(set) var listBytes = 0
 
     /// Counts a header towards the size of the list. Headers above the limit must not be read.
+    @inline(__always)
     mutating func count(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
         listBytes += name.count + value.count + 32
     }
 
     /// Reads one header.
+    @inline(__always)
     mutating func read(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Field {
         switch name.count {
         case 2 where name.equals("te"),
@@ -46,10 +51,12 @@ struct RequestHead {
             return .path
         case 7 where name.equals(":method"):
             isPost = value.equals("POST")
+            if !isPost { pageMethod = String(decoding: value, as: UTF8.self) }
         case 12 where name.equals("content-type"):
             isGRPC = Self.isGRPCContentType(value)
             if !isGRPC {
                 let text = String(decoding: value, as: UTF8.self)
+                pageType = text
                 refuse(415, .invalidArgument, "invalid gRPC request content-type \"\(text)\"")
             }
         case 12 where name.equals("grpc-timeout"):
@@ -75,6 +82,9 @@ struct RequestHead {
         }
         return .done
     }
+
+    /// Whether this is no gRPC request, so that it may be one for a page.
+    var isPage: Bool { !isGRPC && unknownPath != nil }
 
     /// The answer to a complete header block if it is refused. The order of the checks is grpc-go's (http2_server.go,
     /// operateHeaders; then server.go, handleStream).

@@ -105,6 +105,8 @@ package final class RouteTable {
         self.methodCount = methodCount
     }
 
+    func find(_ method: MethodID) -> Entry? { entries.first { $0.method == method } }
+
     func find(_ path: UnsafeRawBufferPointer) -> Entry? {
         let mask = buckets.count - 1
         var slot = Self.hash(path) & mask

@@ -3,19 +3,20 @@
 extension ServerCall {
     /// Takes the payload of a DATA frame, or a part of it. Returns false if the bytes completed no message, which many
     /// tiny frames in a row may not do.
-    func receive(_ chunk: UnsafeRawBufferPointer, ends: Bool, _ connection: ServerConnection) -> Bool {
+    func receive(_ chunk: UnsafeRawBufferPointer, ends: Bool, _ connection: ServerConnection?) -> Bool {
         switch state.receiveData() {
         case .read:
-            connection.consumeStream(streamID, chunk.count)
+            // After its last frame a stream needs no more window.
+            if !ends { connection?.consumeStream(streamID, chunk.count) }
         case .keep:
             unconsumedBytes += chunk.count
             append(chunk, connection)
             return true
         case .drop:
-            connection.consumeStream(streamID, chunk.count)
+            connection?.consumeStream(streamID, chunk.count)
             return true
         case .refuse:
-            connection.consumeStream(streamID, chunk.count)
+            connection?.consumeStream(streamID, chunk.count)
             finish(.tooManyRequestMessages)
             return true
         }
@@ -35,6 +36,7 @@ extension ServerCall {
 
     /// The client has ended the request, and all of it has been received.
     func endRequest() {
+        if page != nil { return endPage() }
         perform(state.endRequest(hasRest: !assembly.isEmpty))
     }
 
@@ -74,6 +76,7 @@ extension ServerCall {
     // MARK: Bytes without a whole message
 
     func dropAssembly() {
+        if assembly.isEmpty && assemblyCharge == 0 { return }
         if assembly.capacity > 8192 { assembly = [] } else { assembly.removeAll(keepingCapacity: true) }
         chargeAssembly()
     }
@@ -86,11 +89,11 @@ extension ServerCall {
         loop.partialBytes += change
     }
 
-    private func append(_ bytes: UnsafeRawBufferPointer, _ connection: ServerConnection) {
+    func append(_ bytes: UnsafeRawBufferPointer, _ connection: ServerConnection?) {
         assembly.append(contentsOf: bytes)
         chargeAssembly()
         let limits = loop.configuration
-        if connection.partialBytes > limits.maxPartialBytesPerConnection
+        if connection.map({ $0.partialBytes > limits.maxPartialBytesPerConnection }) == true
             || loop.partialBytes > limits.maxPartialBytesPerLoop
         {
             finish(

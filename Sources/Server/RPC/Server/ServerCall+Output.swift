@@ -1,5 +1,7 @@
 // The server's half of a call: messages and the status on their way to the connection.
 
+import Text
+
 extension ServerCall {
     /// Answers a unary call with its one message and status OK.
     package func respond(_ message: UnsafeRawBufferPointer) {
@@ -59,23 +61,28 @@ extension ServerCall {
 
     /// Ends the stream at once without a status, and drops the queue.
     package func reset(_ code: HTTP2ErrorCode = .cancel) {
-        guard let connection else { return }
+        guard connection != nil || carrier != nil else { return }
         if status == .ok { status = RPCStatus(.cancelled, "stream reset by the server") }
         if isOpen { noteDuration(status.code) }
         state.reset()
         if !assembly.isEmpty { dropAssembly() }
         dropOutput()
-        connection.submitReset(self, code)
+        if let connection { connection.submitReset(self, code) } else { markCarried() }
     }
 
     /// Adds trailing metadata to the answer, whichever it will be. Names must be lower case.
     package func addTrailers(_ more: [(String, String)]) {
-        if isOpen { trailers.append(contentsOf: more) }
+        guard isOpen else { return }
+        // Clients refuse headers with line breaks, and a call that has succeeded must not fail.
+        trailers += more.map { ($0, String(decoding: Percent.encode($1), as: UTF8.self)) }
     }
 
+    /// Forgets the trailing metadata that has been added so far.
+    package func dropTrailers() { if !trailers.isEmpty { trailers = [] } }
+
     private func canSend(_ size: Int) -> Bool {
-        guard isOpen, let entry else { return false }
-        loop.statistics.messagesSent[entry.method.rawValue] &+= 1
+        guard isOpen, entry != nil else { return false }
+        loop.statistics.messagesSent[method.rawValue] &+= 1
         loop.statistics.messageBytesOut &+= UInt64(size)
         return true
     }
@@ -84,10 +91,11 @@ extension ServerCall {
     package static let smallReplyBytes = 4096
 
     private func canRespond(_ size: Int) -> Bool {
-        guard canSend(size), let connection else { return false }
+        guard canSend(size) else { return false }
+        if size < Self.smallReplyBytes { return true }
         // Building a large reply took time, which belongs to the duration of the call.
         if size >= 256 << 10 { loop.now = .now() }
-        if size >= Self.smallReplyBytes, !state.phase.hasResponse, connection.isOverBuffered {
+        if !state.phase.hasResponse, connection?.isOverBuffered == true {
             finish(
                 RPCStatus(
                     .resourceExhausted, "grpc: too many unread response bytes on this connection"))
@@ -104,13 +112,13 @@ extension ServerCall {
         perform(action)
     }
 
-    private func sent() {
+    func sent() {
         chargeOutput()
         perform(state.send(isFull: output.count > loop.configuration.writeBufferHighWaterBytes))
     }
 
     private func perform(_ action: CallState.SendAction) {
-        guard let connection else { return }
+        guard let connection else { return markCarried() }
         switch action {
         case .nothing: break
         case .submitHeaders: connection.submitHead(self)
@@ -124,6 +132,7 @@ extension ServerCall {
     /// Updates the number of unsent bytes of the connection and the loop.
     func chargeOutput() {
         let change = output.count - outputCharge
+        if change == 0 { return }
         if outputCharge == 0 { progressAt = loop.now }
         outputCharge = output.count
         connection?.bufferedBytes += change
@@ -131,7 +140,7 @@ extension ServerCall {
     }
 
     func dropOutput() {
-        output.removeAll()
+        if output.count > 0 { output.removeAll() }
         chargeOutput()
     }
 }

@@ -9,11 +9,16 @@ import NIOCore
 /// Every method may be called at any time on the loop. Once `isOpen` is false they do nothing, so a late result needs
 /// no check. `CallState` decides what each event means. This class keeps the bytes and talks to the connection.
 package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
-    unowned(unsafe) package let loop: ServerLoop
+    package let loop: ServerLoop
     /// Set while the stream exists.
     unowned(unsafe) var connection: ServerConnection?
     var streamID: Int32 = 0
     var entry: RouteTable.Entry?
+    /// Set if this is no call but a plain HTTP request. `handler` is then the same object.
+    var page: (any PageStream)?
+    /// Set if the call did not arrive as gRPC. There is no connection then.
+    var carrier: (any CallCarrier)?
+    var isMarked = false
     package internal(set) var method = MethodID(rawValue: 0)
     /// Receives the events of the stream. A unary call needs one only to learn that it was closed.
     package var handler: (any CallHandler)?
@@ -42,7 +47,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     unowned(unsafe) var nextCall: ServerCall?
     unowned(unsafe) var previousCall: ServerCall?
     /// The client's address, kept for handlers that ask after the client has gone.
-    private var formerPeer: PeerAddress?
+    var formerPeer: PeerAddress?
 
     init(loop: ServerLoop) {
         self.loop = loop
@@ -50,12 +55,15 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 
     // MARK: What handlers may ask
 
-    /// The code the call was answered with; `ok` before that.
+    /// The code the call was answered with; `ok` before that, `cancelled` if the client has gone without an answer.
     package var code: RPCCode { status.code }
 
     package var loopIndex: Int { loop.index }
 
     package var peer: PeerAddress { connection?.peer ?? formerPeer ?? PeerAddress(nil) }
+
+    /// The common name in the client's certificate, if the server verified one.
+    package var certificateName: String? { connection?.peer.certificateName ?? formerPeer?.certificateName }
 
     /// An object that a handler keeps with the connection for all its calls. Once the call is closed it is nil and
     /// cannot be set.
@@ -74,7 +82,9 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     package var isWritable: Bool { !state.phase.isFull }
 
     /// Identifies the connection on its loop; nil once the call is closed.
-    package var connectionID: ObjectIdentifier? { connection.map { ObjectIdentifier($0) } }
+    package var connectionID: ObjectIdentifier? {
+        connection.map { ObjectIdentifier($0) } ?? carrier.map { ObjectIdentifier($0) }
+    }
 
     /// Whether the peer has read enough for another large reply to be worth making.
     package var hasRoom: Bool { connection?.hasRoom ?? true }
@@ -89,13 +99,13 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     // MARK: Life
 
     /// The whole header block has arrived and names a known method.
-    func begin(_ entry: RouteTable.Entry, _ head: RequestHead) {
+    func begin(_ entry: RouteTable.Entry, timeoutNanoseconds: UInt64?, isGzip: Bool) {
         self.entry = entry
         method = entry.method
-        isGzip = head.isGzip
+        self.isGzip = isGzip
         state.begin(isUnary: entry.unary != nil)
         loop.statistics.started[entry.method.rawValue] &+= 1
-        if let nanoseconds = head.timeoutNanoseconds {
+        if let nanoseconds = timeoutNanoseconds {
             let deadline = loop.now + .nanoseconds(Int64(clamping: nanoseconds))
             self.deadline = deadline
             if deadline <= loop.now {
@@ -111,8 +121,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     }
 
     override func deadlinePassed() {
-        guard let connection else { return }
-        formerPeer = connection.peer
+        if let connection { formerPeer = connection.peer } else if carrier == nil { return }
         switch state.deadlineAction(hasUnsent: output.count > 0) {
         case .nothing: break
         case .finish: finish(.deadlineExceeded)
@@ -124,11 +133,11 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 
     /// Counts how long the call took. Called once: when the call is answered, or when it ends without an answer.
     func noteDuration(_ code: RPCCode) {
-        guard let entry else { return }
+        guard entry != nil else { return }
         // The loop's time of the current cycle is close enough and costs no system call.
         let nanoseconds = (loop.now - arrivedAt).nanoseconds
         loop.statistics.durations.observe(
-            entry.method, isOK: code == .ok, nanoseconds: UInt64(max(0, nanoseconds)))
+            method, isOK: code == .ok, nanoseconds: UInt64(max(0, nanoseconds)))
     }
 
     /// The stream is gone. Runs once per stream.
@@ -137,15 +146,17 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         let wasAnswered = state.close()
         if !wasAnswered {
             noteDuration(.cancelled)
-            formerPeer = connection?.peer
+            if let connection { formerPeer = connection.peer }
+            status = RPCStatus(.cancelled, "context canceled")
         }
-        if let entry {
-            let code = wasAnswered ? status.code : .cancelled
-            loop.statistics.handled[entry.method.rawValue * 17 + Int(code.rawValue)] &+= 1
+        if entry != nil {
+            loop.statistics.handled[method.rawValue * 17 + Int(code.rawValue)] &+= 1
         }
         dropOutput()
         dropAssembly()
         connection = nil
+        carrier = nil
+        if page != nil { page = nil }
         if let handler {
             self.handler = nil
             handler.closed(self)

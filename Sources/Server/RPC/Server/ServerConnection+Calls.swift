@@ -1,4 +1,5 @@
 import CNGHTTP2
+import Text
 
 // Requests of calls to their connection, and requests of nghttp2 for the data of a call.
 
@@ -52,7 +53,9 @@ extension ServerConnection {
                 }
             }
         }
-        let result = nghttp2_submit_response(session, call.streamID, HeaderList.okHead, 2, &provider)
+        let result =
+            call.page.map { $0.submit(session, call.streamID, &provider) }
+            ?? nghttp2_submit_response(session, call.streamID, HeaderList.okHead, 2, &provider)
         if result != 0 { submitReset(call, .internalError) }
         wantFlush()
     }
@@ -74,6 +77,10 @@ extension ServerConnection {
     /// Answers with one header block that ends the stream.
     func submitTrailersOnly(_ call: ServerCall, httpStatus: Int = 200) {
         guard let session else { return }
+        if let page = call.page {
+            _ = page.submit(session, call.streamID, nil)
+            return wantFlush()
+        }
         var list = HeaderList()
         list.add(":status", String(httpStatus))
         list.add("content-type", "application/grpc")
@@ -99,6 +106,7 @@ extension ServerConnection {
         if available > length { return length }
         switch call.state.takeRest(isEmpty: available == 0) {
         case .sendData: break
+        case .sendTrailers where call.page != nil: flags.pointee |= NGHTTP2_DATA_FLAG_EOF.rawValue
         case .sendTrailers:
             flags.pointee |= NGHTTP2_DATA_FLAG_EOF.rawValue | NGHTTP2_DATA_FLAG_NO_END_STREAM.rawValue
             submitTrailers(call)
@@ -126,11 +134,11 @@ extension HeaderList {
     mutating func add(status: RPCStatus, _ trailers: [(String, String)]) {
         add("grpc-status", String(status.code.rawValue))
         if !status.message.isEmpty {
-            add("grpc-message", RPCStatus.percentEncoded(status.message))
+            add("grpc-message", Percent.encode(status.message))
         }
         for (name, value) in trailers {
             if name.hasSuffix("-bin") {
-                add(name, Base64.encode(Array(value.utf8)))
+                add(name, Base64.encode(Array(value.utf8), isPadded: false))
             } else {
                 add(name, value)
             }

@@ -67,7 +67,7 @@ extension ServerConnection {
             if call.output.count > 0, call.progressAt + limits.stalledStreamTimeout <= now {
                 call.status = RPCStatus(.unavailable, "response not read")
                 call.reset(.cancel)
-            } else if call.state.phase.awaitsRequest, call.arrivedAt + limits.requestReceiveTimeout <= now {
+            } else if call.awaitsRequest, call.arrivedAt + limits.requestReceiveTimeout <= now {
                 call.finish(RPCStatus(.deadlineExceeded, "grpc: request message not received"))
             }
         }

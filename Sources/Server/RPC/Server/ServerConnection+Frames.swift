@@ -5,6 +5,7 @@ import NIOCore
 // session.
 
 extension ServerConnection {
+    @inline(__always)
     func call(_ stream: Int32) -> ServerCall? {
         if stream == currentStream { return currentCall }
         guard let session, let user = nghttp2_session_get_stream_user_data(session, stream) else {
@@ -32,6 +33,7 @@ extension ServerConnection {
     func onBeginHeaders(_ frame: UnsafePointer<nghttp2_frame>) -> Int32 {
         let header = frameHeader(frame)
         openHeaders = (header.stream_id, loop.now)
+        headStream = 0
         guard frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST, let session else { return 0 }
         let call = shared.calls.take() ?? ServerCall(loop: loop)
         call.connection = self
@@ -54,12 +56,15 @@ extension ServerConnection {
         currentCall = call
         currentStream = header.stream_id
         head = RequestHead()
+        headStream = header.stream_id
         headRoute = nil
+        pagePath = nil
         return 0
     }
 
+    @inline(__always)
     func onHeader(_ stream: Int32, _ name: OpaquePointer, _ value: OpaquePointer) -> Int32 {
-        guard let call = call(stream), call.state.phase.isHead else { return 0 }
+        guard stream == headStream else { return 0 }
         let (nameBytes, valueBytes) = (rcbufBytes(name), rcbufBytes(value))
         head.count(nameBytes, valueBytes)
         let limit = loop.configuration.maxHeaderListBytes
@@ -71,10 +76,13 @@ extension ServerConnection {
         }
         switch head.read(nameBytes, valueBytes) {
         case .done: break
-        case .metadata: call.metadata.append(name: name, value: value)
+        case .metadata: call(stream)?.metadata.append(name: name, value: value)
         case .path:
             headRoute = shared.routes.find(valueBytes)
-            if headRoute == nil { head.unknownPath = shared.routes.unknownPathStatus(valueBytes) }
+            if headRoute == nil {
+                head.unknownPath = shared.routes.unknownPathStatus(valueBytes)
+                if pages != nil { pagePath = String(decoding: valueBytes, as: UTF8.self) }
+            }
         }
         return 0
     }
@@ -116,6 +124,9 @@ extension ServerConnection {
                 violate(violation)
             }
         }
+        if let pages, let pagePath, head.isPage, head.listBytes <= loop.configuration.maxHeaderListBytes {
+            return call.beginPage(HTTP2Page(call, head, path: pagePath, pages))
+        }
         if let refusal {
             if refusal.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }
             call.status = refusal.status
@@ -123,7 +134,9 @@ extension ServerConnection {
             submitTrailersOnly(call, httpStatus: refusal.httpStatus)
             return
         }
-        if let headRoute { call.begin(headRoute, head) }
+        if let headRoute {
+            call.begin(headRoute, timeoutNanoseconds: head.timeoutNanoseconds, isGzip: head.isGzip)
+        }
     }
 
     private func receivedPing(_ frame: UnsafePointer<nghttp2_frame>, isAnswer: Bool) -> Int32 {
@@ -143,7 +156,11 @@ extension ServerConnection {
         guard let session else { return 0 }
         nghttp2_session_consume_connection(session, bytes.count)
         guard let call = call(stream) else { return 0 }
-        if call.receive(bytes, ends: ends, self) { peerGuard.messageCompleted() }
+        if call.page != nil {
+            call.receivePage(bytes, self)
+        } else if call.receive(bytes, ends: ends, self) {
+            peerGuard.messageCompleted()
+        }
         // A compressed message can break a limit. The rest of this read is then ignored.
         return violation == nil ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE.rawValue
     }

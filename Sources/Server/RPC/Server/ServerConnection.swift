@@ -57,7 +57,13 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     var currentStream: Int32 = 0
     /// The request head that is being received. HTTP/2 does not allow other frames inside a header block.
     var head = RequestHead()
+    /// The stream of `head`; 0 while trailers are received.
+    var headStream: Int32 = 0
     var headRoute: RouteTable.Entry?
+    /// The path of the request head if it names no method and pages are served.
+    var pagePath: String?
+    /// Answers plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC by HTTP/2.
+    let pages: HTTPRequestHandler?
 
     let acceptedAt: NIODeadline
     var lastReadAt: NIODeadline
@@ -84,7 +90,10 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         case closed
     }
 
-    init(loop: ServerLoop, shared: Shared, peer: PeerAddress, acceptedAt: NIODeadline) {
+    init(
+        loop: ServerLoop, shared: Shared, peer: PeerAddress, acceptedAt: NIODeadline, pages: HTTPRequestHandler? = nil
+    ) {
+        self.pages = pages
         self.loop = loop
         self.shared = shared
         self.peer = peer

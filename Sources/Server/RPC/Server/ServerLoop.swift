@@ -1,4 +1,5 @@
 import NIOCore
+import Text
 
 /// What everything on one event loop shares: the time, counters, deadlines, limits on buffered bytes, and the end of
 /// each turn, when connections write their output.
@@ -33,6 +34,8 @@ package final class ServerLoop: @unchecked Sendable {
     private var hasGathered = false
     private var connections: [ObjectIdentifier: any SweptConnection] = [:]
     private var scratch: ByteBuffer?
+    /// Where answers over HTTP/1.1 are put together.
+    let answerText = TextBuffer()
 
     init(eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration) {
         self.eventLoop = eventLoop

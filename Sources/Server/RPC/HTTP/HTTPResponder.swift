@@ -1,7 +1,22 @@
 import NIOCore
 import NIOHTTP1
 
-/// Answers one HTTP/1 request. Only its loop may use it. Other threads may hold a reference.
+/// Where an answer goes: an HTTP/1 connection, or a stream of HTTP/2.
+protocol HTTPAnswer: AnyObject {
+    var isWritable: Bool { get }
+    func send(_ head: HTTPResponseHead)
+    func send(_ bytes: ByteBuffer)
+    func flush()
+    func finish(keepsAlive: Bool)
+    /// Sends a whole answer. Returns false if it must be sent by the methods above.
+    func respond(
+        _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
+    ) -> Bool
+    /// Makes the connection a WebSocket. Nil if it cannot become one.
+    func upgrade(_ headers: [(String, String)]) -> WebSocket?
+}
+
+/// Answers one HTTP request. Only its loop may use it. Other threads may hold a reference.
 ///
 /// Call `respond` once, or call `begin`, then `write` any number of times, then `end`. If the connection is gone, the
 /// methods do nothing.
@@ -13,18 +28,25 @@ package final class HTTPResponder: @unchecked Sendable {
     }
 
     package let loop: ServerLoop
+    /// Headers that every answer gets.
+    package var commonHeaders: [(String, String)] = []
     /// Called once if the connection closes before the answer has ended.
     package var onClose: (() -> Void)?
+    /// Called if the server drains before the answer has ended.
+    package var onDrain: (() -> Void)?
     /// Called when `isWritable` becomes true again.
     package var onWritable: (() -> Void)?
-    private weak var connection: HTTP1Connection?
+    /// Whether a client that closes its side gives up the answer. Otherwise it still gets it.
+    package var endsWithInput = false
+    /// Nil once the answer has ended or the connection is gone. The connection refers to its responder until then.
+    private var connection: (any HTTPAnswer)?
     private let isHead: Bool
     private let keepsAlive: Bool
     private let version: HTTPVersion
     private var state = State.waiting
 
     init(
-        _ connection: HTTP1Connection, loop: ServerLoop, isHead: Bool, keepsAlive: Bool,
+        _ connection: any HTTPAnswer, loop: ServerLoop, isHead: Bool, keepsAlive: Bool,
         version: HTTPVersion
     ) {
         self.connection = connection
@@ -45,7 +67,8 @@ package final class HTTPResponder: @unchecked Sendable {
         _ status: Int, headers: [(String, String)] = [], body: [UInt8] = []
     ) {
         guard state == .waiting, let connection else { return }
-        state = .ended
+        finishState()
+        if connection.respond(status, headers, commonHeaders, body, keepsAlive: keepsAlive) { return }
         var head = makeHead(status, headers)
         head.headers.replaceOrAdd(name: "content-length", value: String(body.count))
         connection.send(head)
@@ -69,8 +92,20 @@ package final class HTTPResponder: @unchecked Sendable {
 
     package func end() {
         guard state == .streaming, let connection else { return }
-        state = .ended
+        finishState()
         connection.finish(keepsAlive: keepsAlive && version.minor >= 1)
+    }
+
+    /// Answers a request for a WebSocket. Nil, and no answer, if the connection cannot become one.
+    package func upgrade(headers: [(String, String)]) -> WebSocket? {
+        guard state == .waiting, let webSocket = connection?.upgrade(headers) else { return nil }
+        finishState()
+        return webSocket
+    }
+
+    private func finishState() {
+        state = .ended
+        connection = nil
     }
 
     func connectionClosed() {
@@ -80,6 +115,7 @@ package final class HTTPResponder: @unchecked Sendable {
         onClose?()
         onClose = nil
         onWritable = nil
+        onDrain = nil
     }
 
     private func makeHead(_ status: Int, _ headers: [(String, String)]) -> HTTPResponseHead {
@@ -88,6 +124,7 @@ package final class HTTPResponder: @unchecked Sendable {
             // NIO's encoder closes the connection if a header contains a line break.
             fields.add(name: name, value: value)
         }
+        for (name, value) in commonHeaders { fields.add(name: name, value: value) }
         if !keepsAlive { fields.replaceOrAdd(name: "connection", value: "close") }
         return HTTPResponseHead(
             version: version, status: HTTPResponseStatus(statusCode: status), headers: fields)

@@ -1,0 +1,40 @@
+// Encrypted connections. This module knows neither TLS nor certificates: the host makes the handlers and answers for the
+// other side's certificate.
+
+import NIOCore
+
+/// The side of a connection.
+package enum PeerSide: Sendable, Equatable {
+    case accepting
+    /// `host` is the host in the member's URL, for which its certificate must be valid.
+    case dialling(host: String)
+}
+
+/// The encryption of one connection.
+package struct PeerSecurity {
+    /// These stand between the socket and the frames.
+    package var handlers: [any ChannelHandler]
+    /// Whether the other side may come from this host or address, by its certificate. Called on the event loop after the
+    /// first frame. Nil if certificates need no check.
+    package var permits: ((_ host: String) -> Bool)?
+
+    package init(handlers: [any ChannelHandler], permits: ((_ host: String) -> Bool)? = nil) {
+        self.handlers = handlers
+        self.permits = permits
+    }
+}
+
+/// Makes the encryption for a connection whose URL begins with `https://`.
+package typealias MakePeerSecurity = @Sendable (any Channel, PeerSide) throws -> PeerSecurity
+
+/// The event with which a handler of ``PeerSecurity`` says why it ends a connection.
+package struct PeerSecurityRefusal: Sendable {
+    package let reason: String
+
+    package init(_ reason: String) { self.reason = reason }
+}
+
+/// A connection that must be encrypted, while the host has set no way to do so.
+struct SecurityIsMissing: Error, CustomStringConvertible {
+    var description: String { "TLS is not set up" }
+}

@@ -1,0 +1,384 @@
+import NIOCore
+import NIOHTTP1
+import Text
+
+/// One HTTP/1.1 connection. It collects a whole request, passes it to the handler, and then waits for the next request.
+///
+/// If a client sends more requests before the answer, NIO's pipeline handler holds them and stops reading.
+final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer {
+    typealias InboundIn = HTTPServerRequestPart
+    typealias OutboundOut = HTTPServerResponsePart
+
+    private enum Phase {
+        case head(since: NIODeadline)
+        case body(HTTPRequestHead, since: NIODeadline)
+        case answering
+        case upgraded(WebSocket)
+        /// The last answer is on its way. Input is ignored.
+        case finishing(since: NIODeadline)
+        /// Everything has been sent, and the client gets time to read it.
+        case ending(since: NIODeadline)
+    }
+
+    private let loop: ServerLoop
+    private let peer: PeerAddress
+    private let isSecure: Bool
+    private let handler: HTTPRequestHandler
+    private let input: HTTP1InputGuard
+    private var context: ChannelHandlerContext?
+    private var phase: Phase
+    private var body: [UInt8] = []
+    private var responder: HTTPResponder?
+    private var isDraining = false
+    private var isInputClosed = false
+    private var hasAnswered = false
+    private var chargedBytes = 0
+    private var unwritableSince: NIODeadline?
+    /// The output for a simple request, which goes around NIO's encoder as the request went around its parser.
+    private var simpleOutput: ByteBuffer?
+
+    /// Memory that is kept for the next answer.
+    private static let keptTextBytes = 64 << 10
+
+    private init(
+        loop: ServerLoop, peer: PeerAddress, isSecure: Bool, acceptedAt: NIODeadline,
+        handler: @escaping HTTPRequestHandler, input: HTTP1InputGuard
+    ) {
+        self.loop = loop
+        self.peer = peer
+        self.isSecure = isSecure
+        self.handler = handler
+        self.input = input
+        phase = .head(since: acceptedAt)
+    }
+
+    static func install(
+        loop: ServerLoop, peer: PeerAddress, isSecure: Bool, acceptedAt: NIODeadline,
+        handler: @escaping HTTPRequestHandler, after sniffer: any ChannelHandler,
+        _ channel: any Channel
+    ) throws {
+        // A client may close its side after the request, and still waits for the answer.
+        try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
+        let operations = channel.pipeline.syncOperations
+        let input = HTTP1InputGuard(
+            limit: loop.configuration.maxHTTPHeadBytes, acceptedAt: acceptedAt)
+        try operations.addHandler(input, position: .after(sniffer))
+        try operations.configureHTTPServerPipeline(
+            position: .after(input), withPipeliningAssistance: true, withErrorHandling: true)
+        try operations.addHandler(
+            HTTP1Connection(
+                loop: loop, peer: peer, isSecure: isSecure, acceptedAt: acceptedAt, handler: handler, input: input))
+    }
+
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        loop.add(self)
+        if loop.isDraining { isDraining = true }
+        input.takeSimple = { [unowned self] in answer($0) }
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        closed()
+        self.context = nil
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        closed()
+        context.fireChannelInactive()
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        loop.now = .now()
+        switch (phase, unwrapInboundIn(data)) {
+        case (.head, .head(let head)):
+            input.headComplete()
+            if let length = head.headers.first(name: "content-length").flatMap(Int.init),
+                length > loop.configuration.maxHTTPBodyBytes
+            {
+                refuse(context, head, .payloadTooLarge)
+                return
+            }
+            phase = .body(head, since: loop.now)
+            if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
+                input.write(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"))
+            }
+        case (.body(let head, _), .body(let bytes)):
+            if body.count + bytes.readableBytes > loop.configuration.maxHTTPBodyBytes {
+                refuse(context, head, .payloadTooLarge)
+                return
+            }
+            body.append(contentsOf: bytes.readableBytesView)
+            charge(body.count)
+            if loop.partialBytes > loop.configuration.maxPartialBytesPerLoop {
+                refuse(context, head, .serviceUnavailable)
+            }
+        case (.body(let head, _), .end):
+            answer(head)
+        default:
+            break
+        }
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        unwritableSince = context.channel.isWritable ? nil : .now()
+        if context.channel.isWritable {
+            if case .upgraded(let webSocket) = phase { webSocket.onWritable?() }
+            if case .finishing = phase { phase = .finishing(since: .now()) }
+            responder?.onWritable?()
+        }
+        context.fireChannelWritabilityChanged()
+    }
+
+    /// The client sends no more.
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event as? ChannelEvent == .inputClosed else { return context.fireUserInboundEventTriggered(event) }
+        switch phase {
+        case .answering where responder?.endsWithInput == false: isInputClosed = true
+        case .head:
+            // The last answer may still be on its way.
+            endOutput()
+        case .finishing, .ending: break
+        case .answering, .body, .upgraded: context.close(promise: nil)
+        }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        // NIO's error handler has answered a malformed request with 400. Give the peer time to read the answer.
+        if error is HTTPParserError {
+            phase = .ending(since: .now())
+            context.close(mode: .output, promise: nil)
+        } else {
+            context.close(promise: nil)
+        }
+    }
+
+    private func answer(_ head: HTTPRequestHead) {
+        phase = .answering
+        input.bodyComplete()
+        let request = HTTPRequest(
+            method: head.method.rawValue, uri: head.uri,
+            headers: head.headers.map { ($0.name, $0.value) }, body: body, peer: peer, isSecure: isSecure)
+        body = []
+        charge(0)
+        let responder = HTTPResponder(
+            self, loop: loop, isHead: head.method == .HEAD,
+            keepsAlive: head.isKeepAlive && !isDraining, version: head.version)
+        self.responder = responder
+        handler(request, loop, responder)
+    }
+
+    private func answer(_ simple: HTTP1SimpleRequest) {
+        loop.now = .now()
+        phase = .answering
+        simpleOutput = ByteBuffer()
+        let responder = HTTPResponder(
+            self, loop: loop, isHead: false, keepsAlive: !isDraining, version: .http1_1)
+        self.responder = responder
+        let request = HTTPRequest(
+            method: "POST", uri: simple.target, headers: simple.headers, body: simple.body, peer: peer,
+            isSecure: isSecure)
+        handler(request, loop, responder)
+    }
+
+    private func refuse(
+        _ context: ChannelHandlerContext, _ request: HTTPRequestHead, _ status: HTTPResponseStatus
+    ) {
+        loop.refused(.malformed, peer, "HTTP/1.1 body too large")
+        body = []
+        charge(0)
+        var head = HTTPResponseHead(version: request.version, status: status)
+        head.headers.add(name: "content-length", value: "0")
+        head.headers.add(name: "connection", value: "close")
+        send(head)
+        finish(keepsAlive: false)
+    }
+
+    /// Counts the bytes of an incomplete request towards the limit of the loop.
+    private func charge(_ bytes: Int) {
+        loop.partialBytes += bytes - chargedBytes
+        chargedBytes = bytes
+    }
+
+    // MARK: Called by the responder
+
+    func upgrade(_ headers: [(String, String)]) -> WebSocket? {
+        guard case .answering = phase, context != nil else { return nil }
+        responder = nil
+        let webSocket = WebSocket(input, loop)
+        phase = .upgraded(webSocket)
+        let lines = headers.map { "\($0): \($1)\r\n" }.joined()
+        input.write(
+            ByteBuffer(
+                string: "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\(lines)\r\n")
+        )
+        input.webSocket = webSocket
+        input.readOn()
+        return webSocket
+    }
+
+    var isWritable: Bool { context?.channel.isWritable ?? false }
+
+    func respond(
+        _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
+    ) -> Bool {
+        guard simpleOutput != nil else { return false }
+        let text = loop.answerText
+        text.clear(keeping: Self.keptTextBytes)
+        if status == 200 {
+            text.add("HTTP/1.1 200 OK\r\n")
+        } else {
+            let status = HTTPResponseStatus(statusCode: status)
+            text.add("HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n" as String)
+        }
+        for list in [headers, more] {
+            for (name, value) in list {
+                text.add(name)
+                text.add(": ")
+                text.add(value)
+                text.add("\r\n")
+            }
+        }
+        if !keepsAlive { text.add("connection: close\r\n") }
+        text.add("content-length: ")
+        text.add(decimal: Int64(body.count))
+        text.add("\r\n\r\n")
+        text.add(body)
+        simpleOutput = ByteBuffer(bytes: text.bytes())
+        finishSimple(keepsAlive: keepsAlive)
+        return true
+    }
+
+    private static func writeHead(_ status: Int, to out: inout ByteBuffer) {
+        if status == 200 { return _ = out.writeStaticString("HTTP/1.1 200 OK\r\n") }
+        let status = HTTPResponseStatus(statusCode: status)
+        out.writeString("HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n")
+    }
+
+    private static func write(_ name: String, _ value: String, to out: inout ByteBuffer) {
+        out.writeString(name)
+        out.writeStaticString(": ")
+        out.writeString(value)
+        out.writeStaticString("\r\n")
+    }
+
+    private func finishSimple(keepsAlive: Bool) {
+        responder = nil
+        guard let out = simpleOutput else { return }
+        simpleOutput = nil
+        hasAnswered = true
+        let stays = keepsAlive && !isDraining && !isInputClosed
+        phase = .head(since: loop.now)
+        loop.statistics.bytesOut &+= UInt64(out.readableBytes)
+        input.write(out)
+        if stays { input.answered() } else { endOutput() }
+    }
+
+    /// Closes this side once everything has been sent.
+    private func endOutput() {
+        phase = .finishing(since: .now())
+        input.whenSent { [self] in
+            guard case .finishing = phase else { return }
+            phase = .ending(since: .now())
+            context?.close(mode: .output, promise: nil)
+        }
+    }
+
+    func send(_ head: HTTPResponseHead) {
+        if var out = simpleOutput {
+            Self.writeHead(Int(head.status.code), to: &out)
+            for (name, value) in head.headers { Self.write(name, value, to: &out) }
+            out.writeStaticString("transfer-encoding: chunked\r\n\r\n")
+            simpleOutput = out
+            return
+        }
+        context?.write(wrapOutboundOut(.head(head)), promise: nil)
+    }
+
+    func send(_ bytes: ByteBuffer) {
+        if simpleOutput != nil {
+            simpleOutput?.writeString(String(bytes.readableBytes, radix: 16) + "\r\n")
+            simpleOutput?.writeImmutableBuffer(bytes)
+            simpleOutput?.writeStaticString("\r\n")
+            return
+        }
+        loop.statistics.bytesOut &+= UInt64(bytes.readableBytes)
+        context?.write(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: nil)
+    }
+
+    func flush() {
+        guard let out = simpleOutput else { return _ = context?.flush() }
+        simpleOutput = ByteBuffer()
+        loop.statistics.bytesOut &+= UInt64(out.readableBytes)
+        input.write(out)
+    }
+
+    func finish(keepsAlive: Bool) {
+        if simpleOutput != nil {
+            simpleOutput?.writeStaticString("0\r\n\r\n")
+            return finishSimple(keepsAlive: keepsAlive)
+        }
+        responder = nil
+        guard let context else { return }
+        hasAnswered = true
+        let stays = keepsAlive && !isDraining && !isInputClosed
+        phase = .head(since: .now())
+        // Pipelined requests may follow at once.
+        if !stays { phase = .finishing(since: .now()) }
+        context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
+        if !stays { endOutput() }
+    }
+
+    // MARK: Time and end
+
+    func sweep(now: NIODeadline) {
+        guard let context else { return }
+        let limits = loop.configuration
+        let isLate: Bool
+        switch phase {
+        case .head(let since):
+            let begun = input.headBegunAt ?? (hasAnswered ? nil : since)
+            if let begun {
+                isLate = begun + limits.handshakeTimeout <= now
+            } else {
+                isLate = since + limits.idleTimeout <= now
+            }
+        case .body(_, let since):
+            isLate = since + limits.requestReceiveTimeout <= now
+        case .answering:
+            isLate = unwritableSince.map { $0 + limits.stalledConnectionTimeout <= now } == true
+        case .upgraded(let webSocket):
+            isLate =
+                webSocket.sweep(now: now)
+                || unwritableSince.map { $0 + limits.stalledConnectionTimeout <= now } == true
+        case .finishing(let since):
+            isLate = (unwritableSince ?? since) + limits.stalledConnectionTimeout <= now
+        case .ending(let since):
+            isLate = since + limits.lingerTimeout <= now
+        }
+        // A simple request whose body takes long has more time as an ordinary one.
+        if isLate, case .head = phase, input.forwardHeld() { return }
+        if isLate { context.close(promise: nil) }
+    }
+
+    func beginDrain() {
+        isDraining = true
+        if case .upgraded(let webSocket) = phase { webSocket.onDrain?() }
+        responder?.onDrain?()
+        if case .head = phase, input.headBegunAt == nil { context?.close(promise: nil) }
+    }
+
+    func closeNow() { context?.close(promise: nil) }
+
+    private func closed() {
+        loop.remove(self)
+        input.takeSimple = nil
+        charge(0)
+        if case .upgraded(let webSocket) = phase {
+            input.webSocket = nil
+            phase = .answering
+            webSocket.closed()
+        }
+        responder?.connectionClosed()
+        responder = nil
+    }
+}

@@ -1,0 +1,91 @@
+import CNGHTTP2
+import NIOCore
+import NIOHTTP1
+
+/// A plain HTTP request on an HTTP/2 connection, such as `GET /metrics`. Clients that may choose by ALPN prefer HTTP/2.
+///
+/// It follows its stream like a call without gRPC messages, so the limits and timeouts of calls hold for it too.
+final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
+    /// Headers that HTTP/2 does not have (RFC 9113, section 8.2.2).
+    private static let forbidden: Set<String> = ["connection", "keep-alive", "transfer-encoding", "upgrade"]
+
+    private let method: String
+    private let path: String
+    let contentType: String?
+    private let handler: HTTPRequestHandler
+    private var call: ServerCall?
+    private var responder: HTTPResponder?
+    /// The answer's status and headers.
+    private var answerHead = HeaderList()
+
+    init(_ call: ServerCall, _ head: RequestHead, path: String, _ handler: @escaping HTTPRequestHandler) {
+        self.call = call
+        method = head.pageMethod
+        contentType = head.pageType
+        self.path = path
+        self.handler = handler
+    }
+
+    // MARK: The stream
+
+    func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}
+
+    func answer(body: [UInt8], headers: [(name: String, value: String)]) {
+        guard let call else { return }
+        let request = HTTPRequest(
+            method: method, uri: path, headers: headers, body: body, peer: call.peer, isSecure: true)
+        let responder = HTTPResponder(
+            self, loop: call.loop, isHead: method == "HEAD", keepsAlive: true, version: .http2)
+        self.responder = responder
+        handler(request, call.loop, responder)
+    }
+
+    func refuseBody() {
+        send(HTTPResponseHead(version: .http2, status: .payloadTooLarge))
+        finish(keepsAlive: true)
+    }
+
+    /// A request that broke a limit of calls has no answer of its own.
+    func submit(
+        _ session: OpaquePointer, _ stream: Int32, _ provider: UnsafeMutablePointer<nghttp2_data_provider>?
+    ) -> Int32 {
+        if answerHead.isEmpty { send(HTTPResponseHead(version: .http2, status: .serviceUnavailable)) }
+        return answerHead.withFields { fields, count in
+            nghttp2_submit_response(session, stream, fields, count, provider)
+        }
+    }
+
+    func writable(_ call: ServerCall) { responder?.onWritable?() }
+    func draining(_ call: ServerCall) { responder?.onDrain?() }
+
+    func closed(_ call: ServerCall) {
+        self.call = nil
+        responder?.connectionClosed()
+        responder = nil
+    }
+
+    // MARK: Called by the responder
+
+    var isWritable: Bool { call?.isWritable ?? false }
+
+    func send(_ head: HTTPResponseHead) {
+        answerHead = HeaderList()
+        answerHead.add(":status", String(head.status.code))
+        for (name, value) in head.headers {
+            let name = name.lowercased()
+            if !Self.forbidden.contains(name) { answerHead.add(name, value) }
+        }
+    }
+
+    func send(_ bytes: ByteBuffer) { call?.sendPage(bytes) }
+
+    func flush() { call?.sendPage(ByteBuffer()) }
+
+    func finish(keepsAlive: Bool) { call?.finish(.ok) }
+
+    func respond(
+        _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
+    ) -> Bool { false }
+
+    func upgrade(_ headers: [(String, String)]) -> WebSocket? { nil }
+}

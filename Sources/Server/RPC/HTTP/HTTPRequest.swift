@@ -1,0 +1,39 @@
+import NIOCore
+
+/// A whole HTTP request.
+package struct HTTPRequest {
+    /// `GET`, `POST`, …
+    package let method: String
+    /// Path and query as sent, for example `/health?serializable=true`.
+    package let uri: String
+    /// In the order of the request. Compare names without regard to case.
+    package let headers: [(name: String, value: String)]
+    package let body: [UInt8]
+    package let peer: PeerAddress
+    /// Whether the connection is encrypted.
+    package let isSecure: Bool
+
+    /// The first header of that name.
+    package func header(_ name: String) -> String? {
+        headers.first { $0.name.utf8.count == name.utf8.count && $0.name.lowercased() == name.lowercased() }?.value
+    }
+
+    /// The time limit of a call, as gRPC writes it. Nil without one, and if it is malformed.
+    package var timeoutNanoseconds: UInt64? {
+        header("grpc-timeout").flatMap { text in
+            Array(text.utf8).withUnsafeBytes { RequestHead.parseTimeout($0) }
+        }
+    }
+
+    /// The part before `?`.
+    package var path: Substring { uri[..<(uri.utf8.firstIndex(of: UInt8(ascii: "?")) ?? uri.endIndex)] }
+
+    /// The part after `?`. Empty if there is none.
+    package var query: Substring {
+        guard let mark = uri.utf8.firstIndex(of: UInt8(ascii: "?")) else { return "" }
+        return uri[uri.utf8.index(after: mark)...]
+    }
+}
+
+/// Answers one HTTP request on the connection's loop, immediately or later.
+package typealias HTTPRequestHandler = (HTTPRequest, ServerLoop, HTTPResponder) -> Void

@@ -1,0 +1,80 @@
+import NIOCore
+
+extension ServerCall: FlushedConnection {
+    /// Begins a call that has a carrier. Its answer comes at the end of the loop's turn at the earliest.
+    ///
+    /// - Parameters:
+    ///   - metadata: names in lower case, and their values.
+    ///   - peer: the client. The name in its certificate is left out: a browser shows its certificate for any web page
+    ///     that makes it send a request, so it does not say who wants the call.
+    package static func begin(
+        _ method: MethodID, _ routes: RouteTable, on loop: ServerLoop, carrier: any CallCarrier,
+        metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress
+    ) -> ServerCall? {
+        guard let entry = routes.find(method) else { return nil }
+        let call = ServerCall(loop: loop)
+        call.carrier = carrier
+        call.metadata = CallMetadata(carried: metadata)
+        call.formerPeer = PeerAddress(peer.socketAddress)
+        call.arrivedAt = loop.now
+        call.begin(entry, timeoutNanoseconds: timeoutNanoseconds, isGzip: false)
+        return call
+    }
+
+    /// Takes the next message of the request.
+    ///
+    /// - Parameters:
+    ///   - framed: the message with gRPC's prefix of five bytes, which this fills in.
+    ///   - ends: whether it is the last one.
+    package func receive(framed message: consuming [UInt8], ends: Bool) {
+        let length = message.count - 5
+        for place in 0..<4 { message[1 + place] = UInt8(truncatingIfNeeded: length >> (24 - 8 * place)) }
+        message.withUnsafeBytes { _ = receive($0, ends: ends, nil) }
+        if ends { endRequest() }
+    }
+
+    /// The client has sent its whole request.
+    package func endCarriedRequest() { endRequest() }
+
+    /// The client has gone.
+    package func cancel() {
+        guard carrier != nil else { return }
+        carrier = nil
+        closed()
+    }
+
+    /// The server drains.
+    package func drain() { if isOpen { handler?.draining(self) } }
+
+    package func carrierIsWritable() { markCarried() }
+
+    /// Lets the carrier have the output at the end of the loop's turn. So a handler may go on using its call after it has
+    /// answered, and answers that belong together are written together.
+    func markCarried() {
+        guard carrier != nil, !isMarked else { return }
+        isMarked = true
+        loop.markDirty(self)
+    }
+
+    func flushMarked() {
+        isMarked = false
+        while output.count > 0, let carrier, carrier.isWritable {
+            var piece = loop.takeScratch(ByteBufferAllocator())
+            output.drain(5, into: &piece)
+            let length = piece.getInteger(at: piece.readerIndex + 1, as: UInt32.self) ?? 0
+            piece.clear()
+            output.drain(Int(length), into: &piece)
+            chargeOutput()
+            progressAt = loop.now
+            let tellsHandler = state.sent(isLow: output.count < loop.configuration.writeBufferLowWaterBytes)
+            piece.withUnsafeReadableBytes { carrier.send($0) }
+            loop.returnScratch(piece)
+            if tellsHandler, isOpen { handler?.writable(self) }
+        }
+        guard output.count == 0, let carrier else { return }
+        if case .sendTrailers = state.takeRest(isEmpty: true) {} else if !state.phase.hasEnded { return }
+        let (status, trailers) = (self.status, self.trailers)
+        closed()
+        carrier.finish(status, trailers: trailers)
+    }
+}

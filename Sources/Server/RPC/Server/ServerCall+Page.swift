@@ -1,0 +1,44 @@
+import NIOCore
+
+// A plain HTTP request takes the same way as a stream of messages, but its bytes have no frames of gRPC.
+
+extension ServerCall {
+    func beginPage(_ page: some CallHandler & PageStream) {
+        self.page = page
+        handler = page
+        state.begin(isUnary: false)
+    }
+
+    /// Whether the client must send the rest of its request soon.
+    var awaitsRequest: Bool { state.phase.awaitsRequest || (page != nil && !state.phase.requestHasEnded) }
+
+    /// Takes a part of the body.
+    func receivePage(_ chunk: UnsafeRawBufferPointer, _ connection: ServerConnection) {
+        connection.consumeStream(streamID, chunk.count)
+        guard isOpen else { return }
+        if assembly.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
+            page?.refuseBody()
+        } else {
+            append(chunk, connection)
+        }
+    }
+
+    /// The whole request has arrived.
+    func endPage() {
+        let body = assembly
+        dropAssembly()
+        guard case .halfClose = state.endRequest(hasRest: false), let page else { return }
+        var headers: [(name: String, value: String)] = metadata.strings.map {
+            ($0.name == ":authority" ? "host" : $0.name, $0.value)
+        }
+        if let type = page.contentType { headers.append(("content-type", type)) }
+        page.answer(body: body, headers: headers)
+    }
+
+    /// Queues a part of the answer's body. Without bytes, only its head is sent.
+    func sendPage(_ bytes: ByteBuffer) {
+        guard isOpen else { return }
+        bytes.withUnsafeReadableBytes { output.append(plain: $0) }
+        sent()
+    }
+}

@@ -1,0 +1,106 @@
+import CSupport
+import CTLS
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// The files behind a context. An empty path means that there is none.
+package struct TLSFiles: Sendable, Equatable {
+    package typealias Part = TLSContext.Failure.Part
+
+    package var certificate = ""
+    package var key = ""
+    package var authorities = ""
+    package var revocations = ""
+
+    package init() {}
+
+    /// Those that are given.
+    var all: [(part: Part, path: String)] {
+        [(.certificate, certificate), (.key, key), (.authorities, authorities), (.revocations, revocations)]
+            .filter { !$0.1.isEmpty }
+    }
+
+    /// Why a file cannot be used.
+    package struct Problem: Error, Equatable, CustomStringConvertible {
+        package let part: Part
+        package let path: String
+        package let reason: String
+
+        package var description: String { path.isEmpty ? reason : "\(path): \(reason)" }
+    }
+}
+
+/// Tells a changed file from the one that was read, without reading it.
+struct FileStamp: Equatable, Sendable {
+    private let numbers: [Int]
+
+    /// Nil if there is no such file.
+    init?(_ path: String) {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        numbers = [
+            Int(truncatingIfNeeded: status.st_dev), Int(truncatingIfNeeded: status.st_ino), Int(status.st_size),
+            status.st_mtim.tv_sec, status.st_mtim.tv_nsec, status.st_ctim.tv_sec, status.st_ctim.tv_nsec,
+        ]
+    }
+}
+
+extension TLSFiles {
+    /// Bundles of authorities have some hundred kilobytes, long lists of revocations some megabytes.
+    private static let maximumBytes = 64 << 20
+
+    static func read(_ part: Part, _ path: String) throws(Problem) -> [UInt8] {
+        func problem(_ reason: String) -> Problem { Problem(part: part, path: path, reason: reason) }
+        // A pipe without a writer must not hold the thread.
+        let descriptor = moonraft_open(path, O_RDONLY | O_NONBLOCK, 0)
+        guard descriptor >= 0 else { throw problem("cannot be read: \(String(cString: strerror(errno)))") }
+        defer { close(descriptor) }
+        var status = stat()
+        guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+            throw problem("is not a file")
+        }
+        guard status.st_size <= maximumBytes else { throw problem("has more than \(maximumBytes >> 20) MiB") }
+        var bytes: [UInt8] = []
+        var buffer = [UInt8](repeating: 0, count: 64 << 10)
+        while bytes.count <= maximumBytes {
+            let count = Glibc.read(descriptor, &buffer, buffer.count)
+            if count < 0, errno == EINTR { continue }
+            guard count >= 0 else { throw problem("cannot be read: \(String(cString: strerror(errno)))") }
+            if count == 0 { break }
+            bytes += buffer[..<count]
+        }
+        // Files are often emptied before they are written. Without authorities or revocations, strangers could come in.
+        if bytes.isEmpty { throw problem("is empty") }
+        return bytes
+    }
+}
+
+/// A certificate or list in use, for metrics and the log.
+package struct TLSCertificateFacts: Sendable, Equatable {
+    package let part: TLSFiles.Part
+    /// The common name, or the whole subject; empty for a list of revocations.
+    package let name: String
+    /// Unix time. For revocations, when the next list is due.
+    package let expires: Int64
+
+    /// Certificates of one file that are looked at. Larger bundles are those of whole systems.
+    private static let maximumPerFile = 16
+
+    static func all(in part: TLSFiles.Part, _ bytes: [UInt8]) -> [TLSCertificateFacts] {
+        bytes.withBytes { bytes in
+            if part == .revocations {
+                let due = ctls_revocations_expiry(bytes)
+                return due == 0 ? [] : [TLSCertificateFacts(part: part, name: "", expires: due)]
+            }
+            var found: [TLSCertificateFacts] = []
+            var raw = ctls_certificate_facts()
+            while found.count < maximumPerFile, ctls_certificate_facts(bytes, found.count, &raw) != 0 {
+                let name = withUnsafeBytes(of: raw.name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+                found.append(TLSCertificateFacts(part: part, name: name, expires: raw.expires))
+            }
+            return found
+        }
+    }
+}

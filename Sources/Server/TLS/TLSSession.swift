@@ -1,0 +1,144 @@
+import CTLS
+import NIOCore
+
+/// One TLS connection without its socket.
+///
+/// One thread at a time uses it: the connection's event loop, or a handshake thread to which the loop has handed it.
+/// That is why it may be marked Sendable.
+final class TLSSession: @unchecked Sendable {
+    enum Status {
+        case wantsInput
+        case done
+        /// The peer has ended the connection properly.
+        case ended
+        case failed
+    }
+
+    private let handle: OpaquePointer
+
+    /// - Parameter host: the name or address of the server, for a client that checks it.
+    init?(_ context: TLSContext, host: String? = nil) {
+        let made = host.map { ctls_session_create(context.handle, $0) } ?? ctls_session_create(context.handle, nil)
+        guard let made else { return nil }
+        handle = made
+    }
+
+    deinit { ctls_session_free(handle) }
+
+    // MARK: Handshake
+
+    /// Goes on with the handshake. What follows it stays in `input`.
+    func handshake(_ input: inout ByteBuffer) -> Status {
+        let (status, unread) = input.withUnsafeReadableBytes { bytes in
+            ctls_set_input(handle, bytes.baseAddress, bytes.count)
+            defer { ctls_set_input(handle, nil, 0) }
+            let status = ctls_handshake(handle)
+            return (status, ctls_unread_input(handle))
+        }
+        input.moveReaderIndex(to: input.writerIndex - unread)
+        return Self.status(status)
+    }
+
+    private static func status(_ status: ctls_status) -> Status {
+        switch status {
+        case CTLS_WANTS_INPUT: .wantsInput
+        case CTLS_DONE: .done
+        case CTLS_ENDED: .ended
+        default: .failed
+        }
+    }
+
+    // MARK: Data
+
+    /// Decrypts all of `input` and appends the result to `output`. An incomplete record waits in the session.
+    func decrypt(_ input: ByteBuffer, into output: inout ByteBuffer) -> Status {
+        input.withUnsafeReadableBytes { bytes in
+            ctls_set_input(handle, bytes.baseAddress, bytes.count)
+            defer { ctls_set_input(handle, nil, 0) }
+            var status = CTLS_WANTS_ROOM
+            while status == CTLS_WANTS_ROOM {
+                output.writeWithUnsafeMutableBytes(minimumWritableBytes: max(1024, bytes.count)) { room in
+                    var count = 0
+                    guard let base = room.baseAddress else { return 0 }
+                    status = ctls_decrypt(handle, base, room.count, &count)
+                    return count
+                }
+            }
+            return Self.status(status)
+        }
+    }
+
+    /// Encrypts all of `input` in as few records as possible and appends them to `output`. Returns false on failure.
+    func encrypt(_ input: ByteBuffer, into output: inout ByteBuffer) -> Bool {
+        input.withUnsafeReadableBytes { bytes in
+            guard let start = bytes.baseAddress, bytes.count > 0 else { return true }
+            var isGood = false
+            output.writeWithUnsafeMutableBytes(minimumWritableBytes: ctls_encrypted_size(bytes.count)) { room in
+                guard let base = room.baseAddress else { return 0 }
+                var count = 0
+                isGood = ctls_encrypt(handle, start, bytes.count, base, room.count, &count) == 0
+                return count
+            }
+            return isGood
+        }
+    }
+
+    /// Makes the message that ends the connection properly, for ``takeOutput()``.
+    func close() { ctls_close(handle) }
+
+    /// What the session itself has to say: handshake messages, alerts, tickets.
+    func takeOutput() -> ByteBuffer? {
+        let bytes = ctls_output(handle)
+        guard bytes.count > 0 else { return nil }
+        defer { ctls_clear_output(handle) }
+        return ByteBuffer(bytes: UnsafeRawBufferPointer(start: bytes.start, count: bytes.count))
+    }
+
+    // MARK: Facts
+
+    var failure: String { String(cString: ctls_session_failure(handle)) }
+    var refusedCertificate: Bool { ctls_session_refused_certificate(handle) != 0 }
+
+    var peer: TLSPeer {
+        TLSPeer(
+            commonName: ctls_peer_name(handle).exactText, protocolName: ctls_protocol(handle).exactText,
+            version: String(cString: ctls_version_name(handle)), cipher: String(cString: ctls_session_cipher(handle)),
+            isResumed: ctls_is_resumed(handle) != 0)
+    }
+
+    var certificate: TLSPeerCertificate { TLSPeerCertificate(handle: handle) }
+}
+
+/// What is known about the other side after the handshake.
+package struct TLSPeer: Sendable, Equatable {
+    /// The common name of its verified certificate; nil if none was asked for or the certificate has none.
+    package let commonName: String?
+    /// What ALPN agreed on.
+    package let protocolName: String?
+    package let version: String
+    package let cipher: String
+    package let isResumed: Bool
+}
+
+/// The verified certificate of a peer, for further checks on the handshake thread.
+package struct TLSPeerCertificate: ~Copyable {
+    fileprivate let handle: OpaquePointer
+
+    /// Whether it names any host or address.
+    package var hasHosts: Bool { ctls_peer_has_hosts(handle) != 0 }
+
+    package func isValid(for host: String) -> Bool { ctls_peer_is_valid_for(handle, host) != 0 }
+
+    /// The host names in it, wildcards included.
+    package var hostNames: [String] {
+        var names: [String] = []
+        withUnsafeMutablePointer(to: &names) { names in
+            ctls_peer_dns_names(handle, names) { user, name, length in
+                guard let user else { return }
+                let bytes = UnsafeRawBufferPointer(start: name, count: length)
+                user.assumingMemoryBound(to: [String].self).pointee.append(String(decoding: bytes, as: UTF8.self))
+            }
+        }
+        return names
+    }
+}

@@ -1,0 +1,135 @@
+import Foundation
+
+@testable import TLS
+
+/// A certificate authority of the `openssl` command, in a folder of its own.
+final class TestAuthority: Sendable {
+    /// Most tests share one, because keys take time.
+    static let shared = TestAuthority("moonraft test authority")
+
+    struct Identity: Sendable {
+        let certificate: [UInt8]
+        let key: [UInt8]
+    }
+
+    let folder: String
+    let certificate: [UInt8]
+    let server: Identity
+    let client: Identity
+
+    init(_ name: String) {
+        folder = NSTemporaryDirectory() + "moonraft-tls-\(UUID().uuidString)"
+        try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        Self.write(
+            """
+            [ca]
+            default_ca = test
+            [test]
+            dir = \(folder)
+            database = $dir/index
+            serial = $dir/serial
+            certificate = $dir/ca.pem
+            private_key = $dir/ca.key
+            new_certs_dir = $dir
+            default_md = sha256
+            default_days = 30
+            default_crl_days = 30
+            policy = any
+            unique_subject = no
+            [any]
+            commonName = optional
+            organizationName = optional
+            """, to: folder + "/conf")
+        Self.write("", to: folder + "/index")
+        Self.write("1000", to: folder + "/serial")
+        Self.openssl(
+            folder, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout",
+            "ca.key", "-out", "ca.pem", "-subj", "/CN=\(name)", "-days", "30")
+        certificate = Self.read(folder + "/ca.pem")
+        server = Self.issue(folder, "server", names: "DNS:node.test,DNS:*.wild.test,IP:127.0.0.1", usage: "serverAuth")
+        client = Self.issue(folder, "client", usage: "clientAuth")
+    }
+
+    deinit { try? FileManager.default.removeItem(atPath: folder) }
+
+    /// Issues a certificate with the common name `name`.
+    func issue(
+        _ name: String, names: String? = nil, usage: String = "clientAuth", from start: String? = nil,
+        until end: String? = nil
+    ) -> Identity {
+        Self.issue(folder, name, names: names, usage: usage, from: start, until: end)
+    }
+
+    /// The list of revocations after `name` has been revoked, in PEM.
+    func revoke(_ name: String) -> [UInt8] {
+        Self.openssl(folder, "ca", "-config", "conf", "-batch", "-revoke", "\(name).pem")
+        Self.openssl(folder, "ca", "-config", "conf", "-gencrl", "-out", "crl.pem")
+        return Self.read(folder + "/crl.pem")
+    }
+
+    private static func issue(
+        _ folder: String, _ name: String, names: String? = nil, usage: String, from start: String? = nil,
+        until end: String? = nil
+    ) -> Identity {
+        var extensions = "extendedKeyUsage=\(usage)\n"
+        if let names { extensions += "subjectAltName=\(names)\n" }
+        write(extensions, to: folder + "/\(name).ext")
+        openssl(
+            folder, "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout",
+            "\(name).key", "-out", "\(name).csr", "-subj", "/O=test/CN=\(name)")
+        var arguments = ["ca", "-config", "conf", "-batch", "-notext", "-in", "\(name).csr", "-out", "\(name).pem"]
+        arguments += ["-extfile", "\(name).ext"]
+        if let start { arguments += ["-startdate", start] }
+        if let end { arguments += ["-enddate", end] }
+        openssl(folder, arguments)
+        return Identity(certificate: read(folder + "/\(name).pem"), key: read(folder + "/\(name).key"))
+    }
+
+    @discardableResult
+    static func openssl(_ folder: String, _ arguments: String...) -> Int32 { openssl(folder, arguments) }
+
+    @discardableResult
+    private static func openssl(_ folder: String, _ arguments: [String]) -> Int32 {
+        let process = Process()
+        process.executableURL = URL(fileURLWithPath: "/usr/bin/openssl")
+        process.arguments = arguments
+        process.currentDirectoryURL = URL(fileURLWithPath: folder)
+        process.standardError = FileHandle.nullDevice
+        process.standardOutput = FileHandle.nullDevice
+        do { try process.run() } catch { fatalError("the command openssl is missing: \(error)") }
+        process.waitUntilExit()
+        precondition(process.terminationStatus == 0, "openssl \(arguments.joined(separator: " "))")
+        return process.terminationStatus
+    }
+
+    static func write(_ text: String, to path: String) {
+        do { try text.write(toFile: path, atomically: true, encoding: .utf8) } catch { fatalError("\(path): \(error)") }
+    }
+
+    static func read(_ path: String) -> [UInt8] { [UInt8](FileManager.default.contents(atPath: path) ?? Data()) }
+}
+
+extension TestAuthority {
+    /// A server that knows this authority.
+    func serverOptions(clientsNeedCertificate: Bool = false) -> TLSContext.Options {
+        var options = TLSContext.Options(.server)
+        options.certificate = server.certificate
+        options.key = server.key
+        options.protocols = ["h2", "http/1.1"]
+        options.verifiesPeer = clientsNeedCertificate
+        if clientsNeedCertificate { options.authorities = certificate }
+        return options
+    }
+
+    /// A client that trusts this authority.
+    func clientOptions(_ identity: Identity? = nil) -> TLSContext.Options {
+        var options = TLSContext.Options(.client)
+        options.authorities = certificate
+        options.protocols = ["h2"]
+        if let identity {
+            options.certificate = identity.certificate
+            options.key = identity.key
+        }
+        return options
+    }
+}
