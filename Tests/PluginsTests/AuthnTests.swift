@@ -4,18 +4,36 @@
 
 import CSupport
 import Foundation
+import JWT
 import Testing
+import Text
 
 @testable import Plugins
 
 @Suite struct AuthnTests {
+    @Test func anIdentityThatDependsOnMetadataHoldsForOneCall() throws {
+        let fixture = try PluginFixture()
+        let loop = try fixture.loop(
+            hook: "authn", body: "return { user = a:metadata('x-service') or 'nobody', cache = 60 }")
+        func ask(_ metadata: [(String, String)]) -> String? {
+            var request = AuthnRequest(.token(Array("shared".utf8)))
+            request.peer = "10.0.0.1:9"
+            request.metadata = metadata.map { (name: $0.0, value: $0.1) }
+            guard case .identity(let identity) = loop.authenticate(request) else { return nil }
+            return identity.user
+        }
+        #expect(ask([("x-service", "billing")]) == "billing")
+        #expect(ask([("x-service", "search")]) == "search")
+        #expect(ask([("y", "1")]) == "nobody")
+    }
+
     @Test func outcomes() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(
             hook: "authn",
             body: """
                 calls = calls + 1
-                assert(tostring(a.token) == '<secret>' and b.address == '10.0.0.1:9' and a:metadata('x-id') == '7' and a:metadata('y') == nil)
+                assert(tostring(a.token) == '<secret>' and b.address == '10.0.0.1:9')
                 if a.token:equals('good') then return { user = 'u' .. calls, expires = time.now() + 100 } end
                 if a.token:equals('nocache') then return { user = 'u' .. calls, cache = 0 } end
                 if a.token:equals('bad') then return false, 'known to be bad' end
@@ -26,7 +44,6 @@ import Testing
         func ask(_ token: String) -> String {
             var request = AuthnRequest(.token(Array(token.utf8)))
             request.peer = "10.0.0.1:9"
-            request.metadata = [("x-id", "7")]
             switch loop.authenticate(request) {
             case .identity(let identity): return identity.user
             case .pass: return "pass"
@@ -47,6 +64,20 @@ import Testing
         } else {
             Issue.record("password on a loop")
         }
+    }
+
+    /// A plugin may look at the address, so its answer about one client says nothing about another.
+    @Test func anIdentityIsRememberedForOneAddress() throws {
+        let fixture = try PluginFixture()
+        let loop = try fixture.loop(
+            hook: "authn", body: "if b.address == '10.0.0.1:9' then return { user = 'near' } end")
+        func isKnown(at peer: String) -> Bool {
+            var request = AuthnRequest(.token([1]))
+            request.peer = peer
+            if case .identity = loop.authenticate(request) { return true }
+            return false
+        }
+        #expect(isKnown(at: "10.0.0.1:9") && !isKnown(at: "10.0.0.2:9") && isKnown(at: "10.0.0.1:9"))
     }
 
     /// A misspelled type must not read as "any audience will do".
@@ -209,9 +240,9 @@ import Testing
             key: .secret([UInt8](repeating: 7, count: 32)), algorithm: .hs256)
         #expect(verify(set, shared) == "the algorithm is not accepted")
         #expect(verify(try keySet(keys, [.rs256, .hs256]), shared) == "no key for this token")
-        guard case .rsa(let key) = keys.keys[0].key else { return }
+        guard case .key(let key) = keys.keys[0].key else { return }
         #expect(throws: JWTError("public keys in PEM cannot be used with HS algorithms")) {
-            try JWTKeySet(file: Array(key.publicKey.pemRepresentation.utf8), algorithms: [.hs256])
+            try JWTKeySet(file: Array(key.publicKey.pem.utf8), algorithms: [.hs256])
         }
         // An RS key used for PS, an ES token with the key id of the RSA key, an unknown key id.
         for header in [
@@ -298,28 +329,13 @@ import Testing
         #expect(error("hello") == "the key set has no usable key")
         #expect(throws: JWTError.self) { try JWTKeySet(secret: Array("short".utf8), algorithms: [.hs256]) }
         #expect(throws: JWTError.self) { try JWTKeySet(secret: [UInt8](repeating: 1, count: 32), algorithms: nil) }
-        for algorithm in [JWTAlgorithm.rs256, .es256, .es384, .es512] {
+        for algorithm in [JWTAlgorithm.rs256, .es256, .es384, .es512, .edDSA] {
             let key = try TestKeys.make(algorithm)
-            let pem: String
-            switch key {
-            case .rsa(let key): pem = key.publicKey.pemRepresentation
-            case .p256(let key): pem = key.publicKey.pemRepresentation
-            case .p384(let key): pem = key.publicKey.pemRepresentation
-            case .p521(let key): pem = key.publicKey.pemRepresentation
-            default: continue
-            }
-            let set = try JWTKeySet(file: Array(pem.utf8), algorithms: nil)
+            guard case .key(let privateKey) = key else { continue }
+            let set = try JWTKeySet(file: Array(privateKey.publicKey.pem.utf8), algorithms: nil)
             let token = try TestKeys.token(
                 header: "{\"alg\":\"\(algorithm.rawValue)\"}", claims: Self.claims, key: key, algorithm: algorithm)
             #expect(verify(set, token) == "ann")
         }
-        guard case .ed25519(let key) = try TestKeys.make(.edDSA) else { return }
-        let der: [UInt8] =
-            [0x30, 0x2A, 0x30, 0x05, 0x06, 0x03, 0x2B, 0x65, 0x70, 0x03, 0x21, 0x00]
-            + Array(key.publicKey.rawRepresentation)
-        let pem = "-----BEGIN PUBLIC KEY-----\n\(Base64.encode(der))\n-----END PUBLIC KEY-----\n"
-        let token = try TestKeys.token(
-            header: "{\"alg\":\"EdDSA\"}", claims: Self.claims, key: .ed25519(key), algorithm: .edDSA)
-        #expect(verify(try JWTKeySet(file: Array(pem.utf8), algorithms: nil), token) == "ann")
     }
 }

@@ -17,15 +17,38 @@ import Testing
     @Test func eachBudgetHasItsReason() throws {
         let loop = "for i = 1, 20000 do end"
         #expect(try reason(loop, budget: "instructions = 100000") == "ok")
-        #expect(try reason(loop, budget: "instructions = 10000") == "instructions: the instruction budget is spent")
+        #expect(
+            try reason(loop, budget: "instructions = 10000")
+                == "instructions: the instruction budget is spent at p/init.lua:3")
         #expect(
             try reason("for i = 1, 1e7 do end", budget: "instructions = 20000000\ntime = \"10ms\"")
-                == "time: the time budget is spent")
+                == "time: the time budget is spent at p/init.lua:3")
         let fill = "local t = {} for i = 1, 20000 do t[i] = {i} end"
         #expect(try reason(fill, budget: "memory = \"16MiB\"\ninstructions = 10000000") == "ok")
         #expect(
             try reason(fill, budget: "memory = \"1MiB\"\ninstructions = 10000000")
-                == "memory: the memory budget is spent")
+                == "memory: the memory budget is spent near p/init.lua:3")
+    }
+
+    /// The largest legal transaction: 50 values of 20 kB, each an array of small numbers, which costs most to decode.
+    @Test func budgetsGrowWithTheRequest() throws {
+        let fixture = try PluginFixture()
+        let loop = try fixture.loop(
+            hook: "admit_validate",
+            body: """
+                for _, op in a:ops() do
+                  local values = json.decode(op.value)
+                  for _, value in ipairs(values) do if value > 9 then return false, 'too large' end end
+                end
+                for i = 1, 1e9 do if a.rpc == 'put' then i = i end end
+                """)
+        let value = "[" + Array(repeating: "1", count: 10_000).joined(separator: ",") + "]"
+        let ops = (0..<50).map { PluginOp(kind: .put, key: Array("/k\($0)".utf8), value: Array(value.utf8)) }
+        _ = loop.validate(PluginRequest(rpc: .txn, ops: ops), alice)
+        // It reached the endless loop, and a small request gets there with a small budget.
+        #expect(loop.records.last?.detail?.text.hasSuffix("p/init.lua:7") == true)
+        #expect(loop.validate(put("/a", "[1]"), alice) != .allow)
+        #expect(loop.lastStatistics(0).instructions < 250_000)
     }
 
     @Test func brokenVMsAreRebuiltAndTheStoreStays() throws {

@@ -85,12 +85,25 @@ import Testing
         for _ in 0..<20 { #expect(!loop.validate(put("/a"), alice).isAllowed) }
     }
 
+    @Test func onlyFailuresInAShortTimeOpenTheBreaker() {
+        var breaker = CircuitBreaker()
+        for hour in 0..<20 {
+            let now = 3600 * Double(hour)
+            breaker.failed(now: now)
+            #expect(breaker.allows(now: now))
+        }
+        for _ in 0..<CircuitBreaker.failures { breaker.failed(now: 100_000) }
+        #expect(!breaker.allows(now: 100_029) && breaker.allows(now: 100_030))
+        breaker.succeeded()
+        #expect(breaker.allows(now: 100_000))
+    }
+
     @Test func refusalsAreLoggedWithoutValuesAndBounded() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(hook: "authz", body: "return false, 'not ' .. a.value")
         for _ in 0..<50 { _ = loop.authorize(put("/a", "hunter2-hunter2"), alice) }
         let lines = fixture.log.all.filter { $0.message == "request refused" }
-        #expect(lines.count == Int(LogBudget.linesPerSecond))
+        #expect(lines.count == Int(LogRateLimit.linesPerSecond))
         let fields = Dictionary(uniqueKeysWithValues: lines[0].fields.map { ($0.name, $0.value) })
         #expect(
             fields == [
@@ -166,6 +179,30 @@ import Testing
         }
     }
 
+    /// A plugin that guards a prefix also sees what an earlier plugin moves there.
+    @Test func pluginsAreChosenByTheChangedKey() throws {
+        let fixture = try PluginFixture()
+        for (name, body) in [("mover", "req:op(1):set_key('/b/x')"), ("guard", "return false, 'guarded'")] {
+            try fixture.package(
+                name, manifest: "hooks = [\"admit_mutate\"]\n",
+                lua: "return { admit_mutate = function(req) \(body) end }")
+        }
+        let loop = HookChain(
+            try fixture.load(
+                """
+                [[plugin]]
+                name = "mover"
+                order = 1
+                [[plugin]]
+                name = "guard"
+                order = 2
+                [plugin.match]
+                prefixes = ["/b/"]
+                """))
+        var request = put("/a")
+        #expect(loop.mutate(&request, alice).decision == .deny(code: .invalidArgument, text: "plugin guard: guarded"))
+    }
+
     @Test func mutationCountsInEnforceOnly() throws {
         let fixture = try PluginFixture()
         for mode in ["warn", "audit"] {
@@ -217,6 +254,10 @@ import Testing
         let enforced = try fixture.loop(hook: "admit_validate", body: "a:warn('note') a:annotate('rule', 3)")
         #expect(enforced.validate(put("/a"), alice) == .allow(warnings: ["p: note"]))
         #expect(enforced.records.last?.detail?.annotations.first?.value == "3")
+        // Names are unique in audit records.
+        let twice = try fixture.loop(hook: "admit_validate", body: "a:annotate('v', 1) a:annotate('v', 2)")
+        #expect(twice.validate(put("/a"), alice) == .allow)
+        #expect(twice.records.last?.detail?.annotations.map(\.value) == ["2"])
     }
 
     @Test func failurePolicies() throws {
@@ -372,14 +413,14 @@ import Testing
             """
         let loop = try fixture.loop(hook: "admit_validate", body: body)
         #expect(loop.validate(put("/a"), alice) == .allow, "\(loop.records.last?.detail?.text ?? "")")
-        // The work is charged: a large document cannot hold a loop beyond its budget.
+        // The work is charged: a document that is not the client's cannot hold a loop beyond its budget.
         let tight = try PluginFixture().loop(
-            hook: "admit_validate", body: "return check(a.value) == nil",
+            hook: "admit_validate", body: "return check(a.value == 'long' and long or a.value) == nil",
             binding: "[plugin.budget]\ninstructions = 20000",
-            head: "local check = json.shape{ [''] = 'array', ['*'] = 'integer' }")
+            head:
+                "local check, long = json.shape{ [''] = 'array', ['*'] = 'integer' }, '[' .. ('1,'):rep(20000) .. '1]'")
         #expect(tight.validate(put("/a", "[1,2,3]"), alice) == .allow)
-        let long = "[" + String(repeating: "1,", count: 20_000) + "1]"
-        #expect(!tight.validate(put("/a", long), alice).isAllowed)
+        #expect(!tight.validate(put("/a", "long"), alice).isAllowed)
         #expect(tight.records.last?.detail?.text.contains("instruction budget") == true)
     }
 

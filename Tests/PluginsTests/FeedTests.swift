@@ -78,7 +78,7 @@ import Testing
                   error("bad " .. batch[1].value)
                 end }
                 """)
-        let events = try EventsPlugins(try fixture.load("[[plugin]]\nname = \"p\""))
+        let events = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\""))
         var event = HookEvent(type: "put", id: "2.0", revision: 2, sub: 0, time: 1, source: "c/d")
         event.keyValue = PluginKeyValue(
             key: [0x61], value: Array("hunter2-hunter2-hunter2".utf8), createRevision: 2, modRevision: 2, version: 1)

@@ -38,7 +38,7 @@ import Testing
         ("", "plugins/p/plugin.toml:1:1: hooks is missing"),
         (
             "hooks = [\"health\"]\ncapabilities = [\"net\"]",
-            "plugins/p/plugin.toml:5:17: capabilities: \"net\" is unknown; there are kv.read, metrics, file.append, store, jwt, bcrypt"
+            "plugins/p/plugin.toml:5:17: capabilities: \"net\" is unknown; there are kv.read, metrics, file.append, network, store, state, jwt, bcrypt"
         ),
         ("hooks = [\"health\"]\nentry = \"x.lua\"", "plugins/p/plugin.toml:5:9: entry: the package has no file x.lua"),
         (
@@ -255,7 +255,7 @@ import Testing
         #expect(found == "node.toml:1:3: plugin \"p\" does not load: n is 3")
         #expect(
             try error(manifest: manifest, lua: "return { init = function(conf) for i = 1, 1e7 do end end }").hasSuffix(
-                "the instruction budget is spent"))
+                "the instruction budget is spent at p/init.lua:1"))
     }
 
     /// Names and files that must not become part of a package.

@@ -2,6 +2,7 @@
 // the same line as one written through strings; metrics computed from records count what a script would count.
 
 import Testing
+import Text
 
 @testable import Plugins
 
@@ -161,7 +162,7 @@ import Testing
                     return writer:write(rec)
                   end }
                 """)
-        let events = try EventsPlugins(try fixture.load("[[plugin]]\nname = \"p\""))
+        let events = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\""))
         let records = [filled(), filled()].map { AuditEntry($0) }
         records[1].record.request = put("/secret/a", "x\ny")
         #expect(events.audit(records) == [.written, .written])
@@ -169,8 +170,62 @@ import Testing
         #expect(
             lines.lines[0] == lines.lines[1] && lines.lines[2] == lines.lines[3] && lines.lines[0] != lines.lines[2])
         lines.failure = "no space"
-        let failed = EventsPlugins.AuditOutcome.failed(text: "plugin p: the audit record cannot be written")
+        let failed = EventHooks.AuditOutcome.failed(text: "plugin p: the audit record cannot be written")
         #expect(events.audit(records) == [failed, failed])
+    }
+
+    /// The same three ways: a script for each record, the node on the plugin thread, and an event loop.
+    @Test func theNodeWritesAndCountsWhatAScriptWould() throws {
+        let records = [filled(), filled(), filled()].map { AuditEntry($0) }
+        records[0].record.request = put("/secret/a", "x\ny")
+        records[1].record.request = put("/quiet/a")
+        var results: [([String], Double?)] = []
+        let script = "function(rec) rec:count() return writer:write(rec) end"
+        for (audit, isRelieved) in [(script, false), ("hook.records", false), ("hook.records", true)] {
+            let fixture = try PluginFixture()
+            let lines = MemorySink.Lines()
+            fixture.environment.openSink = { options throws(SinkError) in
+                try MemorySink(options: options, target: lines)
+            }
+            try fixture.package(
+                "p",
+                manifest: """
+                    hooks = ["init", "audit"]
+                    capabilities = ["file.append", "metrics"]
+                    [failure]
+                    audit = "open"
+                    [metrics.a_total]
+                    type = "counter"
+                    """,
+                lua: """
+                    local writer
+                    return { init = function()
+                      writer = sink.open{ path = "a", chain = true }:records{
+                        level = "full", rules = { { level = "none", prefixes = { "/quiet/" } } } }
+                      metric.a_total:from_records{ value = "operations" }
+                    end, audit = \(audit) }
+                    """)
+            let set = try fixture.load("[[plugin]]\nname = \"p\"")
+            let events = try EventHooks(set)
+            if isRelieved {
+                let scribe = RecordScribe(set)
+                #expect(!scribe.hasOthers)
+                for record in records {
+                    scribe.take(record)
+                    #expect(events.audit(record, isSeen: true).isOptional)
+                }
+                events.write(try #require(scribe.finish()))
+                #expect(scribe.finish() == nil)
+            } else {
+                for record in records { _ = events.audit(record) }
+            }
+            _ = events.flushAudit()
+            results.append((lines.lines, set.plugins[0].metrics.value(0, key: [])?.value))
+            let calls = set.plugins[0].shared.hookStatistics[Int(PluginHook.audit.rawValue) - 1].calls
+            #expect(calls == 3)
+        }
+        #expect(results[0].0.count == 2 && results[0].1 == 3)
+        #expect(results.allSatisfy { $0 == results[0] })
     }
 
     @Test func metricsFollowRecords() throws {
@@ -200,7 +255,7 @@ import Testing
                 metric.b:from_records{ value = "seconds", labels = { "rpc" }, except = { "range" } }
                 """))
         let set = try fixture.load("[[plugin]]\nname = \"p\"\n[plugin.match]\nstages = [\"completed\"]")
-        let events = try EventsPlugins(set)
+        let events = try EventHooks(set)
         func record(_ request: PluginRequest, code: Int = 0) -> AuditEntry {
             var record = AuditRecord(
                 stage: .completed, id: "r", microseconds: 1, clusterID: 1, memberID: 1, request: request,

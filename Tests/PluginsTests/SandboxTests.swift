@@ -28,9 +28,22 @@ import Testing
                 body: "if b.user == 'alice' then \(script) end return false, 'reached the end'",
                 binding: "[plugin.budget]\n" + budget, head: Self.head)
             #expect(loop.validate(put("/k"), alice) == wanted, "\(name)")
-            if wanted == Self.spent { #expect(loop.records.last?.detail?.text == reason, "\(name)") }
+            if wanted == Self.spent {
+                // The line of the script follows.
+                let text = loop.records.last?.detail?.text ?? ""
+                #expect(text.hasPrefix(reason) && text.contains("p/init.lua:"), "\(name): \(text)")
+            }
             #expect(loop.validate(put("/k"), PluginIdentity(user: "bob")) == Self.reachedTheEnd, "\(name)")
         }
+    }
+
+    @Test(arguments: ["string.format('%d', 'a')", "utf8.len(nil)", "string.upper(nil)"])
+    func errorsOfLibrariesNameTheLine(_ call: String) throws {
+        let fixture = try PluginFixture()
+        let loop = try fixture.loop(hook: "admit_validate", body: "local x = \(call)")
+        #expect(loop.validate(put("/k"), alice) == Self.spent)
+        let text = loop.records.last?.detail?.text ?? ""
+        #expect(text.contains("p/init.lua:3: bad argument"), "\(text)")
     }
 
     /// Each costs more than 1,000 instructions and less than the default budget, most of it in one call.

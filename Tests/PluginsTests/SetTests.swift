@@ -32,13 +32,15 @@ import Testing
         try fixture.write("plugins/q/init.lua", "return { health = 1 }")
         let old = holder.current
         #expect(throws: PluginError.self) {
-            holder.replace(try fixture.load(toml, previous: holder.current))
+            _ = holder.replace(try fixture.load(toml, previous: holder.current), since: 1)
         }
         #expect(holder.current === old && holder.generation == 1)
         #expect(ask() == denied("v1 2"))
         try fixture.write("plugins/q/init.lua", "return { health = function() end }")
-        holder.replace(try fixture.load(toml, previous: holder.current))
+        #expect(holder.replace(try fixture.load(toml, previous: holder.current), since: 1))
         #expect(holder.generation == 2)
+        // A set that was built on an earlier one comes too late.
+        #expect(!holder.replace(old, since: 1))
         // The store, series and counters of a plugin with the same id are kept.
         #expect(ask() == denied("v2 3"))
         #expect(holder.current.metricFamilies().first?.samples.first?.value == 3)
@@ -133,7 +135,7 @@ import Testing
             lua:
                 "return { audit = function(rec) for _, name in ipairs{ \(fields("rec")) } do local _ = rec[name] end end }"
         )
-        let events = try EventsPlugins(try fixture.load("[[plugin]]\nname = \"p\""))
+        let events = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\""))
         let record = AuditRecord(
             stage: .decided, id: "r", microseconds: 1, clusterID: 1, memberID: 1, request: put("/a"), identity: alice)
         #expect(events.audit([AuditEntry(record)]) == [.written], "\(fixture.log.all.map(\.fields))")
@@ -149,7 +151,7 @@ import Testing
         for hook in PluginHook.allCases { #expect(text.contains("`\(hook.name)(")) }
     }
 
-    @Test(arguments: ["auth", "key-validation", "audit-log", "metrics"])
+    @Test(arguments: ["auth", "key-validation", "audit-log", "change-feed", "metrics"])
     func bundledPlugins(_ name: String) throws {
         let path = "\(Self.repository)/plugins/\(name)"
         let report = try PluginTestRunner.run(path: path)

@@ -4,6 +4,7 @@
 
 import Foundation
 import Testing
+import Text
 
 @testable import Plugins
 
@@ -87,6 +88,22 @@ import Testing
         }
         #expect(files.count == 2)
         #expect(try HashChain.verify(files, key: nil).records == 2)
+    }
+
+    @Test func aDeletedFileIsMadeAgain() throws {
+        let fixture = try PluginFixture()
+        let path = fixture.root + "/sinks/x.log"
+        var options = SinkOptions(path: "x.log")
+        options.isChained = true
+        let sink = try FileSink(directory: fixture.root + "/sinks", options: options)
+        for (line, now) in [("{\"n\":1}", 1.0), ("{\"n\":2}", 2.0)] {
+            try write(sink, line)
+            try sink.flush(now: now)
+            try sink.tick(now: now)
+            if now == 1 { try FileManager.default.removeItem(atPath: path) }
+            try sink.tick(now: now)
+        }
+        #expect(try HashChain.verify([path], key: nil).firstSequence == 2)
     }
 
     @Test(arguments: ["../x", "/x", "a/../b", ".x", "a//b", "", "a/b/c/d/e", "a b", "-x"])
@@ -191,8 +208,8 @@ import Testing
             "p", manifest: "hooks = [\"init\", \"audit\"]\ncapabilities = [\"file.append\"]", lua: Self.auditLua)
         let set = try fixture.load("[[plugin]]\nname = \"p\"")
         #expect(set.auditNeed(.decided, put("/a"), alice) == .required)
-        let events = try EventsPlugins(set)
-        let failed = EventsPlugins.AuditOutcome.failed(text: "plugin p: the audit record cannot be written")
+        let events = try EventHooks(set)
+        let failed = EventHooks.AuditOutcome.failed(text: "plugin p: the audit record cannot be written")
         #expect(
             events.audit([record(put("/a")), record(put("/refuse")), record(put("/b"))]) == [
                 .written, failed, .written,
@@ -223,8 +240,33 @@ import Testing
             relaxed.auditNeed(.decided, put("/a"), alice) == .none
                 && relaxed.auditNeed(.completed, put("/a"), alice) == .bestEffort)
         #expect(relaxed.auditNeed(.completed, get("/a"), alice) == .none)
-        let best = try EventsPlugins(relaxed)
+        let best = try EventHooks(relaxed)
         #expect(best.audit([record(put("/refuse"), stage: .completed)]) == [.written])
+    }
+
+    /// With `plugins.audit-rule = "any"`, one of the required plugins is enough, but there must be one.
+    @Test func oneRequiredRecordIsEnough() throws {
+        let fixture = try PluginFixture()
+        fixture.environment.auditRule = .any
+        for name in ["p", "q"] {
+            try fixture.package(
+                name, manifest: "hooks = [\"audit\"]",
+                lua: "return { audit = function(rec) return rec.key ~= \"/\(name)\" and rec.key ~= \"/none\" end }")
+        }
+        let both = "[[plugin]]\nname = \"p\"\n[[plugin]]\nname = \"q\"\norder = 5\n"
+        let events = try EventHooks(try fixture.load(both))
+        let outcomes = events.audit(["/a", "/p", "/q", "/none"].map { record(put($0)) })
+        #expect(outcomes.prefix(3).allSatisfy { $0 == .written } && outcomes[3] != .written)
+        fixture.environment.auditRule = .each
+        let strict = try EventHooks(try fixture.load(both))
+        #expect(strict.audit(["/a", "/p"].map { record(put($0)) }).map { $0 == .written } == [true, false])
+
+        fixture.environment.auditRule = .any
+        let some = try fixture.load("[[plugin]]\nname = \"p\"\n[plugin.match]\nprefixes = [\"/p/\"]")
+        #expect(!some.isUnrecorded(put("/p/a"), alice) && some.isUnrecorded(put("/a"), alice))
+        #expect(
+            !some.isUnrecorded(get("/a"), alice) && some.selects(.put, key: Array("/a".utf8), rangeEnd: []) == .audit)
+        #expect(fixture.loadError("[[plugin]]\nname = \"p\"\nmode = \"off\"").contains("every write would be refused"))
     }
 
     @Test func failingDiskFailsTheWholeBatch() throws {
@@ -234,7 +276,7 @@ import Testing
         try fixture.package(
             "p", manifest: "hooks = [\"init\", \"audit\"]\ncapabilities = [\"file.append\"]", lua: Self.auditLua)
         let set = try fixture.load("[[plugin]]\nname = \"p\"")
-        let events = try EventsPlugins(set)
+        let events = try EventHooks(set)
         lines.failure = "no space"
         let outcomes = events.audit([record(put("/a")), record(put("/b"))])
         #expect(outcomes.allSatisfy { $0 != .written })
@@ -271,7 +313,7 @@ import Testing
                 }
                 """)
         let set = try fixture.load("[[plugin]]\nname = \"p\"\n[plugin.match]\nprefixes = [\"/p/\"]")
-        let events = try EventsPlugins(set)
+        let events = try EventHooks(set)
         func event(_ key: String, _ revision: Int64) -> HookEvent {
             var event = HookEvent(type: "put", id: "\(revision).0", revision: revision, sub: 0, time: 1, source: "c/d")
             event.keyValue = PluginKeyValue(
@@ -310,5 +352,11 @@ import Testing
             #expect(abs(again - seconds) < 0.0001)
         }
         #expect(Timestamp.rfc3339(.infinity) == nil && Timestamp.rfc3339(1e12) == nil)
+    }
+
+    @Test func theSignOfAnOffsetIsAlsoThatOfItsMinutes() {
+        let noon = Timestamp.parse("2024-12-31T12:00:00Z")
+        #expect(noon != nil && Timestamp.parse("2024-12-31T08:30:00-03:30") == noon)
+        #expect(Timestamp.parse("2024-12-31T15:30:00+03:30") == noon)
     }
 }

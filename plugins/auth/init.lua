@@ -55,6 +55,7 @@ function M.init(conf)
   base = { named = conf.default == "allow", anonymous = conf.anonymous == "allow" }
   for _, call in ipairs(conf.open_calls) do open_calls[call] = true end
   if #rules == 0 and base.named and base.anonymous then hook.skip("authz") end
+  hook.pure("authz")
   return identity.init(conf)
 end
 

@@ -1,7 +1,9 @@
 -- Refuses writes whose keys or values break the rules of their prefix. All rules that a write touches apply.
 local INVALID, CONFLICT = "invalid_argument", "failed_precondition"
 
-local rules, exempt_roles
+local rules
+local exempt_roles -- nil if there are none
+local counts_deletes -- whether a rule limits how many keys one request deletes
 
 -- A key as it may stand in an error text.
 local function show(key)
@@ -11,21 +13,25 @@ end
 
 local function depth(key) return select(2, key:gsub("[^/]+", "")) end
 
-local function check_key(rule, key)
-  if rule.max_key_bytes and #key > rule.max_key_bytes then
-    return ("key %s is too long: %d bytes, at most %d"):format(show(key), #key, rule.max_key_bytes)
+-- Asks only what it needs, since the node remembers the answers (hook.pure).
+local function check_key(rule, op)
+  if op:exceeds(rule.max_key_bytes) then
+    return ("key %s is too long: %d bytes, at most %d"):format(show(op.key), #op.key, rule.max_key_bytes)
   end
+  if not rule.max_depth and not rule.patterns then return nil end
+  local key = op.key
   if rule.max_depth and depth(key) > rule.max_depth then
     return ("key %s is too deep: %d parts, at most %d"):format(show(key), depth(key), rule.max_depth)
   end
-  for _, pattern in ipairs(rule.patterns or {}) do
+  if not rule.patterns then return nil end
+  for _, pattern in ipairs(rule.patterns) do
     if key:find(pattern) then return nil end
   end
-  return rule.patterns and ("key %s does not match the names allowed below %s"):format(show(key), show(rule.prefix))
+  return ("key %s does not match the names allowed below %s"):format(show(key), show(rule.prefix))
 end
 
 local function check_value(rule, op)
-  if rule.max_value_bytes and op.value_size > rule.max_value_bytes then
+  if op:exceeds(nil, rule.max_value_bytes) then
     return ("value of %s is too large: %d bytes, at most %d"):format(show(op.key), op.value_size, rule.max_value_bytes)
   end
   local problem = rule.shape and rule.shape(op.value)
@@ -58,8 +64,8 @@ local function check_lease(rule, op, req, hit)
 end
 
 local function check_put(rule, op, req, hit)
-  local problem = check_key(rule, op.key)
-  if not problem and not op.ignore_value then problem = check_value(rule, op) end
+  local problem = check_key(rule, op)
+  if not problem and rule.has_value and not op.ignore_value then problem = check_value(rule, op) end
   if problem then return problem, INVALID end
   if rule.protected == "write" then return ("key %s is protected"):format(show(op.key)), CONFLICT end
   if rule.protected == "delete" and op.lease ~= 0 then -- the lease's end would delete it
@@ -91,7 +97,7 @@ end
 local M = {}
 
 function M.init(conf)
-  rules, exempt_roles = conf.rules, conf.exempt_roles
+  rules, exempt_roles = conf.rules, #conf.exempt_roles > 0 and conf.exempt_roles or nil
   for i, rule in ipairs(rules) do
     for _, pattern in ipairs(rule.patterns or {}) do
       local ok, problem = pcall(string.find, "", pattern)
@@ -102,20 +108,25 @@ function M.init(conf)
       if not ok then return false, ("rules[%d].fields: %s"):format(i, shape) end
       rule.shape = shape
     end
+    rule.has_value = rule.shape or rule.max_value_bytes
+    counts_deletes = counts_deletes or rule.max_delete_keys
   end
   if #rules == 0 then hook.skip("admit_validate") end
+  hook.pure("admit_validate")
   return true
 end
 
 function M.admit_validate(req, id)
-  if id:matches(nil, exempt_roles) then return true end
-  local hit = {}
+  if exempt_roles and id:matches(nil, exempt_roles) then return true end
+  local hit = counts_deletes and {}
   for _, op in req:ops() do
-    if op.write then
-      for _, rule in ipairs(rules) do
+    local kind = op.kind
+    if kind == "put" or kind == "delete_range" then
+      for i = 1, #rules do -- faster than ipairs, and every write comes here
+        local rule = rules[i]
         if op:touches(rule.prefix) then
           local problem, code
-          if op.kind == "put" then
+          if kind == "put" then
             problem, code = check_put(rule, op, req, hit)
           else
             problem, code = check_delete(rule, op, hit)

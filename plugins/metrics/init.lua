@@ -12,7 +12,8 @@ local prefixes
 local count_keys
 local next_prefix = 1
 
-local M = {}
+-- The node counts the records itself, as `init` says, so that no Lua runs for a request.
+local M = { audit = hook.records }
 
 function M.init(conf)
   prefixes, count_keys = conf.prefixes, conf.count_keys
@@ -30,11 +31,6 @@ function M.init(conf)
   written_bytes:from_records{ value = "written_bytes", labels = { "prefix" }, prefixes = prefixes }
   -- A watch lasts as long as its client likes.
   duration:from_records{ value = "seconds", labels = { "prefix", "rpc" }, prefixes = prefixes, except = { "watch" } }
-  return true
-end
-
-function M.audit(rec)
-  rec:count()
   return true
 end
 

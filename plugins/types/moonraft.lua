@@ -14,16 +14,26 @@
 ---@field health? fun(): boolean?, string?
 
 ---@alias moonraft.code "invalid_argument"|"resource_exhausted"|"failed_precondition"
----@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"
+---@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
 ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}
 ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?}
+---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}
+---@alias moonraft.requirement moonraft.condition|{any: moonraft.condition[]?, text: string, code: moonraft.code?}
 ---@alias moonraft.kv {key: string, value: string, create_revision: integer, mod_revision: integer, version: integer, lease: integer}
+---@alias moonraft.order "create_revision"|"mod_revision"|"version"
+---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?}
+---@alias moonraft.date {year: integer, month: integer, day: integer, hour: integer, min: integer, sec: integer, wday: integer, yday: integer, isdst: boolean, weekday: "monday"|"tuesday"|"wednesday"|"thursday"|"friday"|"saturday"|"sunday", offset: integer}
 ---@alias moonraft.jwt_options {issuer: string?, audience: string?, leeway: number?, require: string[]?, max_age: number?}
----@alias moonraft.sink_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?}
+---@alias moonraft.sink_options moonraft.file_options|moonraft.webhook_options|moonraft.syslog_options
+---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}
+---@alias moonraft.webhook_options {url: string|moonraft.secret, name: string?, format: "cloudevents"|"json"?, source: string?, batch: integer?, headers: table<string, string|moonraft.secret>?, secret: moonraft.secret?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
+---@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
+---@alias moonraft.line_options {id: string?, type: string?, source: string?, subject: string?, time: number?, severity: string?}
 ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
 ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
----@alias moonraft.record_options {level: "metadata"|"keys"|"keys+hash"|"full", hash_key: moonraft.secret?, key_hash: string[]?, extra: table?}
+---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
+---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?}
 ---@alias moonraft.decision {id: string, version: string, hook: string, verdict: string, text: string, us: integer}
 ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, fields: table?}
 
@@ -104,6 +114,26 @@ hook = {}
 ---@param name "authz"|"admit_mutate"|"admit_validate"
 function hook.skip(name) end
 
+---The hook depends on its arguments and the configuration alone, so the node may remember its decisions.
+---
+---May be called in init.
+---@param name "authz"|"admit_validate"
+function hook.pure(name) end
+
+---Writes the record with every writer of `sink:records`, and counts it; true, or false and the reason.
+---
+---May be called in audit.
+---@param rec moonraft.rec
+---@return boolean
+---@return string?
+function hook.records(rec) end
+
+---Stands for `on_event`: sends each change to every sink for which `sink:changes` was called.
+---
+---May be called in on_event.
+---@param batch moonraft.event[]
+function hook.changes(batch) end
+
 ---@class jsonlib
 ---@field null lightuserdata the null value
 json = {}
@@ -135,6 +165,14 @@ function json.is_array(value) end
 ---@param closed? boolean
 ---@return fun(text: string): string?
 function json.shape(fields, closed) end
+
+---The JSON text with one field changed, or removed without a value. Every other byte stays.
+---@param text string
+---@param path string|(string|integer)[]
+---@param value? any
+---@return string?
+---@return string?
+function json.set(text, path, value) end
 
 ---@class base64lib
 base64 = {}
@@ -223,6 +261,12 @@ function time.rfc3339(t) end
 ---@return number?
 function time.parse(text) end
 
+---Date, time of day and weekday in a time zone like `Europe/Berlin`.
+---@param zone string
+---@param t? number
+---@return moonraft.date
+function time.date(zone, t) end
+
 ---@class storelib
 store = {}
 
@@ -255,6 +299,18 @@ function store.delete(key) end
 ---@param ttl? number
 ---@return integer
 function store.incr(key, n, ttl) end
+
+---@class limitlib
+limit = {}
+
+---Counts one event; false if there were more in this second, in the whole cluster.
+---
+---May be called everywhere but at file scope. Needs the capability `store`.
+---@param key string
+---@param per_second integer
+---@param members? integer
+---@return boolean
+function limit.take(key, per_second, members) end
 
 ---@class moonraft.metric
 local metric = {}
@@ -311,18 +367,70 @@ function kv.range(query) end
 ---@return integer
 function kv.count(query) end
 
----Keys and bytes below a prefix, when the core counts them.
+---The number of keys below a prefix, and the bytes of these keys and their values.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
 ---@param prefix string
----@return {keys: integer, bytes: integer}?
+---@return {keys: integer, bytes: integer}
 function kv.stats(prefix) end
+
+---The pair with the lowest revision or version, or the highest, without its value.
+---
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---@param query moonraft.range
+---@param order moonraft.order
+---@param descending? boolean
+---@return moonraft.kv?
+function kv.first(query, order, descending) end
+
+---Seconds since a revision was written: at least the first number, at most the second one.
+---
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---@param revision integer
+---@return number
+---@return number?
+function kv.age(revision) end
 
 ---Revision of the store.
 ---
 ---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
 ---@return integer
 function kv.revision() end
+
+---@class leaselib
+lease = {}
+
+---Granted and remaining time of a lease, and its keys; nil if it does not exist.
+---
+---May be called in authz, admit_mutate, admit_validate. Needs the capability `kv.read`.
+---@param id integer
+---@return moonraft.lease?
+function lease.get(id) end
+
+---@class statelib
+state = {}
+
+---A value that this member keeps over restarts.
+---
+---May be called everywhere but at file scope. Needs the capability `state`.
+---@param key string
+---@return string|number|boolean|nil
+function state.get(key) end
+
+---Keeps a value over restarts, or removes it.
+---
+---May be called everywhere but at file scope. Needs the capability `state`.
+---@param key string
+---@param value? string|number|boolean
+function state.set(key, value) end
+
+---Adds to a kept integer and returns the sum.
+---
+---May be called everywhere but at file scope. Needs the capability `state`.
+---@param key string
+---@param n? integer
+---@return integer
+function state.incr(key, n) end
 
 ---@class jwtlib
 jwt = {}
@@ -359,7 +467,7 @@ function bcrypt.verify(secret, hash) end
 ---@class sinklib
 sink = {}
 
----A file that lines are appended to.
+---A file, webhook or syslog server that gets lines.
 ---
 ---May be called in init. Needs the capability `file.append`.
 ---@param options moonraft.sink_options
@@ -373,9 +481,16 @@ local sink = {}
 ---
 ---May be called in audit, on_event. Needs the capability `file.append`.
 ---@param line string
+---@param options? moonraft.line_options
 ---@return boolean
 ---@return string?
-function sink:write(line) end
+function sink:write(line, options) end
+
+---Why the last line was not written, or nil.
+---
+---May be called in audit, on_event, metrics_collect, health. Needs the capability `file.append`.
+---@return string?
+function sink:problem() end
 
 ---A writer of records in one form to this sink.
 ---
@@ -383,6 +498,12 @@ function sink:write(line) end
 ---@param options moonraft.record_options
 ---@return moonraft.records
 function sink:records(options) end
+
+---Sends changes of keys to this sink, if `on_event` is `hook.changes`.
+---
+---May be called in init. Needs the capability `file.append`.
+---@param options? {values: boolean?}
+function sink:changes(options) end
 
 ---@class moonraft.records
 local records = {}
@@ -475,6 +596,12 @@ function req:warn(text) end
 ---@param value string|number|boolean
 function req:annotate(name, value) end
 
+---Sets a condition that is checked in the same step as the write; text and code are for the client.
+---
+---May be called in admit_mutate, admit_validate.
+---@param requirement moonraft.requirement
+function req:require(requirement) end
+
 ---@class moonraft.op
 ---@field kind moonraft.kind
 ---@field key string
@@ -506,6 +633,12 @@ function op:within(prefix) end
 ---@param prefix string
 ---@return boolean
 function op:touches(prefix) end
+
+---Whether the key or the value has more bytes; without a limit, never.
+---@param key_bytes integer?
+---@param value_bytes integer?
+---@return "key"|"value"|nil
+function op:exceeds(key_bytes, value_bytes) end
 
 ---Changes a put's value.
 ---

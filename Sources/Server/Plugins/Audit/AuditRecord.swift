@@ -70,6 +70,17 @@ package final class AuditEntry: @unchecked Sendable {
     /// Approximate size in bytes, as of the last ``measure()``.
     package private(set) var bytes = 0
 
+    /// The part of the record's JSON that is the same in all stages, see ``AuditRecordJSON``.
+    var common = CommonText()
+
+    /// JSON that one writer keeps for the next stage of a request.
+    struct CommonText {
+        /// The number of the writer; 0 for none.
+        var writer = 0
+        var decisions = 0
+        var bytes: [UInt8] = []
+    }
+
     package init(_ record: consuming AuditRecord) {
         self.record = record
         measure()
@@ -108,7 +119,11 @@ package struct AuditEntryPool {
     package init() {}
 
     /// An entry with the contents of an earlier request.
-    package mutating func take() -> AuditEntry { ready.popLast() ?? AuditEntry() }
+    package mutating func take() -> AuditEntry {
+        guard let entry = ready.popLast() else { return AuditEntry() }
+        entry.common.writer = 0
+        return entry
+    }
 
     /// Returns an entry that nobody else uses.
     package mutating func give(_ entry: AuditEntry) {

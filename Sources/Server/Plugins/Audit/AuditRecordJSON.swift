@@ -1,6 +1,8 @@
-import Crypto
+import Cryptography
+import Synchronization
+import Text
 
-/// What the JSON of a record contains.
+/// Options for the JSON of a record.
 package struct AuditJSONOptions: Sendable {
     package enum Level: String, Sendable {
         case none, metadata, keys
@@ -15,6 +17,11 @@ package struct AuditJSONOptions: Sendable {
     package var extra: [LuaValue.Pair] = []
     /// The binding's prefixes; empty for all keys. Values of other keys are not written.
     package var prefixes: [[UInt8]] = []
+    /// Values of these keys are never written. Their hashes are only written with a `hashKey`, because a short value
+    /// can be guessed from its hash.
+    package var secrets = SecretPrefixes()
+    /// What comes before the ids of requests.
+    package var idPrefix = ""
 
     package init() {}
 }
@@ -23,50 +30,88 @@ package struct AuditJSONOptions: Sendable {
 /// records, because creating the hash key costs more than using it.
 package final class AuditRecordJSON {
     private let options: AuditJSONOptions
-    private let key: SymmetricKey?
+    private let key: HMACKey?
     /// `"extra":{…}` with its comma, or nothing: the same for all records.
     private let extra: [UInt8]
+    /// `{"id":"` with what comes before the ids.
+    private let idStart: [UInt8]
     private let out = TextBuffer()
     private var time = Timestamp.Writer()
     private var node: (cluster: UInt64, member: UInt64, text: [UInt8]) = (0, 0, [])
     /// Memory kept for the next record.
     private static let keptBytes = 64 << 10
+    /// The longest text that an entry keeps for its next stage.
+    private static let keptCommonBytes = 4096
+    /// Tells the texts of writers apart.
+    private let number: Int
+    private static let writers = Atomic<Int>(0)
+    /// The last decisions that were written, and their text. Most requests have the same.
+    private var decided: (records: [DecisionRecord], text: [UInt8]) = ([], [])
 
     package init(options: AuditJSONOptions) {
         self.options = options
-        key = options.hashKey.map { SymmetricKey(data: $0) }
+        number = Self.writers.add(1, ordering: .relaxed).newValue
+        key = options.hashKey.map { HMACKey(.sha256, $0) }
         extra = Self.extra(options.extra)
+        idStart = Array("{\"id\":\"\(options.idPrefix)".utf8)
     }
 
     /// The record's line. Its bytes are valid until the next call.
     ///
-    /// - Parameter levels: the level of each operation; empty if the options' level applies to all.
-    func encode(_ entry: AuditEntry, levels: [AuditJSONOptions.Level] = []) -> UnsafeRawBufferPointer {
+    /// - Parameters:
+    ///   - choice: the levels; nil for the level of the options.
+    ///   - keepsText: whether this writer gets all stages of the request, with the same choice. Most of the line is then
+    ///     written once.
+    func encode(
+        _ entry: AuditEntry, _ choice: AuditLevels.Choice? = nil, keepsText: Bool = false
+    ) -> UnsafeRawBufferPointer {
         out.clear(keeping: Self.keptBytes)
-        out.add("{\"id\":")
-        out.add(json: entry.record.id)
-        out.add(
-            entry.record.stage == .decided
-                ? ",\"stage\":\"decided\",\"time\":\"" : ",\"stage\":\"completed\",\"time\":\"")
+        // The node made the id, of plain characters.
+        out.add(idStart)
+        out.add(entry.record.id)
+        let isDecided = entry.record.stage == .decided
+        out.add(isDecided ? "\",\"stage\":\"decided\",\"time\":\"" : "\",\"stage\":\"completed\",\"time\":\"")
         time.append(microseconds: entry.record.microseconds, to: out)
+        let isPlain = keepsText && entry.record.code == 0 && entry.record.isAllowed
+        if isPlain && !isDecided && entry.common.writer == number
+            && entry.common.decisions == entry.record.decisions.count
+        {
+            out.add(entry.common.bytes)
+        } else {
+            let start = out.count
+            addCommon(entry, choice)
+            if isPlain && isDecided && out.count - start <= Self.keptCommonBytes {
+                entry.common.writer = number
+                entry.common.decisions = entry.record.decisions.count
+                entry.common.bytes.removeAll(keepingCapacity: true)
+                entry.common.bytes.append(contentsOf: out.bytes(from: start))
+            }
+        }
+        if !isDecided { addOutcome(entry) }
+        out.add(extra)
+        out.add("}")
+        return out.bytes()
+    }
+
+    /// What all stages have in common, if the request succeeds.
+    private func addCommon(_ entry: AuditEntry, _ choice: AuditLevels.Choice?) {
+        let level = choice?.level ?? options.level
         addNode(entry)
         add(entry.record.identity)
         out.add(",\"rpc\":\"")
         out.add(entry.record.request.rpc.name)
         out.add("\"")
         optional(",\"name\":", entry.record.request.name)
-        number(",\"lease\":", entry.record.request.lease)
-        number(",\"ttl\":", entry.record.request.ttl)
-        number(",\"at_revision\":", entry.record.request.revision)
-        if options.level != .metadata && !entry.record.request.ops.isEmpty { add(entry.record.request.ops, levels) }
+        integer(",\"lease\":", entry.record.request.lease)
+        integer(",\"ttl\":", entry.record.request.ttl)
+        integer(",\"at_revision\":", entry.record.request.revision)
+        if level != .metadata && !entry.record.request.ops.isEmpty {
+            add(entry.record.request.ops, level, choice?.each ?? [])
+        }
         out.add(entry.record.isAllowed ? ",\"allowed\":true,\"code\":" : ",\"allowed\":false,\"code\":")
         out.add(decimal: Int64(entry.record.code))
         optional(",\"message\":", entry.record.message)
         if !entry.record.decisions.isEmpty { add(entry.record.decisions) }
-        if entry.record.stage == .completed { addOutcome(entry) }
-        out.add(extra)
-        out.add("}")
-        return out.bytes()
     }
 
     /// The ids of cluster and member, which are the same in nearly all records.
@@ -100,9 +145,9 @@ package final class AuditRecordJSON {
     }
 
     private func addOutcome(_ entry: AuditEntry) {
-        number(",\"revision\":", entry.record.resultRevision)
-        number(",\"term\":", Int64(clamping: entry.record.term))
-        number(",\"index\":", Int64(clamping: entry.record.index))
+        integer(",\"revision\":", entry.record.resultRevision)
+        integer(",\"term\":", Int64(clamping: entry.record.term))
+        integer(",\"index\":", Int64(clamping: entry.record.index))
         out.add(",\"us\":{\"hooks\":")
         out.add(decimal: entry.record.hooksMicroseconds)
         out.add(",\"raft\":")
@@ -112,13 +157,13 @@ package final class AuditRecordJSON {
         out.add("}")
     }
 
-    private func add(_ ops: [PluginOp], _ levels: [AuditJSONOptions.Level]) {
+    private func add(_ ops: [PluginOp], _ common: AuditJSONOptions.Level, _ levels: [AuditJSONOptions.Level]) {
         out.add(",\"ops\":[")
         ops.withUnsafeBufferPointer { ops in
             guard let first = ops.baseAddress else { return }
             var isFirst = true
             for i in ops.indices {
-                let level = levels.isEmpty ? options.level : levels[i]
+                let level = levels.isEmpty ? common : levels[i]
                 if level == .none { continue }
                 out.add(isFirst ? "{\"kind\":\"" : ",{\"kind\":\"")
                 add(first + i, level)
@@ -146,14 +191,35 @@ package final class AuditRecordJSON {
         if op.pointee.hasValue {
             out.add(",\"value_size\":")
             out.add(decimal: Int64(op.pointee.value.count))
-            if (level == .keysAndHash || level == .full) && isCovered(op) {
+            let isSecret = !options.secrets.isEmpty && options.secrets.cover(op.pointee.key, op.pointee.rangeEnd)
+            if (level == .keysAndHash || level == .full) && isCovered(op) && (!isSecret || key != nil) {
                 out.add(",\"value_hash\":\"")
                 hash(op.pointee.value)
                 out.add("\"")
-                if level == .full { bytes(",\"value\":", ",\"value_b64\":", nil, op.pointee.value) }
+                if level == .full && !isSecret { bytes(",\"value\":", ",\"value_b64\":", nil, op.pointee.value) }
             }
         }
-        number(",\"lease\":", op.pointee.lease)
+        integer(",\"lease\":", op.pointee.lease)
+        if level == .full { addOptions(op) }
+    }
+
+    /// Everything else that a hook can see. With it, a policy can be asked about the record later.
+    private func addOptions(_ op: UnsafePointer<PluginOp>) {
+        integer(",\"limit\":", op.pointee.limit)
+        integer(",\"revision\":", op.pointee.revision)
+        if op.pointee.previousKV { out.add(",\"prev_kv\":true") }
+        if op.pointee.ignoreValue { out.add(",\"ignore_value\":true") }
+        if op.pointee.ignoreLease { out.add(",\"ignore_lease\":true") }
+        if op.pointee.keysOnly { out.add(",\"keys_only\":true") }
+        if op.pointee.countOnly { out.add(",\"count_only\":true") }
+        if op.pointee.serializable { out.add(",\"serializable\":true") }
+        guard op.pointee.kind == .compare else { return }
+        out.add(",\"target\":\"")
+        out.add(op.pointee.target.name)
+        out.add("\",\"result\":\"")
+        out.add(op.pointee.result.name)
+        out.add("\"")
+        integer(",\"number\":", op.pointee.number)
     }
 
     private func isHashed(_ key: [UInt8]) -> Bool {
@@ -167,6 +233,16 @@ package final class AuditRecordJSON {
     }
 
     private func add(_ decisions: [DecisionRecord]) {
+        let isKnown =
+            decisions.count == decided.records.count
+            && decisions.indices.allSatisfy { decisions[$0].isPlain && decisions[$0].equals(decided.records[$0]) }
+        if isKnown { return out.add(decided.text) }
+        let start = out.count
+        write(decisions)
+        if decisions.allSatisfy(\.isPlain) { decided = (decisions, Array(out.bytes(from: start))) }
+    }
+
+    private func write(_ decisions: [DecisionRecord]) {
         out.add(",\"plugins\":[")
         for (i, decision) in decisions.enumerated() {
             out.add(i > 0 ? ",{\"id\":" : "{\"id\":")
@@ -213,11 +289,7 @@ package final class AuditRecordJSON {
     }
 
     private func hash(_ bytes: [UInt8]) {
-        if let key {
-            HMAC<SHA256>.authenticationCode(for: bytes, using: key).withUnsafeBytes { out.add(hex: $0) }
-        } else {
-            SHA256.hash(data: bytes).withUnsafeBytes { out.add(hex: $0) }
-        }
+        (key?.code(bytes) ?? HashFunction.sha256.hash(bytes)).withUnsafeBytes { out.add(hex: $0) }
     }
 
     private func optional(_ name: StaticString, _ value: String) {
@@ -226,7 +298,7 @@ package final class AuditRecordJSON {
         out.add(json: value)
     }
 
-    private func number(_ name: StaticString, _ value: Int64) {
+    private func integer(_ name: StaticString, _ value: Int64) {
         guard value != 0 else { return }
         out.add(name)
         out.add(decimal: value)

@@ -27,3 +27,27 @@ extension LoadedPlugin {
         return false
     }
 }
+
+/// The audit records that a binding wants.
+struct AuditFilter: Sendable {
+    private let plugin: LoadedPlugin
+    private let decided: Bool
+    private let completed: Bool
+    private let rpcs: RPCSet
+    /// Whether the binding also depends on keys or callers.
+    private let looksAtRequests: Bool
+
+    init(_ plugin: LoadedPlugin) {
+        self.plugin = plugin
+        decided = plugin.match.stages?.contains(.decided) ?? true
+        completed = plugin.match.stages?.contains(.completed) ?? true
+        rpcs = plugin.auditRPCs
+        looksAtRequests = plugin.looksAtRequests
+    }
+
+    func wants(_ entry: AuditEntry) -> Bool {
+        guard entry.record.stage == .decided ? decided : completed, rpcs.contains(entry.record.request.rpc)
+        else { return false }
+        return !looksAtRequests || plugin.matches(entry.record.request.ops, entry.record.identity)
+    }
+}

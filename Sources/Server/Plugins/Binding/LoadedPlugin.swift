@@ -5,7 +5,7 @@ import Synchronization
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
 /// `@unchecked Sendable`: `init` writes the C sources behind the pointer, `deinit` frees them, and nobody writes in
-/// between. `hooks` changes only while the set is checked, before other threads see the object. Everything else is
+/// between. `hooks` and `recordPlan` change only while the set is checked, before other threads see the object. Everything else is
 /// immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     package let id: String
@@ -16,12 +16,16 @@ package final class LoadedPlugin: @unchecked Sendable {
     package let package: PluginPackage
     package let mode: PluginMode
     package let order: Int
+    /// The id of the plugin that this one is compared with, or nil.
+    package let shadowOf: String?
     package let match: PluginMatch
     package let instructions: UInt64
     package let nanoseconds: UInt64
     package let memory: Int
     package let shared: PluginSharedState
     package let metrics: MetricRegistry
+    /// Nil without the capability.
+    package let state: DurableState?
     package let environment: PluginEnvironment
 
     /// The hooks that run: none in mode `off`, and none that `init` skipped.
@@ -29,7 +33,11 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// The hooks that `hook.skip` accepts. Only the binding decides whether a plugin checks credentials or writes
     /// records.
     static let skippable: HookSet = [.authz, .admitMutate, .admitValidate]
+    /// The hooks that `hook.pure` accepts.
+    static let recallable: HookSet = [.authz, .admitValidate]
     private let openHooks: HookSet
+    /// What the node does with the plugin's audit records without Lua; nil if the plugin thread must see them.
+    private(set) var recordPlan: RecordPlan?
     /// The encoded configuration for `init`.
     let configuration: [UInt8]
     let configurationDigest: ConfigurationDigest
@@ -63,13 +71,19 @@ package final class LoadedPlugin: @unchecked Sendable {
         self.environment = environment
         mode = binding.mode
         order = binding.order ?? manifest.priority
+        shadowOf = binding.shadowOf
         match = manifest.match.overridden(by: binding.match)
         readsStore = manifest.capabilities.contains(.kvRead)
         prefixes = (match.prefixes ?? []).contains([]) ? [] : match.prefixes ?? []
         authzRPCs = (match.rpcs ?? .all).withRevocations.subtracting(RPCSet(.authenticate))
         admissionRPCs = (match.rpcs ?? .writes).withRevocations.intersection(.admissible)
         auditRPCs = match.rpcs ?? .all
-        hooks = binding.mode == .off ? [] : manifest.hooks
+        switch binding.mode {
+        case .off: hooks = []
+        // Its records and events would reach the same files a second time.
+        case .shadow: hooks = manifest.hooks.intersection([.request, .initialize, .shutdown])
+        case .enforce, .warn, .audit: hooks = manifest.hooks
+        }
         do {
             try Self.check(binding, manifest, match, environment.limits)
             openHooks = try Self.openHooks(binding, manifest)
@@ -100,7 +114,8 @@ package final class LoadedPlugin: @unchecked Sendable {
                     message: "\(place("memory").message): from \(SettingText.text(size: limits.minimumMemory)) to "
                         + SettingText.text(size: limits.maximumMemory))
             }
-            var values = ConfigValues(directory: environment.configurationDirectory)
+            var values = ConfigValues(
+                directory: environment.configurationDirectory, isConfined: binding.isShared)
             let location = binding.config?.location ?? binding.location
             let config = try ConfigSchema.read(
                 fields: manifest.config, reader: binding.config.map { TOMLReader($0, path: "plugin.config") },
@@ -120,6 +135,20 @@ package final class LoadedPlugin: @unchecked Sendable {
                 message: "plugin.digest: \(package.directory) has the digest \(package.digest)")
         }
         shared = previous?.shared ?? PluginSharedState()
+        if manifest.capabilities.contains(.state) {
+            let file = AtomicFile(directory: environment.sinkDirectory, name: ".state-\(binding.id)")
+            do throws(SinkError) {
+                if let kept = previous?.state {
+                    state = kept
+                } else {
+                    state = try DurableState(environment.keepsState ? file : nil)
+                }
+            } catch {
+                throw PluginError(location: binding.location, message: error.message)
+            }
+        } else {
+            state = nil
+        }
         let series = previous.flatMap { $0.metrics.declarations == manifest.metrics ? $0.metrics : nil }
         metrics = series ?? MetricRegistry(manifest.metrics)
         keySets = Mutex(KeySetCache())
@@ -180,12 +209,19 @@ package final class LoadedPlugin: @unchecked Sendable {
         return open
     }
 
-    /// Removes a hook. Only the check of a set may call this.
-    func skip(_ hook: PluginHook) { hooks.subtract(hook.set) }
+    /// Removes hooks. Only the check of a set may call this.
+    func skip(_ skipped: HookSet) { hooks.subtract(skipped) }
+
+    /// Lets event loops write the plugin's audit records. Only the check of a set may call this.
+    func leaveRecords(to plan: RecordPlan) {
+        // A request waits until a required record is written.
+        if !needsRecord { recordPlan = plan }
+    }
 
     package func failurePolicy(_ hook: PluginHook) -> FailurePolicy { openHooks.contains(hook) ? .open : .closed }
 
-    func budget(_ hook: PluginHook) -> moonraft_budget {
+    /// - Parameter requestBytes: the size of the request's keys and values, or of the record's.
+    func budget(_ hook: PluginHook, requestBytes: Int = 0) -> moonraft_budget {
         switch hook {
         case .initialize, .shutdown:
             moonraft_budget(
@@ -193,7 +229,10 @@ package final class LoadedPlugin: @unchecked Sendable {
                 nanoseconds: max(1_000_000_000, nanoseconds))
         case .onEvent:
             moonraft_budget(instructions: instructions &* environment.limits.eventFactor, nanoseconds: nanoseconds)
-        default: moonraft_budget(instructions: instructions, nanoseconds: nanoseconds)
+        default:
+            moonraft_budget(
+                instructions: instructions &+ environment.limits.instructionsPerByte &* UInt64(requestBytes),
+                nanoseconds: nanoseconds &+ environment.limits.nanosecondsPerByte &* UInt64(requestBytes))
         }
     }
 

@@ -1,26 +1,34 @@
 import Configuration
 
 /// Whether the binding's decisions take effect.
-package enum PluginMode: String, CaseIterable, Sendable { case enforce, warn, audit, off }
+package enum PluginMode: String, CaseIterable, Sendable {
+    case enforce, warn, audit, off
+    /// The binding runs beside another one, and its decisions are only compared (``PluginBinding/shadowOf``).
+    case shadow
+}
 
 /// One `[[plugin]]` table: the package, the requests it applies to, and its configuration.
 package struct PluginBinding: Sendable {
     package let id: String
     package let name: String
     /// The package's folder; nil: `name` below the plugin folder.
-    package let path: String?
+    package var path: String?
     /// The digest the package must have, or nil.
-    package let digest: String?
-    package let mode: PluginMode
+    package var digest: String?
+    package var mode: PluginMode
+    /// The id of the binding whose decisions this one is compared with, or nil.
+    package var shadowOf: String?
     /// Nil: the manifest's priority. Lower runs first.
     package let order: Int?
     package let allowsRelaxing: Bool
-    package let match: PluginMatch
-    package let budget: PluginBudget
-    package let failure: [PluginHook: FailurePolicy]
+    package private(set) var match: PluginMatch
+    package private(set) var budget: PluginBudget
+    package var failure: [PluginHook: FailurePolicy]
     /// The `config` table. It is checked against the manifest when the package is loaded.
-    package let config: TOMLTable?
+    package private(set) var config: TOMLTable?
     package let location: TOMLLocation
+    /// Whether the binding belongs to the set that all members share, and not to this member's configuration file.
+    var isShared = false
     /// The whole table, to find the places of errors.
     let table: TOMLTable
 
@@ -30,7 +38,8 @@ package struct PluginBinding: Sendable {
     package init(_ table: TOMLTable) throws(ConfigurationError) {
         let reader = TOMLReader(table, path: "plugin")
         try reader.allow([
-            "id", "name", "path", "digest", "mode", "order", "allow_relax", "match", "budget", "failure", "config",
+            "id", "name", "path", "digest", "mode", "shadow_of", "order", "allow_relax", "match", "budget", "failure",
+            "config",
         ])
         self.table = table
         location = table.location
@@ -47,17 +56,40 @@ package struct PluginBinding: Sendable {
                 throw reader.error("digest", "expected sha256: and 64 hexadecimal digits")
             }
         }
-        let modeName = try reader.string("mode") ?? "enforce"
-        guard let mode = PluginMode(rawValue: modeName) else {
-            throw reader.error("mode", "expected \"enforce\", \"warn\", \"audit\" or \"off\", found \"\(modeName)\"")
-        }
-        self.mode = mode
+        shadowOf = try reader.string("shadow_of")
+        mode = try Self.mode(reader, isShadow: shadowOf != nil)
         order = try reader.integer("order")
+        if shadowOf != nil && order != nil {
+            throw reader.error("order", "a shadow runs together with the plugin that it follows; remove this key")
+        }
         allowsRelaxing = try reader.boolean("allow_relax") ?? false
         match = try PluginMatch.parse(try reader.table("match"))
         budget = try PluginBudget.parse(try reader.table("budget"))
         failure = try PluginManifest.failure(try reader.table("failure"))
         config = try reader.table("config")?.table
+    }
+
+    private static func mode(_ reader: TOMLReader, isShadow: Bool) throws(ConfigurationError) -> PluginMode {
+        let name = try reader.string("mode") ?? (isShadow ? "shadow" : "enforce")
+        if isShadow {
+            guard let mode = PluginMode(rawValue: name), mode == .shadow || mode == .off else {
+                throw reader.error("mode", "the decisions of a shadow never count; remove this key, or write \"off\"")
+            }
+            return mode
+        }
+        guard let mode = PluginMode(rawValue: name), mode != .shadow else {
+            let hint = name == "shadow" ? "; for a shadow, set shadow_of" : ""
+            throw reader.error(
+                "mode", "expected \"enforce\", \"warn\", \"audit\" or \"off\", found \"\(name)\"\(hint)")
+        }
+        return mode
+    }
+
+    /// Takes over what a shadow does not set itself, so that both versions judge the same requests in the same way.
+    private mutating func follow(_ original: PluginBinding) {
+        match = original.match.overridden(by: match)
+        budget = original.budget.overridden(by: budget)
+        if config == nil { config = original.config }
     }
 
     /// Reads all `[[plugin]]` tables of a node.
@@ -75,6 +107,15 @@ package struct PluginBinding: Sendable {
                 )
             }
             bindings.append(binding)
+        }
+        for i in bindings.indices {
+            guard let id = bindings[i].shadowOf else { continue }
+            guard let original = bindings.first(where: { $0.id == id && $0.shadowOf == nil }) else {
+                throw ConfigurationError(
+                    location: bindings[i].table["shadow_of"]?.location ?? bindings[i].location,
+                    message: "plugin.shadow_of: no plugin has the id \"\(id)\", or it is a shadow itself")
+            }
+            bindings[i].follow(original)
         }
         return bindings
     }

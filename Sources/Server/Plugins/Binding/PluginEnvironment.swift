@@ -1,4 +1,5 @@
 import CLua
+import Configuration
 
 /// The host's clock, replaced in tests.
 package struct PluginClock: Sendable {
@@ -23,9 +24,18 @@ package struct PluginEnvironment: Sendable {
     package var configurationDirectory: String
     /// The folder of the sinks.
     package var sinkDirectory: String
+    /// Whether the values of `state` are kept in files, beside the sinks.
+    package var keepsState = false
     package var limits = PluginLimits()
     package var clock = PluginClock.system
     package var log: @Sendable (PluginLogEntry) -> Void = { _ in }
+    /// Values that must not get into files.
+    package var secrets = SecretPrefixes()
+    package var auditRule = NodeConfiguration.Plugins.AuditRule.each
+    /// What comes before the ids of requests: `MEMBER/`, or nothing.
+    package var idPrefix = ""
+    /// Counts for `limit.take`, which all bindings share.
+    package var rates = PluginRates()
     /// Opens a sink. Tests replace it with one in memory.
     package var openSink: SinkFactory
     /// Seed of math.random in every VM.
@@ -38,6 +48,19 @@ package struct PluginEnvironment: Sendable {
         self.sinkDirectory = sinkDirectory
         openSink = { options throws(SinkError) in try FileSink(directory: sinkDirectory, options: options) }
     }
+
+    /// `NAME/`, so that the id of a request names the member whose files have its record. Nothing for the default name,
+    /// which only a single member has.
+    package static func idPrefix(ofMember name: String) -> String {
+        if name == NodeConfiguration().member.name { return "" }
+        let plain = name.unicodeScalars.prefix(longestName).map { scalar -> Character in
+            let isPlain = scalar.isASCII && (scalar.properties.isAlphabetic || scalar.properties.numericType != nil)
+            return isPlain || "-_.".unicodeScalars.contains(scalar) ? Character(scalar) : "_"
+        }
+        return plain.isEmpty ? "" : String(plain) + "/"
+    }
+
+    private static let longestName = 64
 }
 
 /// Opens a sink with the given options.

@@ -13,6 +13,10 @@ package struct PluginLimits: Sendable, Equatable {
     package var initializationFactor: UInt64 = 20
     /// `on_event` has this many times the instructions, because an event may contain the largest possible value.
     package var eventFactor: UInt64 = 5
+    /// What a request adds to the budget of its hooks for each byte of its keys and values. A policy that decodes all
+    /// of them, and looks at every value inside, then passes the largest request.
+    package var instructionsPerByte: UInt64 = 8
+    package var nanosecondsPerByte: UInt64 = 100
     package var logLinesPerSecond = 100
     package var maximumBindings = 64
     package var maximumPrefixes = 256

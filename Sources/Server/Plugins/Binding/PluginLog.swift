@@ -6,10 +6,17 @@ package struct PluginLogEntry: Sendable {
     package let level: Level
     package let message: String
     package let fields: [(name: String, value: String)]
+
+    package init(plugin: String, level: Level, message: String, fields: [(name: String, value: String)]) {
+        self.plugin = plugin
+        self.level = level
+        self.message = message
+        self.fields = fields
+    }
 }
 
 /// Limits the rate of log lines of one kind. The next line says how many were left out.
-package struct LogBudget: Sendable {
+package struct LogRateLimit: Sendable {
     /// Lines a second. Clients can cause any number of them.
     package static let linesPerSecond = 10.0
 

@@ -10,8 +10,9 @@ package final class PluginSharedState: Sendable {
             past: [HookStatistics](repeating: HookStatistics(), count: PluginHook.allCases.count)
         ))
     private let statistics = Mutex(Statistics())
+    private let remoteSinks = Mutex([String: SinkDelivery]())
     private let logBucket = Mutex((tokens: -1.0, last: 0.0))
-    private let boundedLines = Mutex(LogBudget())
+    private let boundedLines = Mutex(LogRateLimit())
 
     struct Statistics {
         var memory: [ObjectIdentifier: Int] = [:]
@@ -20,6 +21,8 @@ package final class PluginSharedState: Sendable {
         var sinkErrors: UInt64 = 0
         /// Nil until the health hook has run.
         var isHealthy: Bool?
+        /// The last request that only passed because of the mode `warn`.
+        var lastWarning: (text: String, time: Double)?
     }
 
     init() {}
@@ -52,6 +55,12 @@ package final class PluginSharedState: Sendable {
     func rebuilt() { statistics.withLock { $0.rebuilds &+= 1 } }
     func sinkFailed() { statistics.withLock { $0.sinkErrors &+= 1 } }
 
+    /// Reports a sink to another system in the metrics.
+    func follow(_ delivery: SinkDelivery) { remoteSinks.withLock { $0[delivery.name] = delivery } }
+    package var deliveries: [SinkDelivery] {
+        remoteSinks.withLock { $0.values.sorted { $0.name < $1.name } }
+    }
+
     /// Takes the result of the health hook. Returns whether it has changed; a plugin counts as healthy at first.
     func note(isHealthy: Bool) -> Bool {
         statistics.withLock { statistics in
@@ -60,13 +69,24 @@ package final class PluginSharedState: Sendable {
         }
     }
 
+    /// Keeps why a request would have been refused. `now` is in monotonic seconds.
+    func warned(_ text: String, now: Double) { statistics.withLock { $0.lastWarning = (text, now) } }
+
+    /// The last of these texts, if it is not older than ``warningSeconds``.
+    func recentWarning(now: Double) -> String? {
+        statistics.withLock { $0.lastWarning }.flatMap { now - $0.time <= Self.warningSeconds ? $0.text : nil }
+    }
+
+    /// How long the status of a member shows a warning.
+    private static let warningSeconds = 3600.0
+
     package var memoryBytes: Int { statistics.withLock { $0.memory.values.reduce(0, +) } }
     package var rebuilds: UInt64 { statistics.withLock { $0.rebuilds } }
     package var logDropped: UInt64 { statistics.withLock { $0.logDropped } }
     var isHealthy: Bool? { statistics.withLock { $0.isHealthy } }
     package var sinkErrors: UInt64 { statistics.withLock { $0.sinkErrors } }
 
-    /// Asks to log a line about a refusal or failure, like ``LogBudget/take(now:)``.
+    /// Asks to log a line about a refusal or failure, like ``LogRateLimit/take(now:)``.
     func takeLine(now: Double) -> Int? { boundedLines.withLock { $0.take(now: now) } }
 
     /// Whether one more log line may be written; `now` in monotonic seconds.

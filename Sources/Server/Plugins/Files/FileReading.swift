@@ -3,9 +3,9 @@
 #endif
 
 /// Reads regular files up to a size limit.
-enum FileReading {
-    struct Failure: Error, Equatable {
-        let message: String
+package enum FileReading {
+    package struct Failure: Error, Equatable {
+        package let message: String
     }
 
     static func reason(_ code: Int32) -> String { String(cString: strerror(code)) }

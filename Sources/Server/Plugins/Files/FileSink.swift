@@ -1,4 +1,5 @@
 import CSupport
+import Text
 
 #if canImport(Glibc)
     import Glibc
@@ -7,8 +8,8 @@ import CSupport
 /// A file to which lines are appended. It rotates by size and age and can have a hash chain. A batch is written
 /// completely or not at all.
 ///
-/// Confined to one thread. The file is locked, so a second sink cannot open it. Rotated files are named
-/// `NAME.YYYYMMDDTHHMMSS.ffffffZ`, and the oldest ones are deleted. After a crash the last line can be incomplete. It
+/// Confined to one thread. The file is locked, so a second sink cannot open it. Of the rotated files (``RotatedFiles``)
+/// the oldest ones are deleted. After a crash the last line can be incomplete. It
 /// was never acknowledged, so it is cut when the file is opened.
 package final class FileSink: PluginSink {
     /// A larger batch is written early.
@@ -27,8 +28,13 @@ package final class FileSink: PluginSink {
     private var chain: HashChain
     /// The chain as of the last batch that reached the file.
     private var written: HashChain
+    private let signer: CheckpointSigner?
+    /// The number of the last checkpoint, and its time.
+    private var signed: (sequence: UInt64, time: Double) = (0, 0)
     private var isSynced = true
     private var lastSync = 0.0
+    /// The time when the sink was last used.
+    private var latest = 0.0
 
     /// Opens the file below `directory`, which is created if it does not exist.
     package init(directory: String, options: SinkOptions) throws(SinkError) {
@@ -37,6 +43,8 @@ package final class FileSink: PluginSink {
         self.directory = String(path.prefix(upTo: path.lastIndex(of: "/") ?? path.startIndex))
         chain = HashChain(key: options.chainKey)
         written = chain
+        signer = options.signingKey.flatMap(CheckpointSigner.init)
+        if options.signingKey != nil && signer == nil { throw SinkError("the key for checkpoints is not usable") }
         try Self.makeDirectories(directory, below: options.path)
         try openFile()
         if options.isChained {
@@ -47,7 +55,7 @@ package final class FileSink: PluginSink {
 
     deinit { close() }
 
-    private static func makeDirectories(_ root: String, below path: String) throws(SinkError) {
+    static func makeDirectories(_ root: String, below path: String) throws(SinkError) {
         var current = root
         var parts = path.split(separator: "/").map(String.init)
         parts.removeLast()
@@ -103,42 +111,17 @@ package final class FileSink: PluginSink {
     /// The chain after the last line of the current file, or of the newest rotated one.
     private func resumedChain() throws(SinkError) -> HashChain {
         var chain = HashChain(key: options.chainKey)
-        let candidates = [path] + rotatedFiles().reversed().map { "\(directory)/\($0)" }
+        let candidates = [path] + RotatedFiles.names(of: path).reversed().map { "\(directory)/\($0)" }
         for candidate in candidates {
-            guard let line = try Self.lastLine(candidate) else { continue }
+            guard let line = try lastLine(candidate) else { continue }
             guard let link = HashChain.link(line[...]) else {
                 throw SinkError("\(candidate): its last line has no hash chain to continue")
             }
             chain.resume(after: link)
+            if CheckpointSigner.isCheckpoint(line) { signed.sequence = link.sequence }
             return chain
         }
         return chain
-    }
-
-    private static func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-        guard descriptor >= 0 else {
-            if errno == ENOENT { return nil }
-            throw SinkError("\(path): \(FileReading.reason(errno))")
-        }
-        defer { Glibc.close(descriptor) }
-        let size = Int(lseek(descriptor, 0, SEEK_END))
-        guard size > 0 else { return nil }
-        var tail: [UInt8] = []
-        var start = size
-        while start > 0 && tail.count < 8 << 20 {
-            let from = max(0, start - 64 << 10)
-            var chunk = [UInt8](repeating: 0, count: start - from)
-            guard pread(descriptor, &chunk, chunk.count, off_t(from)) == chunk.count else {
-                throw SinkError("\(path): \(FileReading.reason(errno))")
-            }
-            tail = chunk + tail
-            start = from
-            if tail.dropLast().contains(0x0A) { break }
-        }
-        while tail.last == 0x0A { tail.removeLast() }
-        if let newline = tail.lastIndex(of: 0x0A) { tail.removeFirst(newline + 1) }
-        return tail.isEmpty ? nil : tail
     }
 
     // MARK: - Writing
@@ -154,8 +137,10 @@ package final class FileSink: PluginSink {
     }
 
     package func flush(now: Double) throws(SinkError) {
+        latest = now
         guard batch.count > 0 else { return }
         do {
+            if descriptor < 0 { try openFile() }
             try rotateIfDue(adding: batch.count, now: now)
             try append()
             if options.sync == .always || options.sync == .batch { try sync() }
@@ -171,7 +156,6 @@ package final class FileSink: PluginSink {
     }
 
     private func append() throws(SinkError) {
-        if descriptor < 0 { try openFile() }
         var offset = 0
         while offset < batch.count {
             let rest = batch.bytes(from: offset)
@@ -192,7 +176,7 @@ package final class FileSink: PluginSink {
     private func undo() throws(SinkError) {
         if ftruncate(descriptor, off_t(size)) != 0 {
             let reason = FileReading.reason(errno)
-            close()
+            closeFile()
             throw SinkError("\(path): a half-written batch cannot be cut: \(reason)")
         }
     }
@@ -205,7 +189,7 @@ package final class FileSink: PluginSink {
             let reason = FileReading.reason(errno)
             size -= batch.count
             _ = ftruncate(descriptor, off_t(max(0, size)))
-            close()
+            closeFile()
             throw SinkError("\(path): fdatasync: \(reason)")
         }
         isSynced = true
@@ -235,7 +219,10 @@ package final class FileSink: PluginSink {
             attempt += 1
             target = "\(path).\(time)-\(String(1000 + attempt).dropFirst())"
         }
-        guard rename(path, target) == 0 else { throw SinkError("\(path): rotation: \(FileReading.reason(errno))") }
+        // Without a file there is nothing to rename.
+        guard rename(path, target) == 0 || errno == ENOENT else {
+            throw SinkError("\(path): rotation: \(FileReading.reason(errno))")
+        }
         if descriptor >= 0 { Glibc.close(descriptor) }
         descriptor = -1
         size = 0
@@ -246,30 +233,42 @@ package final class FileSink: PluginSink {
             fsync(folder)
             Glibc.close(folder)
         }
-        let old = rotatedFiles()
+        let old = RotatedFiles.names(of: path)
         for name in old.prefix(max(0, old.count - options.maximumFiles)) { unlink("\(directory)/\(name)") }
     }
 
-    /// Names of rotated files, oldest first.
-    private func rotatedFiles() -> [String] {
-        guard let base = path.split(separator: "/").last, let stream = opendir(directory) else { return [] }
-        defer { closedir(stream) }
-        let prefix = base + "."
-        var names: [String] = []
-        while let entry = readdir(stream) {
-            let name = withUnsafePointer(to: &entry.pointee.d_name) { pointer in
-                pointer.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-            }
-            guard name.hasPrefix(prefix) else { continue }
-            let stamp = name.dropFirst(prefix.count)
-            let digits = stamp.prefix(8)
-            if digits.count == 8, digits.allSatisfy(\.isNumber), stamp.dropFirst(8).first == "T" { names.append(name) }
-        }
-        return names.sorted()
+    // MARK: - Time
+
+    /// Adds a checkpoint if there are lines after the last one.
+    private func sign(now: Double) throws(SinkError) {
+        guard let signer, written.sequence > signed.sequence else { return }
+        // If it fails, the next attempt is one interval later.
+        signed.time = now
+        let line = signer.line(after: chain, now: now)
+        guard line.withUnsafeBytes({ chain.append($0, to: batch) }) else { return }
+        batch.add(byte: 0x0A)
+        try flush(now: now)
+        signed.sequence = written.sequence
+    }
+
+    /// Whether somebody has deleted or renamed the file. What is written to it then is lost, or in the wrong place.
+    private var isGone: Bool {
+        var (current, own) = (stat(), stat())
+        guard descriptor >= 0, fstat(descriptor, &own) == 0 else { return false }
+        return stat(path, &current) != 0 || current.st_ino != own.st_ino || current.st_dev != own.st_dev
     }
 
     package func tick(now: Double) throws(SinkError) {
-        if options.maximumAge > 0, size > 0, begun > 0, now - begun >= options.maximumAge { try rotate(now: now) }
+        latest = now
+        // The next batch makes a new file.
+        if isGone {
+            closeFile()
+            (size, begun) = (0, 0)
+        }
+        let isOld = options.maximumAge > 0 && size > 0 && begun > 0 && now - begun >= options.maximumAge
+        // A clock can go back.
+        if isOld || abs(now - signed.time) >= options.checkpointInterval { try sign(now: now) }
+        if isOld { try rotate(now: now) }
         if options.sync == .interval, !isSynced, now - lastSync >= 1 {
             lastSync = now
             guard descriptor >= 0, fdatasync(descriptor) == 0 else {
@@ -280,6 +279,11 @@ package final class FileSink: PluginSink {
     }
 
     package func close() {
+        if descriptor >= 0 && latest > 0 { try? sign(now: latest) }
+        closeFile()
+    }
+
+    private func closeFile() {
         guard descriptor >= 0 else { return }
         if !isSynced && options.sync != .never { _ = fdatasync(descriptor) }
         Glibc.close(descriptor)

@@ -1,8 +1,5 @@
-import Crypto
-
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Cryptography
+import Text
 
 /// The hash chain of a sink. Each line contains its number, the hash of the previous line and its own hash, so `audit
 /// verify` finds changed, missing and reordered lines.
@@ -15,21 +12,15 @@ import Crypto
 package struct HashChain: Sendable {
     package private(set) var sequence: UInt64 = 0
     /// The hash of the previous line, as 64 hexadecimal digits.
-    private var last = start
-    private static let start = [UInt8](repeating: UInt8(ascii: "0"), count: 64)
-    private let key: SymmetricKey?
+    private(set) var last = start
+    static let start = [UInt8](repeating: UInt8(ascii: "0"), count: 64)
+    private let key: HMACKey?
 
-    package init(key: [UInt8]?) { self.key = key.map { SymmetricKey(data: $0) } }
+    package init(key: [UInt8]?) { self.key = key.map { HMACKey(.sha256, $0) } }
 
     /// Adds the hash of these bytes, as hexadecimal text.
-    private func addHash(of bytes: UnsafeRawBufferPointer, to out: TextBuffer) {
-        if let key {
-            HMAC<SHA256>.authenticationCode(for: bytes, using: key).withUnsafeBytes { out.add(hex: $0) }
-        } else {
-            var hash = SHA256()
-            hash.update(bufferPointer: bytes)
-            hash.finalize().withUnsafeBytes { out.add(hex: $0) }
-        }
+    func addHash(of bytes: UnsafeRawBufferPointer, to out: TextBuffer) {
+        (key?.code(bytes) ?? HashFunction.sha256.hash(bytes)).withUnsafeBytes { out.add(hex: $0) }
     }
 
     /// Adds one line with its chain fields to `out`. Returns false and adds nothing if the line is not a JSON object.
@@ -92,93 +83,5 @@ package struct HashChain: Sendable {
     mutating func resume(after link: Link) {
         sequence = link.sequence
         last = link.hash
-    }
-
-    // MARK: - Verification
-
-    package struct Report: Sendable, Equatable {
-        package var records: UInt64 = 0
-        package var firstSequence: UInt64 = 0
-        package var lastSequence: UInt64 = 0
-        package var lastHash = ""
-    }
-
-    package struct Defect: Error, Equatable, Sendable, CustomStringConvertible {
-        package let file: String
-        package let line: Int
-        package let message: String
-        package var description: String { "\(file):\(line): \(message)" }
-    }
-
-    /// The longest line that is read.
-    private static let maximumLine = 4 << 20
-
-    /// Verifies files that follow one another, oldest first.
-    ///
-    /// - Throws: the first line that is changed, missing or out of order.
-    package static func verify(_ paths: [String], key: [UInt8]?) throws(Defect) -> Report {
-        let chain = HashChain(key: key)
-        var report = Report()
-        for path in paths {
-            try chain.verify(path, &report)
-        }
-        return report
-    }
-
-    private func verify(_ path: String, _ report: inout Report) throws(Defect) {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw Defect(file: path, line: 0, message: FileReading.reason(errno)) }
-        defer { close(descriptor) }
-        var pending: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 256 << 10)
-        var number = 0
-        while true {
-            let count = read(descriptor, &chunk, chunk.count)
-            if count < 0 && errno == EINTR { continue }
-            guard count >= 0 else { throw Defect(file: path, line: number, message: FileReading.reason(errno)) }
-            if count == 0 { break }
-            pending.append(contentsOf: chunk.prefix(count))
-            var start = 0
-            while let end = pending[start...].firstIndex(of: 0x0A) {
-                number += 1
-                try check(pending[start..<end], &report, path, number)
-                start = end + 1
-            }
-            pending.removeFirst(start)
-            guard pending.count <= Self.maximumLine else {
-                throw Defect(file: path, line: number + 1, message: "the line is too long")
-            }
-        }
-        if !pending.isEmpty {
-            throw Defect(file: path, line: number + 1, message: "the last line is not finished")
-        }
-    }
-
-    private func check(
-        _ line: ArraySlice<UInt8>, _ report: inout Report, _ path: String, _ number: Int
-    ) throws(Defect) {
-        func defect(_ message: String) -> Defect { Defect(file: path, line: number, message: message) }
-        guard let link = Self.link(line) else { throw defect("the record has no chain fields at its end") }
-        let hash = TextBuffer(capacity: 64)
-        link.covered.withUnsafeBytes { addHash(of: $0, to: hash) }
-        guard hash.bytes().elementsEqual(link.hash) else {
-            throw defect("record \(link.sequence) was changed, or the key is wrong")
-        }
-        if report.records == 0 {
-            if link.sequence == 1 && link.previous != Self.start {
-                throw defect("record 1 does not start a chain")
-            }
-            report.firstSequence = link.sequence
-        } else {
-            guard link.sequence == report.lastSequence &+ 1 else {
-                throw defect("record \(link.sequence) follows record \(report.lastSequence): missing or out of order")
-            }
-            guard link.previous.elementsEqual(report.lastHash.utf8) else {
-                throw defect("record \(link.sequence) does not continue record \(report.lastSequence)")
-            }
-        }
-        report.records += 1
-        report.lastSequence = link.sequence
-        report.lastHash = String(decoding: link.hash, as: UTF8.self)
     }
 }

@@ -1,4 +1,5 @@
 import Synchronization
+import Text
 
 /// A sink in memory, for tests of plugins.
 package final class MemorySink: PluginSink {

@@ -3,7 +3,10 @@ package struct SinkOptions: Sendable, Equatable {
     /// When written lines are synced to disk.
     package enum Sync: String, Sendable { case always, batch, interval, never }
 
-    /// Relative, below the sink directory.
+    /// The binding that opens the sink.
+    package var owner = ""
+    package var target = SinkTarget.file
+    /// Of a file: relative, below the sink directory. Otherwise the sink's name, unique in its binding.
     package var path: String
     package var maximumBytes = 64 << 20
     /// Seconds after which a file is rotated; 0: never.
@@ -14,6 +17,10 @@ package struct SinkOptions: Sendable, Equatable {
     package var sync = Sync.batch
     package var isChained = false
     package var chainKey: [UInt8]?
+    /// PEM. Signs the chain with checkpoints.
+    package var signingKey: [UInt8]?
+    /// Seconds between checkpoints, if there are new lines.
+    package var checkpointInterval = 60.0
 
     package init(path: String) { self.path = path }
 }
@@ -35,4 +42,10 @@ package protocol PluginSink: AnyObject {
     /// Rotates by age, and syncs by interval.
     func tick(now: Double) throws(SinkError)
     func close()
+    /// How far the lines have come, if another system receives them.
+    var delivery: SinkDelivery? { get }
+}
+
+extension PluginSink {
+    package var delivery: SinkDelivery? { nil }
 }

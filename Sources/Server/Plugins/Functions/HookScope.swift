@@ -1,17 +1,25 @@
 import CLua
 
-/// What the running hook can see and has said: the request, the caller, warnings and annotations. One ``HookChain`` or
-/// ``EventsPlugins`` owns it, and the host functions of its VMs use it.
+/// The state of the running hook: the request, the caller, and the hook's warnings and annotations. One ``HookChain``
+/// or ``EventHooks`` owns it, and the host functions of its VMs use it.
 final class HookScope {
     let view: OpaquePointer
     let environment: PluginEnvironment
     weak var storeView: (any PluginStoreView)?
+    /// Called on any thread when a sink that was full has room again.
+    let onSinkRoom: (@Sendable () -> Void)?
 
     /// Whether the store has every write that was acknowledged before the request arrived. If not, a request hook is
     /// stopped before it reads the store, and runs again later from the beginning (``HostFunction/waitsForReadPoint``).
     var hasReadPoint = true
+    /// What the running hook keeps if it must run again.
+    package var replay = HookReplay()
+    /// The result of the last `incr`.
+    var sum: Int64 = 0
     /// Whether the running hook has read the store.
     var hasRead = false
+    /// Whether the hook has read metadata of the call. Its answer then holds for this call alone.
+    var hasReadMetadata = false
 
     var request = PluginRequest(rpc: .range)
     /// Valid during `authn` only.
@@ -24,24 +32,42 @@ final class HookScope {
     /// Values of the events that the running `on_event` hook has received.
     var eventValues: [[UInt8]] = []
 
+    /// Secret values that the running hook has read from the store.
+    var secretsRead = SecretsRead()
+
     /// From `req:warn` and `req:annotate` of the running hook.
     var warnings: [String] = []
     var annotations: [(name: String, value: String)] = []
+    /// From `req:require` of the running hook.
+    var requirements: [HookRequirement] = []
+    /// Number and bytes of the requirements of earlier hooks for the same request.
+    var earlierRequirements = 0
+    var earlierRequirementBytes = 0
     /// Whether a setter has changed an operation.
     var isChanged = false
+    /// Whether the values of the request are unknown, as in the audit records of most levels, and whether the hook has
+    /// asked for one. Only a replay sets the first.
+    var hidesValues = false
+    var hasReadHiddenValue = false
     /// Bytes of keys that setters of the running hook have passed. The view keeps each of them until the request ends,
     /// even if the next call replaces it.
     var keyBytesSet = 0
     static let maximumKeyBytesSet = 16 << 20
 
+    /// Size of the keys and values of the request's operations.
+    private(set) var requestBytes = 0
+
     private var viewIdentity: PluginIdentity?
     private(set) var identity = PluginIdentity()
 
-    init(environment: PluginEnvironment, storeView: (any PluginStoreView)?) {
+    init(
+        environment: PluginEnvironment, storeView: (any PluginStoreView)?, onSinkRoom: (@Sendable () -> Void)? = nil
+    ) {
         guard let view = moonraft_view_create() else { preconditionFailure("out of memory for a view") }
         self.view = view
         self.environment = environment
         self.storeView = storeView
+        self.onSinkRoom = onSinkRoom
     }
 
     deinit { moonraft_view_destroy(view) }
@@ -81,6 +107,7 @@ final class HookScope {
 
     func showOps() {
         moonraft_view_clear_ops(view)
+        requestBytes = 0
         request.ops.withUnsafeBufferPointer { ops in
             guard let first = ops.baseAddress else { return }
             for i in ops.indices { show(first + i) }
@@ -92,6 +119,7 @@ final class HookScope {
 
     /// Takes a pointer, because a copy would count references to each part of the operation.
     private func show(_ op: UnsafePointer<PluginOp>) {
+        requestBytes += op.pointee.key.count + op.pointee.value.count
         var header = Self.header(op)
         op.pointee.key.withUnsafeBufferPointer { key in
             op.pointee.rangeEnd.withUnsafeBufferPointer { end in
@@ -146,10 +174,14 @@ final class HookScope {
     func set(_ field: Int, _ value: Int64) { moonraft_view_set_integer(view, field.int32, value) }
 
     func clearNotes() {
+        replay.clear()
         keyBytesSet = 0
         hasRead = false
+        hasReadMetadata = false
+        if secretsRead.bytes > 0 { secretsRead = SecretsRead() }
         if !warnings.isEmpty { warnings.removeAll() }
         if !annotations.isEmpty { annotations.removeAll() }
+        if !requirements.isEmpty { requirements.removeAll() }
     }
 
     /// Call this after other code has changed the view. The next request then copies its identity again.

@@ -9,6 +9,19 @@ extension HostFunction {
             Definition(
                 "hook", "skip", [.initialize], [.init("name", "\"authz\"|\"admit_mutate\"|\"admit_validate\"")],
                 "The hook has nothing to do with this configuration, and is not called while the set is loaded.")
+        case .hookPure:
+            Definition(
+                "hook", "pure", [.initialize], [.init("name", "\"authz\"|\"admit_validate\"")],
+                "The hook depends on its arguments and the configuration alone, so the node may remember its decisions."
+            )
+        case .hookRecords:
+            Definition(
+                "hook", "records", [.audit], [.init("rec", "moonraft.rec")], returns: ["boolean", "string?"],
+                "Writes the record with every writer of `sink:records`, and counts it; true, or false and the reason.")
+        case .hookChanges:
+            Definition(
+                "hook", "changes", [.onEvent], [.init("batch", "moonraft.event[]")],
+                "Stands for `on_event`: sends each change to every sink for which `sink:changes` was called.")
         case .jsonEncode:
             Definition(
                 "json", "encode", .everything,
@@ -31,6 +44,12 @@ extension HostFunction {
                 "json", "shape", .everything, [.init("fields", "table<string, string>"), .init("closed?", "boolean")],
                 returns: ["fun(text: string): string?"], native: true,
                 "A function that tells what is wrong with a JSON text, or nil; path of a field = its type.")
+        case .jsonSet:
+            Definition(
+                "json", "set", .everything,
+                [.init("text", "string"), .init("path", "string|(string|integer)[]"), .init("value?", "any")],
+                returns: ["string?", "string?"], native: true,
+                "The JSON text with one field changed, or removed without a value. Every other byte stays.")
         case .base64Encode:
             Definition(
                 "base64", "encode", .everything, [.init("bytes", "string"), .init("form?", "\"standard\"|\"url\"")],
@@ -82,6 +101,10 @@ extension HostFunction {
             Definition(
                 "time", "parse", .everything, [.init("text", "string")], returns: ["number?"],
                 "Seconds since 1970 of an RFC 3339 text, or nil.")
+        case .timeDate:
+            Definition(
+                "time", "date", .everything, [.init("zone", "string"), .init("t?", "number")],
+                returns: ["moonraft.date"], "Date, time of day and weekday in a time zone like `Europe/Berlin`.")
         case .storeGet:
             Definition(
                 "store", "get", .running, [.init("key", "string")], returns: ["string|number|boolean|nil"],
@@ -99,6 +122,12 @@ extension HostFunction {
             Definition(
                 "store", "incr", .running, [.init("key", "string"), .init("n?", "integer"), .init("ttl?", "number")],
                 returns: ["integer"], needs: .store, "Adds to a shared integer and returns the sum.")
+        case .limitTake:
+            Definition(
+                "limit", "take", .running,
+                [.init("key", "string"), .init("per_second", "integer"), .init("members?", "integer")],
+                returns: ["boolean"], needs: .store,
+                "Counts one event; false if there were more in this second, in the whole cluster.")
         case .metricIncrement:
             Definition(
                 ":metric", "inc", .running, [.init("n?", "number"), .init("...", "string")], needs: .metrics,
@@ -129,8 +158,35 @@ extension HostFunction {
                 "The number of keys, counted up to the limit.")
         case .kvStats:
             Definition(
-                "kv", "stats", .reading, [.init("prefix", "string")], returns: ["{keys: integer, bytes: integer}?"],
-                needs: .kvRead, "Keys and bytes below a prefix, when the core counts them.")
+                "kv", "stats", .reading, [.init("prefix", "string")], returns: ["{keys: integer, bytes: integer}"],
+                needs: .kvRead, "The number of keys below a prefix, and the bytes of these keys and their values.")
+        case .kvFirst:
+            Definition(
+                "kv", "first", .reading,
+                [.init("query", "moonraft.range"), .init("order", "moonraft.order"), .init("descending?", "boolean")],
+                returns: ["moonraft.kv?"], needs: .kvRead,
+                "The pair with the lowest revision or version, or the highest, without its value.")
+        case .kvAge:
+            Definition(
+                "kv", "age", .reading, [.init("revision", "integer")], returns: ["number", "number?"], needs: .kvRead,
+                "Seconds since a revision was written: at least the first number, at most the second one.")
+        case .leaseGet:
+            Definition(
+                "lease", "get", [.authz, .admitMutate, .admitValidate], [.init("id", "integer")],
+                returns: ["moonraft.lease?"], needs: .kvRead,
+                "Granted and remaining time of a lease, and its keys; nil if it does not exist.")
+        case .stateGet:
+            Definition(
+                "state", "get", .running, [.init("key", "string")], returns: ["string|number|boolean|nil"],
+                needs: .state, "A value that this member keeps over restarts.")
+        case .stateSet:
+            Definition(
+                "state", "set", .running, [.init("key", "string"), .init("value?", "string|number|boolean")],
+                needs: .state, "Keeps a value over restarts, or removes it.")
+        case .stateIncrement:
+            Definition(
+                "state", "incr", .running, [.init("key", "string"), .init("n?", "integer")], returns: ["integer"],
+                needs: .state, "Adds to a kept integer and returns the sum.")
         case .kvRevision:
             Definition(
                 "kv", "revision", .reading, [], returns: ["integer"], needs: .kvRead, "Revision of the store.")
@@ -155,11 +211,16 @@ extension HostFunction {
         case .sinkOpen:
             Definition(
                 "sink", "open", [.initialize], [.init("options", "moonraft.sink_options")], returns: ["moonraft.sink"],
-                needs: .fileAppend, "A file that lines are appended to.")
+                needs: .fileAppend, "A file, webhook or syslog server that gets lines.")
         case .sinkWrite:
             Definition(
-                ":sink", "write", [.audit, .onEvent], [.init("line", "string")], returns: ["boolean", "string?"],
+                ":sink", "write", [.audit, .onEvent],
+                [.init("line", "string"), .init("options?", "moonraft.line_options")], returns: ["boolean", "string?"],
                 needs: .fileAppend, "Appends a line; true, or false and the reason.")
+        case .sinkProblem:
+            Definition(
+                ":sink", "problem", [.audit, .onEvent, .metricsCollect, .health], [], returns: ["string?"],
+                needs: .fileAppend, "Why the last line was not written, or nil.")
         case .sinkRecords:
             Definition(
                 ":sink", "records", [.initialize], [.init("options", "moonraft.record_options")],
@@ -169,6 +230,10 @@ extension HostFunction {
                 ":records", "write", [.audit], [.init("rec", "moonraft.rec"), .init("levels?", "moonraft.level[]")],
                 returns: ["boolean", "string?"], needs: .fileAppend,
                 "Appends the record as one line of JSON; true, or false and the reason.")
+        case .sinkChanges:
+            Definition(
+                ":sink", "changes", [.initialize], [.init("options?", "{values: boolean?}")], needs: .fileAppend,
+                "Sends changes of keys to this sink, if `on_event` is `hook.changes`.")
         case .secretEquals:
             Definition(
                 ":secret", "equals", .everything, [.init("other", "string|moonraft.secret")], returns: ["boolean"],
@@ -199,6 +264,10 @@ extension HostFunction {
             Definition(
                 ":req", "annotate", [.authz, .admitMutate, .admitValidate],
                 [.init("name", "string"), .init("value", "string|number|boolean")], "Adds to the audit record.")
+        case .requestRequire:
+            Definition(
+                ":req", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
+                "Sets a condition that is checked in the same step as the write; text and code are for the client.")
         case .opSetValue: Self.setter("set_value", .init("value", "string"), "Changes a put's value.")
         case .opSetLease: Self.setter("set_lease", .init("id", "integer"), "Changes a put's lease.")
         case .opSetKey: Self.setter("set_key", .init("key", "string"), "Changes the key.")

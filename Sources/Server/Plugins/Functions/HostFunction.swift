@@ -1,23 +1,26 @@
 import CLua
 
-/// The functions that the host offers to scripts. Their definitions say where they may be called and which capability they
-/// need. The VMs, the editor types and the list in docs/plugin-api.md are made from them.
+/// The functions that the host offers to scripts. Their definitions say where they may be called and which capability
+/// they need. The VMs, the editor types and the list in docs/plugin-api.md are made from them.
 enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
-    case hookSkip
-    case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape
+    case hookSkip, hookPure, hookRecords, hookChanges
+    case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSet
     case base64Encode, base64Decode, hexEncode, hexDecode
     case hashSHA256, hashHMAC, hashCRC32
     case globMatch, prefixOf
-    case timeNow, timeMonotonic, timeRFC3339, timeParse
+    case timeNow, timeMonotonic, timeRFC3339, timeParse, timeDate
     case storeGet, storeSet, storeDelete, storeIncrement
+    case limitTake
     case metricIncrement, metricSet, metricObserve, metricFromRecords
-    case kvGet, kvRange, kvCount, kvStats, kvRevision
+    case kvGet, kvRange, kvCount, kvStats, kvFirst, kvAge, kvRevision
+    case leaseGet
+    case stateGet, stateSet, stateIncrement
     case jwtKeys, jwtVerify, bcryptVerify
-    case sinkOpen, sinkWrite, sinkRecords, recordsWrite
+    case sinkOpen, sinkWrite, sinkProblem, sinkRecords, recordsWrite, sinkChanges
     case secretEquals, secretLength, secretVerifyBcrypt, secretVerifySHA256, secretSHA256
     case filePath, fileRead
-    case requestWarn, requestAnnotate
+    case requestWarn, requestAnnotate, requestRequire
     case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit
     case credentialMetadata
     case recordDecisions, recordJSON, recordCount
@@ -61,7 +64,7 @@ enum HostFunction: Int32, CaseIterable {
             self.summary = summary
         }
 
-        /// Where scripts may call it, for documents.
+        /// The hooks in which scripts may call it, for the documentation.
         var places: String {
             if phases == .everything { return "everywhere" }
             if phases == .running { return "everywhere but at file scope" }
@@ -73,8 +76,16 @@ enum HostFunction: Int32, CaseIterable {
     /// effect that others would see twice if the hook ran again.
     var waitsForReadPoint: Bool {
         switch self {
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvRevision: true
-        case .storeSet, .storeDelete, .storeIncrement, .metricIncrement, .metricSet, .metricObserve: true
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .leaseGet: true
+        default: hasEffect
+        }
+    }
+
+    /// Whether others see what the call does.
+    var hasEffect: Bool {
+        switch self {
+        case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement: true
+        case .metricIncrement, .metricSet, .metricObserve: true
         case .logDebug, .logInfo, .logWarn, .logError: true
         default: false
         }

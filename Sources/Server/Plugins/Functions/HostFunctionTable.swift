@@ -4,7 +4,7 @@ import CLua
 enum HostFunctionTable {
     /// The functions for a plugin with these capabilities. The caller frees the buffer once the VM exists.
     static func make(for capabilities: Set<PluginCapability>) -> UnsafeMutableBufferPointer<moonraft_function> {
-        make { definition in !definition.isDriver && (definition.capability.map(capabilities.contains) ?? true) }
+        make { definition in !definition.isDriver && capabilities.permits(definition.capability) }
     }
 
     /// The functions for a test file: pure functions and the test library.

@@ -7,8 +7,11 @@ final class HostFunctions {
     let context: VMContext
     let sinks: SinkFunctions
     let records: RecordFunctions
+    let changes: ChangeFunctions
     let tokens: TokenFunctions
     private let metrics: MetricFunctions
+    /// Whether hooks of this VM can run again from the beginning.
+    private let mayRepeat: Bool
 
     /// The VM that calls; nil while there is none.
     var vm: OpaquePointer?
@@ -17,9 +20,11 @@ final class HostFunctions {
 
     init(_ context: VMContext) {
         self.context = context
+        mayRepeat = context.role == .request
         sinks = SinkFunctions(context)
         metrics = MetricFunctions(context)
         records = RecordFunctions(context, sinks, metrics)
+        changes = ChangeFunctions(context, sinks)
         tokens = TokenFunctions(context)
     }
 
@@ -27,6 +32,7 @@ final class HostFunctions {
     func reset() {
         sinks.close()
         records.reset()
+        changes.reset()
         tokens.reset()
         metrics.reset()
     }
@@ -34,20 +40,35 @@ final class HostFunctions {
     /// Entry from C.
     func call(_ id: Int32, _ arguments: UnsafePointer<moonraft_value>?, _ count: Int32) -> Int32 {
         guard let vm, let function = HostFunction(rawValue: id) else { return 1 }
+        let call = HostCall(vm: vm, arguments: arguments, count: Int(count))
         if mayStop && function.waitsForReadPoint {
+            // The node can ask for the lease while it waits.
+            if function == .leaseGet, let id = try? call.integer(0, "id") { _ = context.scope.replay.want(id) }
             moonraft_vm_stop(vm)
             return 0
         }
-        return HostCall(vm: vm, arguments: arguments, count: Int(count)).run { call throws(HostError) in
-            try run(function, call)
+        guard function.hasEffect, mayRepeat else {
+            return call.run { call throws(HostError) in try run(function, call) }
         }
+        if let result = context.scope.replay.result(of: function) {
+            if function == .limitTake { call.push(result != 0) }
+            if function == .storeIncrement || function == .stateIncrement { call.push(result) }
+            return 0
+        }
+        context.scope.sum = 0
+        let status = call.run { call throws(HostError) in try run(function, call) }
+        if status == 0 { context.scope.replay.finished(function, context.scope.sum) }
+        return status
     }
 
     /// Pushes the value of an operation, which the view does not hold.
     func pushValue(of operation: Int) {
         guard let vm else { return }
         let ops = context.scope.request.ops
-        guard ops.indices.contains(operation) else { return moonraft_vm_return_nil(vm) }
+        guard ops.indices.contains(operation), !context.hides(ops[operation].key, ops[operation].rangeEnd) else {
+            return moonraft_vm_return_nil(vm)
+        }
+        if context.scope.hidesValues { context.scope.hasReadHiddenValue = true }
         ops[operation].value.withUnsafeBufferPointer { moonraft_vm_return_string(vm, $0.baseAddress, $0.count) }
     }
 
@@ -58,14 +79,16 @@ final class HostFunctions {
         case .logWarn: try LogFunctions.log(.warning, call, context)
         case .logError: try LogFunctions.log(.error, call, context)
         case .hookSkip: try skipHook(try call.string(0, "name"))
-        case .timeNow: call.push(context.clock.now())
-        case .timeMonotonic: call.push(context.clock.monotonic())
-        case .timeRFC3339:
-            let time = call.isNil(0) ? context.clock.now() : try call.number(0, "t")
-            guard let text = Timestamp.rfc3339(time) else { throw HostError("t is out of range") }
-            call.push(text)
-        case .timeParse:
-            if let time = Timestamp.parse(try call.string(0, "text")) { call.push(time) } else { call.pushNil() }
+        case .hookPure:
+            let name = try call.string(0, "name")
+            guard let hook = PluginHook(name: name), LoadedPlugin.recallable.contains(hook) else {
+                throw HostError("name must be \"authz\" or \"admit_validate\"")
+            }
+            moonraft_vm_remember(call.vm, hook.rawValue)
+        case .hookRecords: try records.take(call)
+        case .hookChanges: throw HostError("hook.changes takes the place of on_event; it cannot be called")
+        case .timeNow, .timeMonotonic, .timeRFC3339, .timeParse, .timeDate:
+            try TimeFunctions.run(function, call, context)
         case .hashSHA256: try SecretFunctions.hash(call)
         case .hashHMAC: try SecretFunctions.hmac(call, context)
         case .secretEquals: try SecretFunctions.equals(call, context)
@@ -79,29 +102,37 @@ final class HostFunctions {
         case .bcryptVerify: try tokens.verifyBcrypt(context.secretOrBytes(call, 0, "secret"), call)
         case .secretVerifyBcrypt: try tokens.verifyBcrypt(context.secret(call, 0), call)
         case .storeGet, .storeSet, .storeDelete, .storeIncrement: try StoreFunctions.store(function, call, context)
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvRevision: try StoreFunctions.kv(function, call, context)
+        case .limitTake: try StoreFunctions.take(call, context)
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision:
+            try StoreFunctions.kv(function, call, context)
+        case .leaseGet: try LeaseFunctions.get(call, context)
+        case .stateGet, .stateSet, .stateIncrement: try StateFunctions.run(function, call, context)
         case .metricIncrement, .metricSet, .metricObserve: try metrics.update(function, call)
         case .metricFromRecords: try metrics.followRecords(call)
         case .sinkOpen: try sinks.open(call)
         case .sinkWrite: try sinks.write(call)
+        case .sinkProblem: try sinks.problem(call)
         case .sinkRecords: try records.open(call)
+        case .sinkChanges: try changes.open(call)
         case .recordsWrite: try records.write(call)
         case .recordDecisions: try records.decisions(call)
         case .recordJSON: try records.json(call)
         case .recordCount: try records.count(call)
         case .requestWarn: try RequestFunctions.warn(call, context)
         case .requestAnnotate: try RequestFunctions.annotate(call, context)
+        case .requestRequire: try RequirementFunctions.require(call, context)
         case .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd, .opSetLimit:
             try RequestFunctions.set(function, call, context)
         case .credentialMetadata:
             let name = try call.string(1, "name")
+            context.scope.hasReadMetadata = true
             if let value = context.scope.metadata.first(where: { $0.name == name })?.value {
                 call.push(value)
             } else {
                 call.pushNil()
             }
-        case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .base64Encode, .base64Decode, .hexEncode,
-            .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall:
+        case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .base64Encode, .base64Decode,
+            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall:
             throw HostError("not a host function")
         }
     }
@@ -111,7 +142,7 @@ final class HostFunctions {
         guard let hook = PluginHook(name: name), LoadedPlugin.skippable.contains(hook) else {
             throw HostError("name must be \"authz\", \"admit_mutate\" or \"admit_validate\"")
         }
-        if context.isCheck { context.plugin.skip(hook) }
+        if context.isCheck { context.plugin.skip(hook.set) }
     }
 }
 

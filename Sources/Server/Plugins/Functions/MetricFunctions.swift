@@ -4,7 +4,7 @@ import CLua
 final class MetricFunctions {
     private let context: VMContext
     /// The metrics that follow audit records.
-    private var counter = RecordCounter()
+    private(set) var counter = RecordCounter()
     /// The labels of the series that is changed. The memory is kept from call to call.
     private var key: [UInt8] = []
 
@@ -65,8 +65,14 @@ final class MetricFunctions {
         try counter.add(call.any(1), metric: index, registry.declarations[index])
     }
 
+    /// Whether any metric follows records.
+    var followsRecords: Bool { !counter.isEmpty }
+
     /// Counts a record in every metric that follows records.
     ///
     /// - Returns: the work done, as ``RecordCounter/count(_:into:)``.
-    func count(_ record: AuditEntry) -> Int { counter.count(record, into: context.plugin.metrics) }
+    func count(_ record: AuditEntry) -> Int {
+        defer { counter.flush(into: context.plugin.metrics) }
+        return counter.count(record, into: context.plugin.metrics)
+    }
 }

@@ -4,11 +4,19 @@ import CLua
 final class RecordFunctions {
     private static let maximumWriters = 64
 
+    private struct Writer {
+        /// The index of its sink.
+        let sink: Int
+        let form: AuditRecordJSON
+        let levels: AuditLevels
+        let options: AuditJSONOptions
+    }
+
     private let context: VMContext
     private let sinks: SinkFunctions
     private let metrics: MetricFunctions
     /// What `sink:records` returned, by handle number from 1.
-    private var writers: [(sink: Int, writer: AuditRecordJSON)] = []
+    private var writers: [Writer] = []
     /// The options of the last `rec:json`, and the writer made from them.
     private var lastOptions: [UInt8] = []
     private var lastWriter: AuditRecordJSON?
@@ -44,7 +52,7 @@ final class RecordFunctions {
         let record = try record()
         let encoded = call.encoded(1)
         if lastWriter == nil || encoded.count != lastOptions.count || !lastOptions.elementsEqual(encoded) {
-            lastWriter = AuditRecordJSON(options: call.isNil(1) ? AuditJSONOptions() : try jsonOptions(call.any(1)))
+            lastWriter = AuditRecordJSON(options: try RecordOptions(context).read(call).form)
             lastOptions = Array(encoded)
         }
         guard let line = lastWriter?.encode(record) else { return }
@@ -59,8 +67,11 @@ final class RecordFunctions {
         guard writers.count < Self.maximumWriters else {
             throw HostError("more than \(Self.maximumWriters) record writers")
         }
+        let options = try RecordOptions(context, hasLevels: true).read(call)
         writers.append(
-            (sink, AuditRecordJSON(options: call.isNil(1) ? AuditJSONOptions() : try jsonOptions(call.any(1)))))
+            Writer(
+                sink: sink, form: AuditRecordJSON(options: options.form), levels: options.levels, options: options.form)
+        )
         call.push(.handle(kind: MOONRAFT_HANDLE_RECORDS.int32, number: Int32(writers.count)))
     }
 
@@ -70,60 +81,64 @@ final class RecordFunctions {
         guard call.isHandle(1, MOONRAFT_HANDLE_REC), let record = context.scope.record else {
             throw HostError("rec must be a record")
         }
-        let levels = call.isNil(2) ? [] : try Self.levels(call.any(2), of: record)
-        // JSON of one record has no newline inside.
-        let line = writers[number].writer.encode(record, levels: levels)
-        call.charge(line.count / 16 + 50)
-        try sinks.append(line, to: writers[number].sink, call)
+        let choice = call.isNil(2) ? nil : try Self.choice(call.any(2), of: record)
+        sinks.report(try write(record, writers[number], choice, call), call)
     }
 
-    private static func levels(
-        _ value: LuaValue, of record: AuditEntry
-    ) throws(HostError) -> [AuditJSONOptions.Level] {
+    /// - Returns: why the record was not written, or nil.
+    private func write(
+        _ record: AuditEntry, _ writer: Writer, _ choice: AuditLevels.Choice? = nil, _ call: HostCall? = nil
+    ) throws(HostError) -> String? {
+        let choice = choice ?? writer.levels.choose(record)
+        if choice.level == .none { return nil }
+        // JSON of one record has no newline inside.
+        let line = writer.form.encode(record, choice)
+        call?.charge(line.count / 12 + 70)
+        return try sinks.append(line, to: writer.sink)
+    }
+
+    private static func choice(_ value: LuaValue, of record: AuditEntry) throws(HostError) -> AuditLevels.Choice {
         guard let items = value.items, items.count == record.record.request.ops.count else {
             throw HostError("levels must be an array with a level for each operation")
         }
         var levels: [AuditJSONOptions.Level] = []
-        for item in items { levels.append(try level(item)) }
-        return levels
-    }
-
-    private static func level(_ value: LuaValue) throws(HostError) -> AuditJSONOptions.Level {
-        guard let text = value.string, let level = AuditJSONOptions.Level(rawValue: text) else {
-            throw HostError("a level is \"none\", \"metadata\", \"keys\", \"keys+hash\" or \"full\"")
-        }
-        return level
+        for item in items { levels.append(try RecordOptions.level(item)) }
+        return AuditLevels.Choice(level: .keys, each: levels)
     }
 
     func count(_ call: HostCall) throws(HostError) {
         call.charge(20 + metrics.count(try record()) / 4)
     }
 
-    private func jsonOptions(_ value: LuaValue) throws(HostError) -> AuditJSONOptions {
-        var options = AuditJSONOptions()
-        options.prefixes = context.plugin.prefixes
-        guard let pairs = value.pairs else { throw HostError("options must be a table") }
-        for pair in pairs {
-            switch pair.key.string {
-            case "level":
-                options.level = try Self.level(pair.value)
-                guard options.level != .none else { throw HostError("a record of level \"none\" is not written") }
-            case "hash_key":
-                guard let key = context.configuredSecret(pair.value) else {
-                    throw HostError("hash_key must be a secret of the configuration")
-                }
-                options.hashKey = key
-            case "key_hash":
-                guard let items = pair.value.items, items.allSatisfy({ $0.bytes != nil }) else {
-                    throw HostError("key_hash must be an array of prefixes")
-                }
-                options.hashedPrefixes = items.compactMap(\.bytes)
-            case "extra":
-                guard let pairs = pair.value.pairs else { throw HostError("extra must be a table") }
-                options.extra = pairs
-            default: throw HostError("unknown option \(pair.key.described)")
-            }
+    // MARK: - Records without Lua
+
+    /// Does with a record what `init` has described: writes it with all writers, and counts it.
+    ///
+    /// - Returns: why it was not written, or nil.
+    func take(_ record: AuditEntry, _ call: HostCall? = nil) throws(HostError) -> String? {
+        if metrics.followsRecords {
+            let work = metrics.count(record)
+            call?.charge(20 + work / 4)
         }
-        return options
+        var problem: String?
+        for i in writers.indices { problem = try write(record, writers[i], nil, call) ?? problem }
+        return problem
+    }
+
+    /// The same for event loops, which only write to files; nil if there are other sinks.
+    var plan: RecordPlan? {
+        var plan = RecordPlan()
+        for writer in writers {
+            guard let path = sinks.file(writer.sink) else { return nil }
+            plan.writers.append(RecordPlan.Writer(sink: path, form: writer.options, levels: writer.levels))
+        }
+        plan.counter = metrics.counter
+        return plan
+    }
+
+    /// `hook.records`, when a script calls it.
+    func take(_ call: HostCall) throws(HostError) {
+        guard call.isHandle(0, MOONRAFT_HANDLE_REC) else { throw HostError("rec must be a record") }
+        sinks.report(try take(try record(), call), call)
     }
 }

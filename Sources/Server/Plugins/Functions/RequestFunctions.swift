@@ -1,4 +1,5 @@
 import CLua
+import Text
 
 /// The methods of requests and their operations.
 enum RequestFunctions {
@@ -8,9 +9,15 @@ enum RequestFunctions {
     }
 
     static func annotate(_ call: HostCall, _ context: VMContext) throws(HostError) {
+        let name = try call.string(1, "name").cut(to: 256)
+        let value = context.scope.withoutValues(try call.label(2, "value")).cut(to: 256)
+        // Names are the keys of an object in audit records, so none may come twice.
+        if let same = context.scope.annotations.firstIndex(where: { $0.name == name }) {
+            context.scope.annotations[same].value = value
+            return
+        }
         guard context.scope.annotations.count < 16 else { throw HostError("more than 16 annotations") }
-        let value = context.scope.withoutValues(try call.label(2, "value"))
-        context.scope.annotations.append((try call.string(1, "name").cut(to: 256), value.cut(to: 256)))
+        context.scope.annotations.append((name, value))
     }
 
     /// The setters of operations.

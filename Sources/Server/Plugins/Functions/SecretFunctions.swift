@@ -1,19 +1,20 @@
 import CLua
-import Crypto
+import Cryptography
+import Text
 
 /// `hash.*`, and the methods of secrets and files.
 enum SecretFunctions {
     static func hash(_ call: HostCall) throws(HostError) {
         let bytes = try call.bytes(0, "bytes")
         call.charge(bytes.count / 64 + 50)
-        call.push(Hex.encode(SHA256.hash(data: bytes)))
+        call.push(Hex.encode(HashFunction.sha256.hash(bytes).bytes))
     }
 
     static func hmac(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let key = try context.secretOrBytes(call, 0, "key")
         let bytes = try call.bytes(1, "bytes")
         call.charge(bytes.count / 64 + 100)
-        call.push(Hex.encode(HMAC<SHA256>.authenticationCode(for: bytes, using: SymmetricKey(data: key))))
+        call.push(Hex.encode(HMACKey(.sha256, key).code(bytes).bytes))
     }
 
     static func equals(_ call: HostCall, _ context: VMContext) throws(HostError) {
@@ -24,27 +25,23 @@ enum SecretFunctions {
         guard try call.handle(0, MOONRAFT_HANDLE_SECRET, "self") != SecretNumber.password else {
             throw HostError("a password has no sha256; use verify_bcrypt or verify_sha256")
         }
-        call.push(Hex.encode(SHA256.hash(data: try context.secret(call, 0))))
+        call.push(Hex.encode(HashFunction.sha256.hash(try context.secret(call, 0)).bytes))
     }
 
     static func verifySHA256(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let secret = try context.secret(call, 0)
         let expected = try call.string(1, "hex").lowercased()
-        var hash = SHA256()
-        if !call.isNil(2) { hash.update(bufferPointer: try call.bytes(2, "salt")) }
-        hash.update(data: secret)
+        let hash = RunningHash(.sha256)
+        if !call.isNil(2) { hash.update(try call.bytes(2, "salt")) }
+        hash.update(secret)
         call.charge(100)
-        call.push(constantTimeEquals(Array(Hex.encode(hash.finalize()).utf8), Array(expected.utf8)))
+        call.push(constantTimeEquals(Array(Hex.encode(hash.digest.bytes).utf8), Array(expected.utf8)))
     }
 
     /// Equality in a time that depends only on the lengths.
     private static func constantTimeEquals(_ a: [UInt8], _ b: [UInt8]) -> Bool {
         // Compares digests, which have the same length, so the time does not reveal where the texts differ.
-        let x = Array(SHA256.hash(data: a))
-        let y = Array(SHA256.hash(data: b))
-        var difference: UInt8 = 0
-        for i in 0..<32 { difference |= x[i] ^ y[i] }
-        return difference == 0
+        Secret.equal(HashFunction.sha256.hash(a).bytes, HashFunction.sha256.hash(b).bytes)
     }
 
     static func read(_ call: HostCall, _ context: VMContext) throws(HostError) {

@@ -1,4 +1,5 @@
 import CLua
+import Text
 
 #if canImport(Glibc)
     import Glibc
@@ -11,25 +12,36 @@ final class SinkFunctions {
     private static let maximumLineBytes = 4 << 20
 
     private let context: VMContext
-    /// By handle number from 1. There is no sink behind the options where the VM may not open files.
-    private var sinks: [(options: SinkOptions, sink: (any PluginSink)?)] = []
+    private struct Opened {
+        let options: SinkOptions
+        let form: SinkForm
+        /// Nil if the VM may not open it.
+        let sink: (any PluginSink)?
+        /// Why the last line was not written; nil if it was.
+        var problem: String?
+    }
+
+    /// Sinks by handle number from 1.
+    private var sinks: [Opened] = []
+    /// The line in the form that its sink wants.
+    private let formed = TextBuffer()
     /// Sinks with lines that are not flushed yet, one bit each.
     private var unflushed: UInt64 = 0
-    /// Why lines of a VM that was thrown away could not be written. The next flush reports it.
+    /// The write error of a VM that has been destroyed. The next flush reports it.
     private var lost: SinkError?
 
     init(_ context: VMContext) { self.context = context }
 
     /// Closes all sinks.
     func close() {
-        for (_, sink) in sinks { sink?.close() }
+        for opened in sinks { opened.sink?.close() }
         sinks.removeAll()
         unflushed = 0
     }
 
     func open(_ call: HostCall) throws(HostError) {
         guard sinks.count < Self.maximumSinks else { throw HostError("more than \(Self.maximumSinks) sinks") }
-        let options = try self.options(call.any(0))
+        let (options, form) = try self.options(call.any(0))
         guard !sinks.contains(where: { $0.options.path == options.path }) else {
             throw HostError("the sink \(options.path) is already open")
         }
@@ -40,14 +52,31 @@ final class SinkFunctions {
             } catch {
                 throw HostError("cannot open the sink \(options.path): \(error.message)")
             }
+            if let delivery = sink?.delivery {
+                delivery.onRoom(context.scope.onSinkRoom)
+                context.plugin.shared.follow(delivery)
+            }
         }
-        sinks.append((options, sink))
+        sinks.append(Opened(options: options, form: form, sink: sink))
         call.push(.handle(kind: MOONRAFT_HANDLE_SINK.int32, number: Int32(sinks.count)))
     }
 
-    private func options(_ value: LuaValue) throws(HostError) -> SinkOptions {
+    /// What other systems receive from this VM.
+    var deliveries: [SinkDelivery] { sinks.compactMap { $0.sink?.delivery } }
+
+    private func options(_ value: LuaValue) throws(HostError) -> (SinkOptions, SinkForm) {
+        let isRemote = value["url"] != nil || value["syslog"] != nil
+        let capability: PluginCapability = isRemote ? .network : .fileAppend
+        guard context.plugin.manifest.capabilities.contains(capability) else {
+            throw HostError("this sink needs the capability \"\(capability.rawValue)\" in the manifest")
+        }
+        if isRemote { return try RemoteSinkOptions(context).read(value) }
+        return (try fileOptions(value), .plain)
+    }
+
+    private func fileOptions(_ value: LuaValue) throws(HostError) -> SinkOptions {
         guard let pairs = value.pairs, let path = value["path"]?.string else {
-            throw HostError("sink.open takes a table with a path")
+            throw HostError("sink.open takes a table with a path, a url or syslog")
         }
         guard Self.isSinkPath(path) else {
             throw HostError("the path \"\(path)\" must be relative, of plain names, below the sink directory")
@@ -83,9 +112,19 @@ final class SinkFunctions {
             case "chain_key":
                 guard let key = context.configuredSecret(value) else { throw bad("a secret of the configuration") }
                 options.chainKey = key
+            case "sign_key":
+                guard let key = context.configuredSecret(value) else { throw bad("a secret of the configuration") }
+                guard CheckpointSigner(pem: key) != nil else {
+                    throw bad("a private key in PEM form: Ed25519, an elliptic curve or RSA, without a password")
+                }
+                options.signingKey = key
+            case "checkpoint":
+                guard let seconds = value.number, seconds >= 1 else { throw bad("at least one second") }
+                options.checkpointInterval = seconds
             default: throw HostError("unknown option \(pair.key.described)")
             }
         }
+        guard options.isChained || options.signingKey == nil else { throw HostError("sign_key needs chain = true") }
         return options
     }
 
@@ -107,7 +146,7 @@ final class SinkFunctions {
         }
     }
 
-    /// The place of the sink whose method is called.
+    /// The index of the sink whose method is called.
     func place(_ call: HostCall) throws(HostError) -> Int {
         let number = try call.handle(0, MOONRAFT_HANDLE_SINK, "self")
         guard sinks.indices.contains(number - 1) else { throw HostError("no such sink") }
@@ -120,28 +159,128 @@ final class SinkFunctions {
         guard line.baseAddress.map({ memchr($0, 0x0A, line.count) == nil }) ?? true else {
             throw HostError("the line has a newline inside")
         }
-        try append(line, to: place, call)
+        try append(line, to: place, call, call.isNil(2) ? nil : call.any(2))
     }
 
-    /// Appends a line without a newline inside.
-    func append(_ line: UnsafeRawBufferPointer, to place: Int, _ call: HostCall) throws(HostError) {
-        guard line.count <= Self.maximumLineBytes else { throw HostError("the line is larger than 4 MiB") }
+    /// Appends a line without a newline inside, and returns the result to the script.
+    func append(
+        _ line: UnsafeRawBufferPointer, to place: Int, _ call: HostCall, _ options: LuaValue? = nil
+    ) throws(HostError) {
         call.charge(line.count / 64 + 20)
-        guard let sink = sinks[place].sink else {
-            call.push(false)
-            call.push("the sink is not open here")
-            return
+        report(try append(line, to: place, options), call)
+    }
+
+    /// Returns `true`, or `false` and the problem. It is not nil, so that a hook that ends with `return out:write(line)`
+    /// refuses.
+    func report(_ problem: String?, _ call: HostCall) {
+        call.push(problem == nil)
+        if let problem { call.push(problem) }
+    }
+
+    /// Appends a line without a newline inside. Returns why it could not be written, or nil.
+    func append(
+        _ line: UnsafeRawBufferPointer, to place: Int, _ options: LuaValue? = nil
+    ) throws(HostError) -> String? {
+        if case .plain = sinks[place].form {
+            if options != nil { throw HostError("lines of a file have no options") }
+            return try append(line, to: place, as: nil)
         }
+        return try append(line, to: place, as: try attributes(options), isJSON: false)
+    }
+
+    /// - Parameters:
+    ///   - attributes: what a receiver other than a file wants to know about the line.
+    ///   - isJSON: whether the line certainly is.
+    func append(
+        _ line: UnsafeRawBufferPointer, to place: Int, as attributes: LineAttributes?, isJSON: Bool = true
+    ) throws(HostError) -> String? {
+        guard line.count <= Self.maximumLineBytes else { throw HostError("the line is larger than 4 MiB") }
+        var bytes = line
+        if let attributes, !sinks[place].form.isPlain {
+            formed.clear(keeping: 1 << 20)
+            if let problem = sinks[place].form.add(line, attributes, to: formed, isJSON: isJSON) {
+                throw HostError(problem)
+            }
+            bytes = formed.bytes()
+        }
+        guard let sink = sinks[place].sink else { return "the sink is not open here" }
         do {
-            try sink.write(line, now: context.clock.now())
+            try sink.write(bytes, now: context.clock.now())
             unflushed |= 1 << UInt64(place)
-            call.push(true)
+            return nil
         } catch {
             context.plugin.shared.sinkFailed()
-            // False, not nil: `return out:write(line)` must be a refusal of the hook.
-            call.push(false)
-            call.push(error.message)
+            sinks[place].problem = error.message
+            return error.message
         }
+    }
+
+    /// The path of a sink that is a file, or nil.
+    func file(_ place: Int) -> String? {
+        if case .plain = sinks[place].form { return sinks[place].options.path }
+        return nil
+    }
+
+    /// Appends lines of audit records, each with its newline. Returns why they could not be written, or nil.
+    func append(_ lines: [UInt8], to path: String) -> String? {
+        // After a reload the file may have another path.
+        let files = sinks.indices.filter { file($0) != nil }
+        guard let place = files.first(where: { file($0) == path }) ?? files.first, let sink = sinks[place].sink else {
+            return "the sink \(path) is not open"
+        }
+        unflushed |= 1 << UInt64(place)
+        guard let error = lines.withUnsafeBytes({ write($0, to: sink) }) else { return nil }
+        context.plugin.shared.sinkFailed()
+        sinks[place].problem = error.message
+        return error.message
+    }
+
+    private func write(_ lines: UnsafeRawBufferPointer, to sink: any PluginSink) -> SinkError? {
+        let now = context.clock.now()
+        var rest = lines
+        while let start = rest.baseAddress, let end = memchr(start, 0x0A, rest.count) {
+            let count = UnsafeRawPointer(end) - start
+            do throws(SinkError) {
+                try sink.write(UnsafeRawBufferPointer(start: start, count: count), now: now)
+            } catch {
+                return error
+            }
+            rest = UnsafeRawBufferPointer(rebasing: rest[(count + 1)...])
+        }
+        return nil
+    }
+
+    /// Why the last line of a sink was not written; nil if it was.
+    func problem(_ call: HostCall) throws(HostError) {
+        if let problem = sinks[try place(call)].problem { call.push(problem) } else { call.pushNil() }
+    }
+
+    /// What the hook that runs says about a line, or what the plugin says instead.
+    private func attributes(_ options: LuaValue?) throws(HostError) -> LineAttributes {
+        var attributes = LineAttributes(time: 0)
+        if let record = context.scope.record?.record {
+            attributes.id = "\(record.id)/\(record.stage.rawValue)"
+            attributes.type = "moonraft.audit"
+            attributes.time = Double(record.microseconds) / 1e6
+        } else {
+            attributes.time = context.clock.now()
+        }
+        guard let options else { return attributes }
+        guard let pairs = options.pairs else { throw HostError("options must be a table") }
+        for pair in pairs {
+            let name = pair.key.described
+            switch (name, pair.value) {
+            case ("id", .string(let text)): attributes.id = String(decoding: text, as: UTF8.self)
+            case ("type", .string(let text)): attributes.type = String(decoding: text, as: UTF8.self)
+            case ("source", .string(let text)): attributes.source = String(decoding: text, as: UTF8.self)
+            case ("subject", .string(let text)): attributes.subject = String(decoding: text, as: UTF8.self)
+            case ("time", .number(let time)) where abs(time) < 1e11: attributes.time = time
+            case ("time", .integer(let time)) where abs(time) < 100_000_000_000: attributes.time = Double(time)
+            case ("severity", _): attributes.severity = try RemoteSinkOptions.place(pair, in: SyslogForm.severities)
+            default: throw HostError("the line's option \(name) is unknown or has a wrong value")
+            }
+        }
+        return attributes
     }
 
     /// Writes out the lines of all hook calls since the last flush.
@@ -153,8 +292,10 @@ final class SinkFunctions {
         for index in sinks.indices where unflushed & 1 << UInt64(index) != 0 {
             do {
                 try sinks[index].sink?.flush(now: context.clock.now())
+                if sinks[index].problem != nil { sinks[index].problem = nil }
             } catch {
                 context.plugin.shared.sinkFailed()
+                sinks[index].problem = error.message
                 first = first ?? error
             }
         }
@@ -164,13 +305,13 @@ final class SinkFunctions {
 
     /// Syncs the lines that were flushed, so that the events behind them need not be delivered again.
     func makeDurable() throws(SinkError) {
-        for (_, sink) in sinks { try sink?.makeDurable() }
+        for opened in sinks { try opened.sink?.makeDurable() }
     }
 
     func tick() {
-        for (_, sink) in sinks {
+        for opened in sinks {
             do {
-                try sink?.tick(now: context.clock.now())
+                try opened.sink?.tick(now: context.clock.now())
             } catch {
                 context.plugin.shared.sinkFailed()
                 context.plugin.log(.error, "sink failed", [("error", error.message)])
@@ -178,7 +319,7 @@ final class SinkFunctions {
         }
     }
 
-    /// Writes out and closes all sinks, since their VM ends. An error is kept for the next flush.
+    /// Writes the lines and closes all sinks before their VM ends. An error is kept for the next flush.
     func finish() {
         do { try flush() } catch { lost = error }
         close()

@@ -36,8 +36,26 @@ enum StoreFunctions {
             guard let sum = store.increment(key, by: amount, ttl: try ttl(2), now: now) else {
                 throw HostError("the stored value is no integer, or the sum is out of range")
             }
+            context.scope.sum = sum
             call.push(sum)
         }
+    }
+
+    /// `limit.take`
+    static func take(_ call: HostCall, _ context: VMContext) throws(HostError) {
+        let key = try call.bytes(0, "key")
+        guard key.count <= PluginStore.maximumKeyBytes else {
+            throw HostError("the key of a limit has at most \(PluginStore.maximumKeyBytes) bytes")
+        }
+        let limit = try call.integer(1, "per_second")
+        guard (1...1_000_000_000).contains(limit) else { throw HostError("per_second must be from 1 to 1,000,000,000") }
+        let members = call.isNil(2) ? nil : try call.integer(2, "members")
+        guard members ?? 1 >= 1 else { throw HostError("members must be at least 1") }
+        let environment = context.plugin.environment
+        let isWithin = environment.rates.take(
+            Array(context.plugin.id.utf8) + [0] + key, limit: limit, members: members, environment.clock)
+        context.scope.sum = isWithin ? 1 : 0
+        call.push(isWithin)
     }
 
     // MARK: - The node's keys
@@ -52,10 +70,30 @@ enum StoreFunctions {
             guard let kv = store.get(try call.array(0, "key")), kv.value.count <= maximumRangeBytes else {
                 return call.pushNil()
             }
-            call.push(encode(kv, keysOnly: false))
+            call.push(encode(kv, keysOnly: false, context))
         case .kvStats:
-            guard let stats = store.stats(try call.array(0, "prefix")) else { return call.pushNil() }
-            call.push(.table([("keys", .integer(stats.keys)), ("bytes", .integer(stats.bytes))]))
+            call.charge(50)
+            let prefix = try call.array(0, "prefix")
+            let total = store.total(prefix.isEmpty ? [0] : prefix, prefix.isEmpty ? [0] : KeyMatch.successor(prefix))
+            call.push(.table([("keys", .integer(Int64(total.keys))), ("bytes", .integer(Int64(total.bytes)))]))
+        case .kvAge:
+            let (after, before) = store.written(try call.integer(0, "revision"))
+            let now = context.clock.now()
+            call.push(max(0, now - before))
+            if let after { call.push(max(0, now - after)) }
+        case .kvFirst:
+            let query = try query(call.any(0), defaultLimit: 1, maximum: 1)
+            let name = try call.string(1, "order")
+            guard let order = PluginOrder(rawValue: name) else {
+                let known = PluginOrder.allCases.map { "\"\($0.rawValue)\"" }.joined(separator: ", ")
+                throw HostError("order must be one of \(known)")
+            }
+            let count = store.count(query.key, query.end, limit: maximumCount + 1)
+            guard count <= maximumCount else { throw HostError("the range has more than \(maximumCount) keys") }
+            call.charge(50 + count)
+            let isDescending = call.any(2) == .boolean(true)
+            let found = store.first(query.key, query.end, by: order, descending: isDescending)
+            call.push(found.map { encode($0, keysOnly: true, context) } ?? .null)
         case .kvCount:
             let query = try query(call.any(0), defaultLimit: maximumCount, maximum: maximumCount)
             let count = store.count(query.key, query.end, limit: query.limit)
@@ -66,14 +104,14 @@ enum StoreFunctions {
             let (keys, more) = store.range(
                 query.key, query.end, limit: query.limit, maximumBytes: maximumRangeBytes, keysOnly: query.keysOnly)
             call.charge(50 + keys.count * 10)
-            call.push(.array(keys.prefix(query.limit).map { encode($0, keysOnly: query.keysOnly) }))
+            call.push(.array(keys.prefix(query.limit).map { encode($0, keysOnly: query.keysOnly, context) }))
             call.push(more)
         }
     }
 
-    private static func encode(_ kv: PluginKeyValue, keysOnly: Bool) -> LuaValue {
+    private static func encode(_ kv: PluginKeyValue, keysOnly: Bool, _ context: VMContext) -> LuaValue {
         var pairs: [(String, LuaValue)] = [("key", .string(kv.key))]
-        if !keysOnly { pairs.append(("value", .string(kv.value))) }
+        if !keysOnly && context.mayRead(kv) { pairs.append(("value", .string(kv.value))) }
         pairs.append(("create_revision", .integer(kv.createRevision)))
         pairs.append(("mod_revision", .integer(kv.modRevision)))
         pairs.append(("version", .integer(kv.version)))

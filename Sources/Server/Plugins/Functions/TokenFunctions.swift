@@ -1,5 +1,6 @@
 import CLua
 import CSupport
+import JWT
 
 /// `jwt.*` and bcrypt. Confined to the VM's thread.
 final class TokenFunctions {

@@ -1,6 +1,6 @@
 import CLua
 
-/// What a VM is for; scripts see it as `plugin.vm`.
+/// The purpose of a VM. Scripts see it as `plugin.vm`.
 package enum VMRole: String, Sendable {
     /// On an event loop.
     case request
@@ -16,7 +16,7 @@ enum SecretNumber {
     static let token = 1_000_002
 }
 
-/// What all host functions of one VM share. Confined to the VM's thread.
+/// State that all host functions of one VM share. Confined to the VM's thread.
 final class VMContext {
     let plugin: LoadedPlugin
     let role: VMRole
@@ -32,6 +32,18 @@ final class VMContext {
     }
 
     var clock: PluginClock { plugin.environment.clock }
+
+    /// Whether the scripts of this VM must not get the values of these keys, because they can write files.
+    func hides(_ key: [UInt8], _ rangeEnd: [UInt8] = []) -> Bool {
+        role == .events && !scope.environment.secrets.isEmpty && scope.environment.secrets.cover(key, rangeEnd)
+    }
+
+    /// Whether the scripts may have the value of a key. A secret one is remembered, because no text may show it.
+    func mayRead(_ kv: PluginKeyValue) -> Bool {
+        if scope.environment.secrets.isEmpty || !scope.environment.secrets.cover(kv.key) { return true }
+        if role != .events { scope.secretsRead.add(kv.value) }
+        return role != .events
+    }
 
     /// The bytes of the secret at an argument.
     func secret(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {

@@ -6,6 +6,7 @@ extension HookChain {
     package func authenticate(_ request: AuthnRequest) -> AuthnOutcome {
         guard set.hasAuthn else { return .pass }
         var cacheKey: [UInt8]?
+        identityHolds = 0
         scope.password = nil
         scope.token = nil
         switch request.credential {
@@ -14,7 +15,10 @@ extension HookChain {
             scope.password = password
         case .token(let token):
             let key = TokenCache.key(token, request)
-            if let identity = tokens.find(key, now: clock.now()) { return .identity(identity) }
+            if let known = tokens.find(key, now: clock.now()) {
+                identityHolds = known.until
+                return .identity(known.identity)
+            }
             cacheKey = key
             scope.token = token
         }
@@ -26,19 +30,28 @@ extension HookChain {
         scope.metadata = request.metadata
         show(request)
         for link in links[0] {
-            if let outcome = authenticateOne(link.plugin, link.vm, request, cacheKey) { return outcome }
+            let outcome =
+                link.shadows.isEmpty
+                ? authenticateOne(link.plugin, link.vm, request, cacheKey)
+                : authenticateWithShadows(link, request, cacheKey)
+            if let outcome { return outcome }
         }
         if let last = links[0].last { logRefusal(last.plugin, request, "no plugin knows it") }
         return .pass
     }
 
     private func logRefusal(_ plugin: LoadedPlugin, _ request: AuthnRequest, _ reason: String) {
+        plugin.logBounded(.warning, "credential refused", described(request, reason))
+    }
+
+    /// The credential without its secret, for a log line.
+    func described(_ request: AuthnRequest, _ reason: String) -> [(name: String, value: String)] {
         var fields = [("hook", PluginHook.authn.name)]
         switch request.credential {
         case .password(let user, _): fields += [("kind", "password"), ("user", HookScope.shown(Array(user.utf8)))]
         case .token: fields.append(("kind", "token"))
         }
-        plugin.logBounded(.warning, "credential refused", fields + [("peer", request.peer), ("reason", reason)])
+        return fields + [("peer", request.peer), ("reason", reason)]
     }
 
     private func show(_ request: AuthnRequest) {
@@ -56,7 +69,7 @@ extension HookChain {
         }
     }
 
-    private func authenticateOne(
+    func authenticateOne(
         _ plugin: LoadedPlugin, _ vm: PluginVM, _ request: AuthnRequest, _ cacheKey: [UInt8]?
     ) -> AuthnOutcome? {
         let enforced = plugin.mode == .enforce
@@ -84,10 +97,12 @@ extension HookChain {
                     throw PluginVM.Failure(kind: .result, text: "the identity has already expired")
                 }
                 note(plugin, .authn, .allow, vm: vm)
+                foundIdentity = identity
                 guard enforced else { return nil }
-                if let cacheKey, cacheSeconds > 0 {
+                if let cacheKey, cacheSeconds > 0, !scope.hasReadMetadata {
+                    identityHolds = min(now + cacheSeconds, identity.expires ?? .infinity)
                     tokens.keep(
-                        cacheKey, identity, until: min(now + cacheSeconds, identity.expires ?? .infinity), now: now,
+                        cacheKey, identity, until: identityHolds, now: now,
                         maximum: set.environment.limits.tokenCacheEntries)
                 }
                 return .identity(identity)

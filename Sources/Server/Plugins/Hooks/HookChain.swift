@@ -10,15 +10,32 @@ package final class HookChain {
     package let role: VMRole
 
     /// The decisions since ``beginRequest(hasReadPoint:)``, in order.
-    package private(set) var records: [DecisionRecord] = []
+    package internal(set) var records: [DecisionRecord] = []
+
+    /// What the hooks since ``beginRequest(hasReadPoint:)`` require.
+    private var requirements: [RequestRequirements.Item] = [] {
+        didSet {
+            scope.earlierRequirements = requirements.count
+            scope.earlierRequirementBytes = requirements.reduce(0) { $0 + $1.requirement.bytes }
+        }
+    }
 
     let scope: HookScope
+    /// What the first hook of a continued request keeps from its last run.
+    var resumed: HookReplay?
     private let vms: [PluginVM?]
     /// By request hook, in the order in which they run.
     let links: [[Link]]
     let clock: PluginClock
     /// Used by ``authenticate(_:)``.
     var tokens = TokenCache()
+    /// Until when the last identity from ``authenticate(_:)`` holds for the same token and client, in seconds since 1970;
+    /// 0 if it must be asked for again.
+    package internal(set) var identityHolds = 0.0
+    /// The operations as the last `admit_mutate` hook changed them, if its changes were not kept.
+    var discardedOps: [PluginOp]?
+    /// The identity that the last `authn` hook returned.
+    var foundIdentity: PluginIdentity?
 
     /// One hook of one plugin.
     final class Link {
@@ -28,11 +45,15 @@ package final class HookChain {
         let isOpen: Bool
         /// Used when the hook's failure is open.
         var breaker = CircuitBreaker()
+        /// Other versions that judge the same requests first, without effect.
+        let shadows: [Link]
 
-        init(_ plugin: LoadedPlugin, _ vm: PluginVM, _ hook: PluginHook) {
+        init(_ plugin: LoadedPlugin, _ vm: PluginVM, _ hook: PluginHook, shadows: [Link] = []) {
             self.plugin = plugin
             self.vm = vm
-            rpcs = plugin.rpcs(hook)
+            self.shadows = shadows
+            // A plugin without the hook is only here because of its shadows.
+            rpcs = plugin.hooks.contains(hook) ? plugin.rpcs(hook) : []
             isOpen = plugin.failurePolicy(hook) == .open
         }
     }
@@ -48,9 +69,12 @@ package final class HookChain {
         let scope = HookScope(environment: set.environment, storeView: storeView)
         self.scope = scope
         clock = set.environment.clock
-        let vms = set.plugins.map { plugin -> PluginVM? in
-            let hooks: HookSet = role == .worker ? .authn : .request
-            guard !plugin.hooks.isDisjoint(with: hooks) else { return nil }
+        let hooks = role == .worker ? [.authn] : PluginHook.requestHooks
+        let asked = Set(hooks.flatMap(set.chain))
+        let vms = set.plugins.enumerated().map { index, plugin -> PluginVM? in
+            guard asked.contains(index) || plugin.shadowOf != nil && hooks.contains(where: plugin.hooks.contains) else {
+                return nil
+            }
             let vm = PluginVM(plugin, role: role, scope: scope)
             do throws(PluginVM.Failure) {
                 try vm.build()
@@ -61,7 +85,18 @@ package final class HookChain {
         }
         self.vms = vms
         links = PluginHook.requestHooks.map { hook in
-            set.chain(hook).compactMap { index in vms[index].map { Link(set.plugins[index], $0, hook) } }
+            set.chain(hook).compactMap { index in
+                let plugin = set.plugins[index]
+                let shadows = zip(set.plugins, vms).filter { $0.0.shadowOf == plugin.id }.compactMap { shadow, vm in
+                    vm.map { Link(shadow, $0, hook) }
+                }
+                return vms[index].map { Link(plugin, $0, hook, shadows: shadows) }
+            }
+        }
+        for link in links.joined() where !link.shadows.isEmpty {
+            let together = [link] + link.shadows
+            let mayRunAgain = together.contains { $0.plugin.readsStore }
+            for link in together { link.vm.mayRunAgain = mayRunAgain }
         }
     }
 
@@ -71,14 +106,33 @@ package final class HookChain {
     ///   not, the hooks run up to the first one that reads the store.
     package func beginRequest(hasReadPoint: Bool = true) {
         scope.hasReadPoint = hasReadPoint
+        resumed = nil
         if !records.isEmpty { records.removeAll(keepingCapacity: true) }
+        if !requirements.isEmpty { requirements = [] }
     }
 
-    /// Continues a request that waited for a read index, with the records from ``takeRecords(_:)``.
-    package func resumeRequest(_ taken: inout [DecisionRecord]) {
-        beginRequest()
-        swap(&records, &taken)
+    /// What the plugins require for the request; nil if they require nothing. Call it after the last hook.
+    package var requestRequirements: RequestRequirements? {
+        requirements.isEmpty ? nil : RequestRequirements(requirements)
     }
+
+    /// What the stopped hook keeps for its next run.
+    package var replay: HookReplay { scope.replay }
+
+    /// Continues a request that waited for a read index or a lease, with the records from ``takeRecords(_:)`` and the
+    /// requirements from ``takeRequirements()``.
+    package func resumeRequest(
+        _ taken: inout [DecisionRecord], _ requirements: [RequestRequirements.Item] = [],
+        _ replay: HookReplay = HookReplay()
+    ) {
+        beginRequest()
+        resumed = replay
+        swap(&records, &taken)
+        if !requirements.isEmpty { self.requirements = requirements }
+    }
+
+    /// The requirements so far, for a request that must wait before its next hook.
+    package func takeRequirements() -> [RequestRequirements.Item] { requirements }
 
     /// Returns the records in `memory`, whose own memory is used for the next request.
     package func takeRecords(_ memory: inout [DecisionRecord]) {
@@ -103,6 +157,7 @@ package final class HookChain {
     ) -> (decision: Decision, changed: Bool) {
         guard set.selects(request.rpc).contains(.admitMutate) else { return (.allow, false) }
         scope.isChanged = false
+        defer { scope.request.ops = [] }
         let decision = run(.admitMutate, request, identity, from: start)
         if case .deny = decision { return (decision, false) }
         guard scope.isChanged else { return (decision, false) }
@@ -119,29 +174,45 @@ package final class HookChain {
     private func run(
         _ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity, from start: Int
     ) -> Decision {
+        defer {
+            // The caller uses the memory of its operations again, which it could not if they were shared.
+            if hook != .admitMutate { scope.request.ops = [] }
+        }
         var warnings: [String] = []
         var isShown = false
         let chain = links[Int(hook.rawValue - PluginHook.authn.rawValue)]
         for position in start..<chain.count {
             let link = chain[position]
-            // An earlier plugin may have changed the operations, so match the changed ones.
-            guard link.rpcs.contains(request.rpc),
-                !link.plugin.looksAtRequests
-                    || link.plugin.matches(
-                        isShown ? scope.request.ops : request.ops, identity, anyKey: request.touchesUnknownKeys)
-            else { continue }
+            let runs = isAsked(link, request, identity, isShown: isShown)
+            guard runs || !link.shadows.isEmpty else { continue }
             if !isShown {
                 scope.request = request
                 scope.show(identity)
                 isShown = true
             }
-            if let decision = runOne(hook, link, position, &warnings) { return decision }
+            let decision =
+                link.shadows.isEmpty
+                ? runOne(hook, link, position, &warnings)
+                : runWithShadows(hook, link, position, &warnings, request, identity, runs: runs)
+            if let decision { return decision }
         }
         return warnings.isEmpty ? .allow : .allow(warnings: warnings)
     }
 
+    /// Whether a plugin is bound to a request and its caller.
+    ///
+    /// - Parameter isShown: whether the scope has the request. An earlier plugin may have changed the operations there,
+    ///   and the changed ones count.
+    @inline(__always)
+    func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
+        link.rpcs.contains(request.rpc)
+            && (!link.plugin.looksAtRequests
+                || link.plugin.matches(
+                    isShown ? scope.request.ops : request.ops, identity, anyKey: request.touchesUnknownKeys))
+    }
+
     /// Returns nil if the chain continues.
-    private func runOne(
+    func runOne(
         _ hook: PluginHook, _ link: Link, _ position: Int, _ warnings: inout [String]
     ) -> Decision? {
         let plugin = link.plugin
@@ -153,6 +224,11 @@ package final class HookChain {
             return nil
         }
         scope.clearNotes()
+        if var replay = resumed {
+            replay.restart()
+            scope.replay = replay
+            resumed = nil
+        }
         let mayChange = hook == .admitMutate
         let before = mayChange ? scope.request.ops : []
         let changedBefore = scope.isChanged
@@ -160,6 +236,7 @@ package final class HookChain {
         var restores = false
         defer {
             if mayChange && restores && scope.isChanged {
+                discardedOps = scope.request.ops
                 scope.request.ops = before
                 scope.showOps()
                 scope.isChanged = changedBefore
@@ -176,8 +253,13 @@ package final class HookChain {
             if isOpen { link.breaker.succeeded() }
             guard case .refused = verdict else {
                 restores = plugin.mode != .enforce
-                if plugin.mode != .audit && !scope.warnings.isEmpty {
+                if plugin.mode != .audit && plugin.mode != .shadow && !scope.warnings.isEmpty {
                     warnings.append(contentsOf: scope.warnings.map { "\(plugin.id): \($0)" })
+                }
+                if !scope.requirements.isEmpty {
+                    requirements += scope.requirements.map {
+                        RequestRequirements.Item(requirement: $0, plugin: plugin, hook: hook, counters: vm.counters)
+                    }
                 }
                 note(plugin, hook, mayChange && scope.isChanged ? .changed : .allow, vm: vm)
                 return nil
@@ -193,8 +275,7 @@ package final class HookChain {
             note(plugin, hook, .error, vm: vm, text: text)
             guard !isExcused, plugin.mode == .enforce else {
                 if plugin.mode == .warn {
-                    vm.counters.warned(hook)
-                    warnings.append("\(plugin.id): policy could not be evaluated")
+                    warn("policy could not be evaluated", hook, vm, &warnings)
                 }
                 return nil
             }
@@ -230,16 +311,21 @@ package final class HookChain {
             if hook == .authz { return .deny(code: .permissionDenied, text: Self.permissionDenied) }
             return .deny(code: code, text: "plugin \(plugin.id): \(reason)")
         case .warn:
-            vm.counters.warned(hook)
-            warnings.append("\(plugin.id): \(reason)")
+            warn(reason, hook, vm, &warnings)
             plugin.logBounded(.warning, "would deny", scope.described(hook, reason))
             note(plugin, hook, .wouldDeny, vm: vm, text: reason)
             return nil
-        case .audit, .off:
+        case .audit, .off, .shadow:
             vm.counters.warned(hook)
             note(plugin, hook, .wouldDeny, vm: vm, text: reason)
             return nil
         }
+    }
+
+    private func warn(_ reason: String, _ hook: PluginHook, _ vm: PluginVM, _ warnings: inout [String]) {
+        vm.counters.warned(hook)
+        warnings.append("\(vm.plugin.id): \(reason)")
+        vm.plugin.shared.warned(reason, now: clock.monotonic())
     }
 
     func note(

@@ -2,8 +2,17 @@ import CLua
 
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
 enum PluginCheck {
+    /// Lines that one plugin's mistakes may take in the log.
+    private static let maximumMistakes = 10
+
     static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
+        for mistake in PluginLint.mistakes(plugin.package, plugin.manifest).prefix(maximumMistakes) {
+            // Not an error, because the code may never run. `plugin check` refuses it.
+            plugin.log(
+                .warning, "mistake in a plugin",
+                [("place", "\(plugin.package.directory)/\(mistake.file):\(mistake.line)"), ("reason", mistake.text)])
+        }
         guard plugin.mode != .off else { return }
         var roles: [VMRole] = []
         if !plugin.hooks.isDisjoint(with: .request) { roles.append(.request) }
@@ -17,8 +26,13 @@ enum PluginCheck {
                 try vm.build()
             } catch {
                 // Lua's messages start with file and line.
-                throw PluginError(
+                var problem = PluginError(
                     location: plugin.binding.location, message: "plugin \"\(plugin.id)\" does not load: \(error.text)")
+                if error.refusesConfiguration { problem.refusal = error.text }
+                throw problem
+            }
+            if vm.leavesRecords, plugin.hooks.contains(.audit), let plan = vm.functions.records.plan {
+                plugin.leaveRecords(to: plan)
             }
             try hooks(plugin, vm.hookNames)
         }
@@ -31,6 +45,7 @@ enum PluginCheck {
             let message =
                 PluginHook(name: name) == nil
                 ? "\(plugin.manifest.entry) returns a function \"\(name)\", which is not a hook"
+                    + suggestion(name, PluginHook.allCases.map(\.name)) { "\"\($0)\"" }
                 : "\(plugin.manifest.entry) has the hook \"\(name)\", which hooks does not list"
             throw PluginError(file: file, message: message)
         }

@@ -6,11 +6,11 @@
 // change, and too few to test guesses. A later version may add aspects; only aspects that both sides know are compared.
 
 import CLua
-import Crypto
+import Text
 
 extension PluginSet {
-    /// The lines for the other members.
-    package var fingerprints: [String] { plugins.map(\.fingerprint).sorted() }
+    /// The lines for the other members. The plugins that all share need none, and shadows decide nothing.
+    package var fingerprints: [String] { own.filter { $0.shadowOf == nil }.map(\.fingerprint).sorted() }
 }
 
 extension LoadedPlugin {
@@ -24,6 +24,7 @@ extension LoadedPlugin {
             list("rpcs", self.match.rpcs.map { rpcs in RPCKind.allCases.filter(rpcs.contains).map { "\($0.name)" } }),
             list("users", self.match.users), list("roles", self.match.roles),
             list("stages", self.match.stages.map { $0.map(\.rawValue) }),
+            list("leader", self.match.leader.map { ["\($0)"] }),
         ]
         let limits = PluginHook.mayOpen.map { "\(failurePolicy($0))" } + ["\(instructions) \(nanoseconds) \(memory)"]
         let aspects = [

@@ -9,6 +9,8 @@ extension PluginSet {
         var warns = family("warns_total", .counter, "Denials that did not count, in modes warn and audit.")
         var slow = family("slow_calls_total", .counter, "Calls above the warning time.")
         var skips = family("breaker_skips_total", .counter, "Calls left out by an open circuit breaker.")
+        var differences = family(
+            "shadow_differences_total", .counter, "Requests that a shadow decided differently from its plugin.")
         var duration = family("duration_seconds", .histogram, "Time in hooks.")
         duration.bounds = HookStatistics.bounds.map { Double($0) / 1e9 }
         var memory = family("vm_bytes", .gauge, "Memory of the VMs of a binding.")
@@ -36,6 +38,7 @@ extension PluginSet {
                 add(&warns, labels, statistics.warns)
                 add(&slow, labels, statistics.slow)
                 add(&skips, labels, statistics.skips)
+                if plugin.shadowOf != nil { add(&differences, labels, statistics.differences, always: true) }
                 for failure in HookFailure.allCases {
                     add(&errors, labels + [("reason", failure.name)], statistics.errors[failure.rawValue])
                 }
@@ -58,9 +61,10 @@ extension PluginSet {
             }
         }
         return [
-            calls, errors, denies, warns, slow, skips, duration, memory, rebuilds, logDropped, seriesDropped,
+            calls, errors, denies, warns, slow, skips, differences, duration, memory, rebuilds, logDropped,
+            seriesDropped,
             sinkErrors, healthy, info,
-        ]
+        ] + sinkMetricFamilies()
     }
 
     private func family(_ name: String, _ kind: MetricDeclaration.Kind, _ help: String) -> MetricFamily {

@@ -1,8 +1,16 @@
+#if canImport(Glibc)
+    import Glibc
+#endif
+
 /// All loaded and checked plugins of a node. Immutable and shared by the event loops. A reload replaces the whole set.
 package final class PluginSet: Sendable {
     /// All bindings in the order of the file, including those in mode `off`.
     package let plugins: [LoadedPlugin]
     package let environment: PluginEnvironment
+    /// The plugins that all members share; nil before the cluster has activated any.
+    package let shared: SharedBindings?
+    /// The plugins that this member binds in its own configuration.
+    package var own: [LoadedPlugin] { plugins.filter { !$0.binding.isShared } }
 
     /// Indices into `plugins` by hook, in the order in which they run.
     private let chains: [[Int]]
@@ -17,11 +25,37 @@ package final class PluginSet: Sendable {
     private struct Matcher: Sendable {
         var always = HookSet()
         var prefixes: [(prefix: [UInt8], hooks: HookSet)] = []
+        /// The same prefixes in one piece of memory, because every put is compared with them.
+        var text: [UInt8] = []
+        var parts: [(start: Int, count: Int, hooks: HookSet)] = []
+
+        mutating func add(_ prefix: [UInt8], _ hooks: HookSet) {
+            prefixes.append((prefix, hooks))
+            parts.append((text.count, prefix.count, hooks))
+            text += prefix
+        }
+
+        /// The hooks that may run for a call on one key.
+        func hooks(for key: UnsafeRawBufferPointer) -> HookSet {
+            var found = always
+            text.withUnsafeBytes { text in
+                for part in parts where part.count <= key.count {
+                    // The last byte tells most prefixes apart without a call.
+                    let last = part.count - 1
+                    guard key[last] == text[part.start + last], let start = key.baseAddress,
+                        let prefix = text.baseAddress
+                    else { continue }
+                    if memcmp(start, prefix + part.start, last) == 0 { found.formUnion(part.hooks) }
+                }
+            }
+            return found
+        }
     }
 
     /// A set without plugins.
     package init(environment: PluginEnvironment) {
         plugins = []
+        shared = nil
         self.environment = environment
         chains = PluginHook.allCases.map { _ in [] }
         hooksByRPC = RPCKind.allCases.map { _ in [] }
@@ -33,11 +67,14 @@ package final class PluginSet: Sendable {
     ///
     /// - Parameters:
     ///   - folder: the folder of packages without a path of their own.
+    ///   - shared: the plugins of the cluster, with their packages. They follow the others, but the order decides.
     ///   - previous: the set to be replaced. Bindings with the same id keep their store and metrics.
     /// - Throws: the first error. Nothing outside the new set has changed then.
     package convenience init(
-        bindings: [PluginBinding], folder: String, environment: PluginEnvironment, previous: PluginSet? = nil
+        bindings own: [PluginBinding], folder: String, environment: PluginEnvironment, shared: SharedBindings? = nil,
+        previous: PluginSet? = nil
     ) throws(PluginError) {
+        let bindings = try shared?.joined(to: own) ?? own
         guard bindings.count <= environment.limits.maximumBindings else {
             throw PluginError(
                 location: bindings.last?.location,
@@ -46,9 +83,11 @@ package final class PluginSet: Sendable {
         var packages: [String: (PluginPackage, PluginManifest)] = [:]
         var plugins: [LoadedPlugin] = []
         for binding in bindings {
-            let path = binding.path ?? "\(folder)/\(binding.name)"
+            let path = binding.isShared ? "" : binding.path ?? "\(folder)/\(binding.name)"
             let (package, manifest): (PluginPackage, PluginManifest)
-            if let known = packages[path] {
+            if binding.isShared, let found = shared?.packages[binding.name] {
+                (package, manifest) = (found, try PluginManifest(found))
+            } else if let known = packages[path] {
                 (package, manifest) = known
             } else {
                 do {
@@ -71,16 +110,22 @@ package final class PluginSet: Sendable {
                     binding, package: package, manifest: manifest, environment: environment,
                     previous: previous?.plugins.first { $0.id == binding.id }))
         }
-        try Self.checkOrder(plugins)
+        try Self.checkOrder(plugins.filter { $0.shadowOf == nil })
         for plugin in plugins { try PluginCheck.run(plugin) }
-        self.init(plugins: plugins, environment: environment)
+        try environment.checkAuditRule(plugins)
+        try Self.checkShadows(plugins)
+        self.init(plugins: plugins, environment: environment, shared: shared)
     }
 
-    private init(plugins: [LoadedPlugin], environment: PluginEnvironment) {
+    private init(plugins: [LoadedPlugin], environment: PluginEnvironment, shared: SharedBindings?) {
         self.plugins = plugins
+        self.shared = shared
         self.environment = environment
         chains = PluginHook.allCases.map { hook in
-            plugins.indices.filter { plugins[$0].hooks.contains(hook) }.sorted {
+            let followed = Set(plugins.filter { $0.hooks.contains(hook) }.compactMap(\.shadowOf))
+            return plugins.indices.filter { i in
+                plugins[i].shadowOf == nil && (plugins[i].hooks.contains(hook) || followed.contains(plugins[i].id))
+            }.sorted {
                 (plugins[$0].order, $0) < (plugins[$1].order, $1)
             }
         }
@@ -108,7 +153,12 @@ package final class PluginSet: Sendable {
                 guard !own.isEmpty else { continue }
                 hooks.formUnion(own)
                 if plugin.prefixes.isEmpty { matcher.always.formUnion(own) }
-                for prefix in plugin.prefixes { matcher.prefixes.append((prefix, own)) }
+                for prefix in plugin.prefixes { matcher.add(prefix, own) }
+            }
+            if environment.auditRule == .any && (rpc == .txn || rpc.changesState) {
+                // A write passes here even if no plugin is bound to it, because it is refused then.
+                hooks.insert(.audit)
+                matcher.always.insert(.audit)
             }
             hooksByRPC.append(hooks)
             matchers.append(matcher)
@@ -134,6 +184,21 @@ package final class PluginSet: Sendable {
         }
     }
 
+    /// A shadow needs decisions to compare with. It must not bring `authn` to a node that does not check credentials,
+    /// because that would refuse clients.
+    private static func checkShadows(_ plugins: [LoadedPlugin]) throws(PluginError) {
+        for plugin in plugins {
+            guard let id = plugin.shadowOf, let original = plugins.first(where: { $0.id == id }) else { continue }
+            guard !original.manifest.hooks.isDisjoint(with: .request) else {
+                throw PluginError(
+                    location: plugin.binding.location,
+                    message: "plugin.shadow_of: \"\(id)\" decides about no requests, so there is nothing to compare")
+            }
+            if original.mode == .off { plugin.skip(.everything) }
+            if !original.hooks.contains(.authn) { plugin.skip(.authn) }
+        }
+    }
+
     // MARK: - Selection
 
     package var isEmpty: Bool { plugins.isEmpty }
@@ -141,7 +206,8 @@ package final class PluginSet: Sendable {
     /// Whether a hook that checks credentials may read the store.
     package var authnReadsStore: Bool { chain(.authn).contains { plugins[$0].readsStore } }
 
-    /// Indices into ``plugins`` of the bindings with this hook, in the order in which they run.
+    /// Indices into ``plugins`` of the bindings with this hook, in the order in which they run. A binding without it is
+    /// there if one of its shadows has it.
     package func chain(_ hook: PluginHook) -> [Int] { chains[Int(hook.rawValue) - 1] }
 
     /// The hooks that any plugin has for this call, for any key. This is a single array read.
@@ -163,13 +229,7 @@ package final class PluginSet: Sendable {
 
     /// The same for one key. It copies nothing, because every put calls it.
     package func selects(_ rpc: RPCKind, key: UnsafeRawBufferPointer) -> HookSet {
-        var found = matchers[Int(rpc.rawValue)].always
-        for i in matchers[Int(rpc.rawValue)].prefixes.indices {
-            let hooks = matchers[Int(rpc.rawValue)].prefixes[i].hooks
-            if found.isSuperset(of: hooks) { continue }
-            if KeyMatch.hasPrefix(key, matchers[Int(rpc.rawValue)].prefixes[i].prefix) { found.formUnion(hooks) }
-        }
-        return found
+        matchers[Int(rpc.rawValue)].hooks(for: key)
     }
 
     /// Whether any hook may run for a call on one key or range. It copies nothing if a hook is bound to all keys.
@@ -191,6 +251,15 @@ package final class PluginSet: Sendable {
         return (auditNeed(.decided, request, identity), auditNeed(.completed, request, identity))
     }
 
+    /// Whether every write needs a record (`plugins.audit-rule`).
+    @inline(__always)
+    package var recordsEveryWrite: Bool { environment.auditRule == .any }
+
+    /// Whether it is a write that no required audit plugin records.
+    package func isUnrecorded(_ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
+        request.isWrite && auditNeeds(request, identity).decided != .required
+    }
+
     package func auditNeed(_ stage: AuditRecord.Stage, _ request: PluginRequest, _ identity: PluginIdentity)
         -> AuditNeed
     {
@@ -205,7 +274,31 @@ package final class PluginSet: Sendable {
         return need
     }
 
+    // MARK: - State
+
+    /// Writes the values that plugins keep over restarts, if they have changed.
+    package func saveState() {
+        for plugin in plugins {
+            do throws(SinkError) {
+                try plugin.state?.save()
+            } catch {
+                plugin.logBounded(.error, "cannot save the state of a plugin", [("error", error.message)])
+            }
+        }
+    }
+
     // MARK: - Statistics
+
+    /// One line for each plugin in mode `warn` that would have refused a request in the last hour. Clients that show the
+    /// status of a member show them, too.
+    package var recentWarnings: [String] {
+        let now = environment.clock.monotonic()
+        return plugins.filter { $0.mode == .warn }.compactMap { plugin in
+            guard let text = plugin.shared.recentWarning(now: now) else { return nil }
+            let count = plugin.shared.hookStatistics.reduce(0) { $0 &+ $1.warns }
+            return "plugin \(plugin.id) warns: \(text) (\(count) so far)"
+        }
+    }
 
     /// Series of the plugins' own metrics, merged by name: two bindings of one package share a family.
     package func metricFamilies() -> [MetricFamily] {

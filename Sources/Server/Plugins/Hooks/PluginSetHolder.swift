@@ -6,16 +6,24 @@ package final class PluginSetHolder: Sendable {
     private let held: Mutex<PluginSet>
     /// Counts the replacements. Every request reads it, so it is not locked. It changes after the set, so a reader that
     /// sees a new number also gets the new set.
-    private let swaps = Atomic<UInt64>(1)
+    @usableFromInline let swaps = Atomic<UInt64>(1)
 
     package init(_ set: PluginSet) { held = Mutex(set) }
 
     package var current: PluginSet { held.withLock { $0 } }
-    package var generation: UInt64 { swaps.load(ordering: .acquiring) }
+    @inlinable package var generation: UInt64 { swaps.load(ordering: .acquiring) }
 
-    /// Replaces the set. The new one must be loaded, with open sinks.
-    package func replace(_ new: PluginSet) {
-        held.withLock { $0 = new }
-        swaps.add(1, ordering: .releasing)
+    /// Replaces the set, unless another one has come since `generation`. The new one must be loaded.
+    ///
+    /// - Parameter first: runs before other threads see the new set.
+    /// - Returns: whether the new set is in use.
+    package func replace(_ new: PluginSet, since generation: UInt64, first: () -> Void = {}) -> Bool {
+        held.withLock { held in
+            guard swaps.load(ordering: .relaxed) == generation else { return false }
+            first()
+            held = new
+            swaps.add(1, ordering: .releasing)
+            return true
+        }
     }
 }

@@ -13,6 +13,8 @@ final class PluginVM {
         var isRefusal = false
         /// The VM could not be created, so the hook did not run. The request or event is not at fault.
         var isBuild = false
+        /// `init` has run and does not accept the configuration.
+        var refusesConfiguration = false
     }
 
     enum Verdict {
@@ -28,6 +30,10 @@ final class PluginVM {
     let counters = HookCounters()
     /// The functions that scripts call, and the sinks and other objects that they use.
     let functions: HostFunctions
+
+    /// Whether a request hook can run a second time for the same request, because this plugin or one that runs together
+    /// with it reads the store. It is then also stopped before it does anything that must happen once.
+    var mayRunAgain: Bool
 
     private let scope: HookScope
     private var handle: OpaquePointer?
@@ -46,6 +52,7 @@ final class PluginVM {
     init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool = false) {
         self.plugin = plugin
         self.scope = scope
+        mayRunAgain = plugin.readsStore
         functions = HostFunctions(VMContext(plugin, role: role, scope: scope, isCheck: isCheck))
         plugin.shared.attach(counters)
     }
@@ -113,6 +120,8 @@ final class PluginVM {
             moonraft_vm_load(created, plugin.package.chunk(entry), $0.baseAddress, $0.count, 0, budget)
         }
         if status != MOONRAFT_OK.int32 { throw failure(status) }
+        leavesRecords = moonraft_vm_leaves(created, PluginHook.audit.rawValue) != 0
+        leavesChanges = moonraft_vm_leaves(created, PluginHook.onEvent.rawValue) != 0
         if moonraft_vm_has_hook(created, PluginHook.initialize.rawValue) != 0 {
             let status = plugin.configuration.withUnsafeBufferPointer {
                 moonraft_vm_call(
@@ -121,7 +130,9 @@ final class PluginVM {
             if status != MOONRAFT_OK.int32 { throw failure(status) }
             if moonraft_vm_outcome(created).pointee.verdict == 1 {
                 readRefusal(created)
-                throw Failure(kind: .lua, text: refusalText.isEmpty ? "init refused the configuration" : refusalText)
+                throw Failure(
+                    kind: .lua, text: refusalText.isEmpty ? "init refused the configuration" : refusalText,
+                    refusesConfiguration: true)
             }
         }
         plugin.shared.memory(moonraft_vm_memory(created), of: counters)
@@ -191,10 +202,17 @@ final class PluginVM {
             }
         }
         guard let handle else { throw Failure(kind: .lua, text: "no VM") }
+        if LoadedPlugin.recallable.contains(hook), moonraft_vm_recall(handle, hook.rawValue, scope.view) != 0 {
+            (lastInstructions, lastNanoseconds) = (0, 0)
+            counters.called(hook, nanoseconds: 0, slow: false, failure: nil)
+            return .accepted
+        }
         functions.tokens.beginCall()
-        let budget = plugin.budget(hook)
+        let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC
+        let requestBytes = isAboutRequest ? scope.requestBytes : 0
+        let budget = plugin.budget(hook, requestBytes: requestBytes)
         let status: Int32
-        functions.mayStop = !scope.hasReadPoint && plugin.readsStore && HookSet.request.contains(hook)
+        functions.mayStop = !scope.hasReadPoint && mayRunAgain && HookSet.request.contains(hook)
         defer { functions.mayStop = false }
         if let data {
             status = data.withUnsafeBufferPointer {
@@ -209,7 +227,11 @@ final class PluginVM {
         lastInstructions = outcome.instructions
         lastNanoseconds = outcome.nanoseconds
         // No request waits for events, and their batches grow until they use much of the budget.
-        let warning = hook == .onEvent ? plugin.nanoseconds : plugin.environment.limits.slowNanoseconds
+        let limits = plugin.environment.limits
+        let warning =
+            hook == .onEvent
+            ? plugin.nanoseconds
+            : max(limits.slowNanoseconds, limits.nanosecondsPerByte &* UInt64(requestBytes))
         let slow = outcome.nanoseconds > warning && hook != .shutdown
         if status == MOONRAFT_OK.int32 {
             counters.called(hook, nanoseconds: outcome.nanoseconds, slow: slow, failure: nil)
@@ -235,6 +257,51 @@ final class PluginVM {
             .error, "hook failed",
             [("hook", hook.name), ("reason", failure.kind.name), ("error", scope.withoutValues(failure.text))])
         throw failure
+    }
+
+    // MARK: - Records without Lua
+
+    /// Whether the `audit` hook is `hook.records`, which needs no call of the script.
+    private(set) var leavesRecords = false
+    /// Whether the `on_event` hook is `hook.changes`.
+    private(set) var leavesChanges = false
+    /// Records since the last ``countRecords()``.
+    private var taken: UInt64 = 0
+
+    /// Does with an audit record what the script described in `init`. The scope must have the record.
+    ///
+    /// - Throws: why it was not written. The failure is counted.
+    func take(_ record: AuditEntry) throws(Failure) -> String? {
+        if handle == nil { try build() }
+        taken += 1
+        do throws(HostError) {
+            return try functions.records.take(record)
+        } catch {
+            counters.called(.audit, nanoseconds: 0, slow: false, failure: .lua)
+            throw Failure(kind: .lua, text: error.message)
+        }
+    }
+
+    /// Sends events as the script described in `init`. Returns why that failed, or nil.
+    func take(_ events: [HookEvent]) throws(Failure) -> String? {
+        do throws(HostError) {
+            return try functions.changes.take(events)
+        } catch {
+            counters.called(.onEvent, nanoseconds: 0, slow: false, failure: .lua)
+            throw Failure(kind: .lua, text: error.message)
+        }
+    }
+
+    /// Writes lines that an event loop has made. Returns why that failed, or nil.
+    func write(_ lines: AuditLines.Part) throws(Failure) -> String? {
+        if handle == nil { try build() }
+        return functions.sinks.append(lines.bytes, to: lines.sink)
+    }
+
+    /// Counts the records as calls of the hook. Nobody measures their time, which would cost more than some of them.
+    func countRecords() {
+        if taken > 0 { counters.called(.audit, times: taken) }
+        taken = 0
     }
 
     private func logSlow(_ hook: PluginHook, _ nanoseconds: UInt64) {

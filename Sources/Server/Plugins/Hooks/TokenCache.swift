@@ -12,9 +12,10 @@ struct TokenCache {
         token + [0] + request.peer.utf8
     }
 
-    func find(_ key: [UInt8], now: Double) -> PluginIdentity? {
+    /// The identity, and the time until which it holds, in seconds since 1970.
+    func find(_ key: [UInt8], now: Double) -> (identity: PluginIdentity, until: Double)? {
         guard let entry = entries[key], entry.until > now else { return nil }
-        return entry.identity
+        return (entry.identity, entry.until)
     }
 
     mutating func keep(_ key: [UInt8], _ identity: PluginIdentity, until: Double, now: Double, maximum: Int) {

@@ -27,6 +27,8 @@ package struct HookStatistics: Sendable, Equatable {
     package var warns: UInt64 = 0
     package var slow: UInt64 = 0
     package var skips: UInt64 = 0
+    /// Decisions of a shadow that differ from those of the plugin that it follows.
+    package var differences: UInt64 = 0
     package var nanoseconds: UInt64 = 0
     package var errors = [UInt64](repeating: 0, count: HookFailure.allCases.count)
     package var durations = [UInt64](repeating: 0, count: bounds.count + 1)
@@ -36,8 +38,9 @@ package struct HookStatistics: Sendable, Equatable {
 
 /// Counters that one VM writes and any thread reads. Only a scrape can contend for the lock.
 final class HookCounters: Sendable {
-    // One flat array, a row for each hook: calls, denies, warns, slow, skips, nanoseconds, errors, durations.
-    private static let errors = 6
+    // One flat array, a row for each hook: calls, denies, warns, slow, skips, nanoseconds, differences, errors,
+    // durations.
+    private static let errors = 7
     private static let durations = errors + HookFailure.allCases.count
     private static let row = durations + HookStatistics.bounds.count + 1
     private let cells = Mutex([UInt64](repeating: 0, count: row * PluginHook.allCases.count))
@@ -63,9 +66,13 @@ final class HookCounters: Sendable {
         }
     }
 
+    /// Counts calls whose time is not known.
+    func called(_ hook: PluginHook, times: UInt64) { cells.withLock { $0[Self.start(hook)] &+= times } }
+
     func denied(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 1] &+= 1 } }
     func warned(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 2] &+= 1 } }
     func skipped(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 4] &+= 1 } }
+    func differed(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 6] &+= 1 } }
 
     func add(to total: inout [HookStatistics]) {
         let cells = cells.withLock { $0 }
@@ -78,6 +85,7 @@ final class HookCounters: Sendable {
             total[i].slow &+= row[first + 3]
             total[i].skips &+= row[first + 4]
             total[i].nanoseconds &+= row[first + 5]
+            total[i].differences &+= row[first + 6]
             for j in total[i].errors.indices { total[i].errors[j] &+= row[first + Self.errors + j] }
             for j in total[i].durations.indices { total[i].durations[j] &+= row[first + Self.durations + j] }
         }

@@ -92,16 +92,25 @@ package final class MetricRegistry: Sendable {
         return metric.series.count - 1
     }
 
-    enum Update { case add, set, observe }
+    enum Update: Sendable { case add, set, observe }
+
+    /// One change of a series at a place from ``place(_:key:)``.
+    struct Change: Sendable {
+        let metric: Int
+        let place: Int
+        let update: Update
+        let value: Double
+    }
+
+    func apply(_ changes: [Change]) {
+        state.withLock { state in
+            for change in changes { self.change(&state, change.metric, change.place, change.update, change.value) }
+        }
+    }
 
     /// Changes one series. `Series` describes the key.
     func update(_ metric: Int, _ update: Update, _ value: Double, key: [UInt8]) {
         state.withLock { state in change(&state, metric, slot(metric, key, &state), update, value) }
-    }
-
-    /// Changes the series at a place from ``place(_:key:)``.
-    func update(_ metric: Int, _ update: Update, _ value: Double, at place: Int) {
-        state.withLock { state in change(&state, metric, place, update, value) }
     }
 
     /// The place of a series, which never changes. Nil if the metric has too many series; an update by key then counts

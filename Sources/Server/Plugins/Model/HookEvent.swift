@@ -25,7 +25,8 @@ package struct HookEvent: Sendable {
         self.source = source
     }
 
-    var luaValue: LuaValue {
+    /// - Parameter hidesValue: whether the value must not get into a file.
+    func luaValue(hidesValue: Bool) -> LuaValue {
         var pairs: [(String, LuaValue)] = [
             ("type", .text(type)), ("id", .text(id)), ("revision", .integer(revision)), ("sub", .integer(sub)),
             ("time", .number(time)), ("source", .text(source)),
@@ -34,7 +35,7 @@ package struct HookEvent: Sendable {
             pairs.append(("key", .string(kv.key)))
             pairs.append(("mod_revision", .integer(kv.modRevision)))
             if type == "put" {
-                pairs.append(("value", .string(kv.value)))
+                if !hidesValue { pairs.append(("value", .string(kv.value))) }
                 pairs.append(("create_revision", .integer(kv.createRevision)))
                 pairs.append(("version", .integer(kv.version)))
                 pairs.append(("lease", .integer(kv.lease)))

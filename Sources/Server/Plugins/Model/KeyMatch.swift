@@ -3,7 +3,7 @@
 #endif
 
 /// Compares prefixes with keys and ranges, like `range_touches` in CLua.
-enum KeyMatch {
+package enum KeyMatch {
     static func touches(_ key: [UInt8], _ rangeEnd: [UInt8], _ prefix: [UInt8]) -> Bool {
         if hasPrefix(key, prefix) { return true }
         if rangeEnd.isEmpty || prefix.lexicographicallyPrecedes(key) { return false }
@@ -30,6 +30,9 @@ enum KeyMatch {
             return memcmp(a, b, prefix.count) == 0
         }
     }
+
+    /// The end of the range of all keys with a prefix, which can be empty.
+    package static func end(ofPrefix prefix: [UInt8]) -> [UInt8] { prefix.isEmpty ? [0] : successor(prefix) }
 
     /// The end of the range of all keys with a prefix, which is not empty.
     static func successor(_ prefix: [UInt8]) -> [UInt8] {

@@ -1,4 +1,5 @@
 import CLua
+import Text
 
 /// A value that is passed between Swift and Lua. marshal.c describes its encoding.
 package indirect enum LuaValue: Sendable, Equatable {

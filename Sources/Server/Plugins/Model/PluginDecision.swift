@@ -49,7 +49,7 @@ final class PluginLabel: Sendable {
     }
 }
 
-/// What one hook of one plugin decided on one request, for the audit record.
+/// The decision of one hook of one plugin about one request, for the audit record.
 package struct DecisionRecord: Sendable {
     package enum Verdict: UInt8, Sendable {
         case allow, deny, error, skipped, changed
@@ -80,7 +80,18 @@ package struct DecisionRecord: Sendable {
         }
     }
 
+    /// Whether it has no texts.
+    var isPlain: Bool { detail == nil }
+
+    /// Whether two plain decisions are written in the same way.
+    func equals(_ other: DecisionRecord) -> Bool {
+        plugin === other.plugin && hook == other.hook && verdict == other.verdict
+            && microseconds == other.microseconds
+    }
+
     let plugin: PluginLabel
+    /// The binding's id.
+    package var pluginID: String { plugin.id }
     package let hook: PluginHook
     package let verdict: Verdict
     package let microseconds: UInt32

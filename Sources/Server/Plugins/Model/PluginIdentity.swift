@@ -1,12 +1,14 @@
 /// The caller of a request.
 ///
-/// Made once for a connection or token and used for all its requests: hooks compare it by reference, and copy it again
-/// only when it differs.
+/// It is created once for a connection or token and used for all its requests. Hooks compare it by reference, and copy
+/// it only if it differs.
 package final class PluginIdentity: Sendable {
     package enum Source: String, Sendable {
         case none
         /// An `authn` hook.
         case plugin
+        /// The users of the cluster (`etcdctl user`).
+        case core
     }
 
     /// Empty when anonymous.
@@ -44,7 +46,7 @@ package struct AuthnRequest: Sendable {
     package init(_ credential: Credential) { self.credential = credential }
 }
 
-/// What the `authn` hooks answered about a credential.
+/// The answer of the `authn` hooks about a credential.
 package enum AuthnOutcome: Sendable {
     case identity(PluginIdentity)
     /// No plugin knows the credential.

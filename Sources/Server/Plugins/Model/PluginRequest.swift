@@ -20,9 +20,33 @@ package struct PluginOp: Sendable, Equatable {
             }
         }
     }
-    package enum Target: UInt8, Sendable { case version, create, mod, value, lease }
+    package enum Target: UInt8, CaseIterable, Sendable {
+        case version, create, mod, value, lease
+
+        /// The name in scripts and audit records.
+        var name: StaticString {
+            switch self {
+            case .version: "version"
+            case .create: "create"
+            case .mod: "mod"
+            case .value: "value"
+            case .lease: "lease"
+            }
+        }
+    }
     /// The order is that of etcd's CompareResult.
-    package enum Result: UInt8, Sendable { case equal, greater, less, notEqual }
+    package enum Result: UInt8, CaseIterable, Sendable {
+        case equal, greater, less, notEqual
+
+        var name: StaticString {
+            switch self {
+            case .equal: "="
+            case .greater: ">"
+            case .less: "<"
+            case .notEqual: "!="
+            }
+        }
+    }
 
     package var kind: Kind
     /// The operation's place in a transaction (`success.0`). Empty outside a transaction.
@@ -87,8 +111,8 @@ package struct PluginRequest: Sendable, Equatable {
     package static let maximumLeaseKeys = 1_000
     /// Compact: the revision.
     package var revision: Int64 = 0
-    /// authenticate: the user; member_add, member_update: the first peer URL; member_remove, member_promote,
-    /// move_leader: the member's id in hexadecimal.
+    /// authenticate: the user; member_add, member_update: the peer URLs; member_remove, member_promote,
+    /// move_leader: the member's id in hexadecimal; user and role calls: the user or role, and what it gets or loses.
     package var name = ""
 
     package init(rpc: RPCKind, ops: [PluginOp] = []) {

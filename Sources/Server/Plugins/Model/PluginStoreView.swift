@@ -1,3 +1,5 @@
+import MVCC
+
 /// A key with its value, as returned by `kv.get` and `kv.range`.
 package struct PluginKeyValue: Sendable, Equatable {
     package var key: [UInt8]
@@ -30,6 +32,44 @@ package protocol PluginStoreView: AnyObject {
     ) -> (keys: [PluginKeyValue], more: Bool)
     /// The number of keys, counted up to `limit`.
     func count(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int) -> Int
-    /// Keys and bytes below a prefix, from counters of the store. Nil if the store does not count this prefix.
-    func stats(_ prefix: [UInt8]) -> (keys: Int64, bytes: Int64)?
+    /// The number of keys, and the bytes of keys and values. It takes the same time for every range.
+    func total(_ key: [UInt8], _ rangeEnd: [UInt8]) -> LiveTotal
+    /// The pair that comes first in this order, or last, without its value. Nil if there is none.
+    func first(_ key: [UInt8], _ rangeEnd: [UInt8], by order: PluginOrder, descending: Bool) -> PluginKeyValue?
+    /// When a revision was written, in seconds since 1970: after the first time, which may be unknown, and not after the
+    /// second one.
+    func written(_ revision: Int64) -> (after: Double?, before: Double)
+    /// A lease, if it is known without asking the leader.
+    func lease(_ id: Int64) -> PluginLease.Answer
+}
+
+/// Orders of pairs other than by key.
+package enum PluginOrder: String, CaseIterable, Sendable {
+    case createRevision = "create_revision"
+    case modRevision = "mod_revision"
+    case version
+}
+
+/// A lease as `lease.get` shows it.
+package struct PluginLease: Sendable, Equatable {
+    /// Granted and remaining seconds.
+    package var ttl: Int64
+    package var remaining: Int64
+    package var keyCount: Int
+    /// Nil if there are more than ``PluginRequest/maximumLeaseKeys``.
+    package var keys: [[UInt8]]?
+
+    package init(ttl: Int64, remaining: Int64, keyCount: Int, keys: [[UInt8]]?) {
+        self.ttl = ttl
+        self.remaining = remaining
+        self.keyCount = keyCount
+        self.keys = keys
+    }
+
+    package enum Answer: Sendable, Equatable {
+        case found(PluginLease)
+        case absent
+        /// The hook must wait.
+        case unknown
+    }
 }

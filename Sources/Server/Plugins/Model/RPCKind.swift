@@ -1,10 +1,13 @@
-/// The remote calls as plugins name them. The order only decides about the bits in an ``RPCSet``.
+/// The remote calls under their names in plugins. The order only determines the bits in an ``RPCSet``.
 package enum RPCKind: UInt8, CaseIterable, Sendable {
     case range, put, deleteRange, txn, compact, watch
     case leaseGrant, leaseRevoke, leaseKeepAlive, leaseTimeToLive, leaseLeases
     case alarm, status, defragment, hash, hashKV, snapshot, moveLeader
     case memberAdd, memberRemove, memberUpdate, memberList, memberPromote
     case authenticate, authStatus
+    case authEnable, authDisable
+    case userAdd, userGet, userList, userDelete, userChangePassword, userGrantRole, userRevokeRole
+    case roleAdd, roleGet, roleList, roleDelete, roleGrantPermission, roleRevokePermission
 
     /// The name in manifests, bindings, scripts and audit records.
     package var name: StaticString {
@@ -34,6 +37,21 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .memberPromote: "member_promote"
         case .authenticate: "authenticate"
         case .authStatus: "auth_status"
+        case .authEnable: "auth_enable"
+        case .authDisable: "auth_disable"
+        case .userAdd: "user_add"
+        case .userGet: "user_get"
+        case .userList: "user_list"
+        case .userDelete: "user_delete"
+        case .userChangePassword: "user_change_password"
+        case .userGrantRole: "user_grant_role"
+        case .userRevokeRole: "user_revoke_role"
+        case .roleAdd: "role_add"
+        case .roleGet: "role_get"
+        case .roleList: "role_list"
+        case .roleDelete: "role_delete"
+        case .roleGrantPermission: "role_grant_permission"
+        case .roleRevokePermission: "role_revoke_permission"
         }
     }
 
@@ -46,7 +64,9 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     package var changesState: Bool {
         switch self {
         case .put, .deleteRange, .compact, .leaseGrant, .leaseRevoke, .alarm, .moveLeader, .memberAdd,
-            .memberRemove, .memberUpdate, .memberPromote, .defragment:
+            .memberRemove, .memberUpdate, .memberPromote, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
+            .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission,
+            .roleRevokePermission:
             true
         default: false
         }

@@ -1,65 +1,52 @@
+import MVCC
+
 /// A small store in memory that tests of plugins read through `kv`.
-package final class FakeStore: PluginStoreView {
-    package private(set) var revision: Int64 = 1
-    private var keys: [PluginKeyValue] = []
+package final class FakeStore: JudgingStore {
+    private let times: Times
+    package var leases: [Int64: PluginLease] = [:]
 
-    package init() {}
+    /// When each revision was written.
+    private final class Times {
+        let clock: () -> Double
+        var byRevision: [Int64: Double] = [:]
 
-    private func index(_ key: [UInt8]) -> Int {
-        keys.firstIndex { !$0.key.lexicographicallyPrecedes(key) } ?? keys.count
+        init(_ clock: @escaping () -> Double) { self.clock = clock }
+
+        func written(_ revision: Int64) -> (after: Double?, before: Double) {
+            let time = byRevision[revision]
+            return (time, time ?? clock())
+        }
     }
 
+    package init(clock: @escaping () -> Double = { 0 }) {
+        let times = Times(clock)
+        self.times = times
+        super.init(store: MVCCStore(), reader: NoRecords(), written: times.written)
+    }
+
+    package override func lease(_ id: Int64) -> PluginLease.Answer { leases[id].map { .found($0) } ?? .absent }
+
     package func put(_ key: [UInt8], _ value: [UInt8], lease: Int64 = 0) {
-        revision += 1
-        let i = index(key)
-        if i < keys.count && keys[i].key == key {
-            keys[i].value = value
-            keys[i].modRevision = revision
-            keys[i].version += 1
-            keys[i].lease = lease
-        } else {
-            keys.insert(
-                PluginKeyValue(
-                    key: key, value: value, createRevision: revision, modRevision: revision, version: 1, lease: lease),
-                at: i)
+        write { store in
+            key.withUnsafeBytes { key in value.withUnsafeBytes { _ = store.put(key: key, value: $0, lease: lease) } }
         }
     }
 
     package func delete(_ key: [UInt8]) {
-        let i = index(key)
-        guard i < keys.count, keys[i].key == key else { return }
-        revision += 1
-        keys.remove(at: i)
-    }
-
-    private func slice(_ key: [UInt8], _ rangeEnd: [UInt8]) -> ArraySlice<PluginKeyValue> {
-        let start = index(key)
-        if rangeEnd.isEmpty { return start < keys.count && keys[start].key == key ? keys[start...start] : [] }
-        let end = rangeEnd == [0] ? keys.count : index(rangeEnd)
-        return start < end ? keys[start..<end] : []
-    }
-
-    package func get(_ key: [UInt8]) -> PluginKeyValue? { slice(key, []).first }
-
-    package func range(
-        _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool
-    ) -> (keys: [PluginKeyValue], more: Bool) {
-        var found: [PluginKeyValue] = []
-        var bytes = 0
-        for kv in slice(key, rangeEnd) {
-            bytes += kv.key.count + (keysOnly ? 0 : kv.value.count)
-            if found.count == limit || bytes > maximumBytes { return (found, true) }
-            found.append(kv)
+        write { store in
+            _ = key.withUnsafeBytes {
+                store.deleteRange(key: $0, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0))
+            }
         }
-        return (found, false)
     }
 
-    package func count(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int) -> Int {
-        min(limit, slice(key, rangeEnd).count)
-    }
-
-    package func stats(_ prefix: [UInt8]) -> (keys: Int64, bytes: Int64)? {
-        let found = keys.filter { $0.key.starts(with: prefix) }
-        return (Int64(found.count), Int64(found.reduce(0) { $0 + $1.key.count + $1.value.count }))
+    private func write(_ body: (MVCCStore) -> Void) {
+        let store = machine.store
+        store.beginBatch()
+        store.begin(reader: reader)
+        body(store)
+        _ = store.commit(reason: .client)
+        store.endBatch()
+        times.byRevision[revision] = times.clock()
     }
 }

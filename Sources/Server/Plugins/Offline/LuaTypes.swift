@@ -140,6 +140,7 @@ package enum LuaTypes {
         "op": [
             "---Every key of the op lies below the prefix.\n---@param prefix string\n---@return boolean\nfunction op:within(prefix) end\n\n",
             "---Some key of the op's range may lie below the prefix.\n---@param prefix string\n---@return boolean\nfunction op:touches(prefix) end\n\n",
+            "---Whether the key or the value has more bytes; without a limit, never.\n---@param key_bytes integer?\n---@param value_bytes integer?\n---@return \"key\"|\"value\"|nil\nfunction op:exceeds(key_bytes, value_bytes) end\n\n",
         ],
     ]
 
@@ -166,12 +167,22 @@ package enum LuaTypes {
         ---@alias moonraft.kind \(names(PluginOp.Kind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}
         ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?}
+        ---@alias moonraft.condition {key: string?, range_end: string?, prefix: string?, exists: boolean?, value: string?, version: integer?, create_revision: integer?, mod_revision: integer?, lease: integer?, result: "="|"!="|">"|"<"|nil, max_keys: integer?, min_keys: integer?, oldest: string?, max_bytes: integer?, max_deleted: integer?, max_ttl: integer?}
+        ---@alias moonraft.requirement moonraft.condition|{any: moonraft.condition[]?, text: string, code: moonraft.code?}
         ---@alias moonraft.kv {key: string, value: string, create_revision: integer, mod_revision: integer, version: integer, lease: integer}
+        ---@alias moonraft.order \(names(PluginOrder.allCases.map(\.rawValue)))
+        ---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?}
+        ---@alias moonraft.date {year: integer, month: integer, day: integer, hour: integer, min: integer, sec: integer, wday: integer, yday: integer, isdst: boolean, weekday: "monday"|"tuesday"|"wednesday"|"thursday"|"friday"|"saturday"|"sunday", offset: integer}
         ---@alias moonraft.jwt_options {issuer: string?, audience: string?, leeway: number?, require: string[]?, max_age: number?}
-        ---@alias moonraft.sink_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?}
+        ---@alias moonraft.sink_options moonraft.file_options|moonraft.webhook_options|moonraft.syslog_options
+        ---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}
+        ---@alias moonraft.webhook_options {url: string|moonraft.secret, name: string?, format: "cloudevents"|"json"?, source: string?, batch: integer?, headers: table<string, string|moonraft.secret>?, secret: moonraft.secret?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
+        ---@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
+        ---@alias moonraft.line_options {id: string?, type: string?, source: string?, subject: string?, time: number?, severity: string?}
         ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
         ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
-        ---@alias moonraft.record_options {level: "metadata"|"keys"|"keys+hash"|"full", hash_key: moonraft.secret?, key_hash: string[]?, extra: table?}
+        ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
+        ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?}
         ---@alias moonraft.decision {id: string, version: string, hook: string, verdict: string, text: string, us: integer}
         ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, fields: table?}
 

@@ -1,15 +1,18 @@
 import Configuration
 
-/// What `plugin check`, `plugin digest` and `audit verify` print.
+/// The output of `plugin check`, `plugin digest` and `audit verify`.
 package enum PluginReports {
-    /// Checks a package without a binding: files, manifest, schema, syntax, declared hooks. `init` runs only if no
+    /// Checks a package without a binding: files, manifest, schema, syntax, names, declared hooks. `init` runs only if no
     /// configuration key is required.
     ///
-    /// - Throws: the first error.
+    /// - Throws: the first error, or all mistakes that the code shows without running.
     package static func check(path: String) throws(PluginError) -> String {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
-        try PluginCheck.syntax(package, tests: true)
+        let mistakes = try mistakes(package, manifest)
+        if !mistakes.isEmpty {
+            throw PluginError(message: "\(manifest.name) has mistakes\n\(mistakes.joined(separator: "\n"))")
+        }
         let needs = manifest.config.filter { $0.schema.isRequired }.map(\.name)
         let mode = needs.isEmpty ? "enforce" : "off"
         let toml = """
@@ -20,6 +23,7 @@ package enum PluginReports {
             """
         var environment = PluginEnvironment(configurationDirectory: package.directory, sinkDirectory: package.directory)
         environment.openSink = { _ throws(SinkError) in throw SinkError("no sinks during a check") }
+        var refusal: String?
         if needs.isEmpty {
             do {
                 let table = try TOMLDocument.parse(text: toml, file: "plugin check")
@@ -27,8 +31,11 @@ package enum PluginReports {
                 _ = try PluginSet(bindings: bindings, folder: "", environment: environment)
             } catch let error as ConfigurationError {
                 throw PluginError(error)
+            } catch let error as PluginError where error.refusal != nil && !manifest.config.isEmpty {
+                // Some plugins need one of several keys.
+                refusal = error.refusal
             } catch let error as PluginError {
-                // The binding was made here, so its place would only confuse.
+                // The binding was created here, so its place would only confuse the user.
                 throw PluginError(
                     location: error.location?.file == "plugin check" ? nil : error.location, orFile: error)
             } catch {
@@ -45,7 +52,19 @@ package enum PluginReports {
             "  digest        \(package.digest)",
         ]
         if !needs.isEmpty { lines.append("  not run       init: it needs config \(needs.joined(separator: ", "))") }
+        if let refusal { lines.append("  not loaded    init refuses the default configuration: \(refusal)") }
         return lines.joined(separator: "\n") + "\n"
+    }
+
+    /// Compiles a package without running it.
+    ///
+    /// - Returns: the mistakes that would only show when the code runs, with file and line.
+    /// - Throws: the first syntax error.
+    package static func mistakes(
+        _ package: PluginPackage, _ manifest: PluginManifest
+    ) throws(PluginError) -> [String] {
+        try PluginCheck.syntax(package, tests: true)
+        return PluginLint.mistakes(package, manifest).map { "\(package.directory)/\($0)" }
     }
 
     private static func list(_ names: [String]) -> String { names.isEmpty ? "none" : names.joined(separator: ", ") }
@@ -55,15 +74,26 @@ package enum PluginReports {
         try PluginPackage(directory: path).digest + "\n"
     }
 
-    /// Verifies the hash chain of files, oldest first.
+    /// Verifies the hash chain of files, oldest first, and the signatures of its checkpoints.
     ///
     /// - Throws: the first wrong line.
-    package static func verifyChain(_ paths: [String], key: [UInt8]?) throws(HashChain.Defect) -> String {
-        let report = try HashChain.verify(paths, key: key)
+    package static func verifyChain(
+        _ paths: [String], key: [UInt8]?, signers: [CheckpointKey] = []
+    ) throws(HashChain.Defect) -> String {
+        let report = try HashChain.verify(paths, key: key, signers: signers)
         guard report.records > 0 else { return "no records\n" }
         return "\(report.records) records hold, \(report.firstSequence) to \(report.lastSequence)\n"
             + "last hash \(report.lastHash)\n"
             + (report.firstSequence > 1 ? "records 1 to \(report.firstSequence - 1) are not in these files\n" : "")
+            + signatures(report, areChecked: !signers.isEmpty)
+    }
+
+    private static func signatures(_ report: HashChain.Report, areChecked: Bool) -> String {
+        if report.checkpoints == 0 { return "" }
+        if !areChecked { return "\(report.checkpoints) signatures were not checked; --public-key checks them\n" }
+        let rest = report.lastSequence - report.signedSequence
+        return "signed up to record \(report.signedSequence) at \(report.signedTime)"
+            + (rest > 0 ? "; \(rest) later records are not signed\n" : "\n")
     }
 }
 

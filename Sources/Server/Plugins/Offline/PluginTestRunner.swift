@@ -1,3 +1,9 @@
+import FoundationEssentials
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
 /// Runs the tests of a plugin package (docs/plugin-api.md 9). It counts instructions exactly, so calls take longer than
 /// in a node.
 package enum PluginTestRunner {
@@ -8,7 +14,35 @@ package enum PluginTestRunner {
     package static func run(
         path: String, updatesGolden: Bool = false, seed: UInt64 = 1
     ) throws(PluginError) -> PluginTestReport {
-        let package = try PluginPackage(directory: path)
+        try run(try PluginPackage(directory: path), updatesGolden: updatesGolden, seed: seed)
+    }
+
+    /// Runs the tests of a package that is only in memory. Tests can read files of their package, so it is written to a
+    /// folder for this time.
+    ///
+    /// - Parameter folder: is made for this and removed afterwards.
+    package static func run(_ package: PluginPackage, in folder: String) throws(PluginError) -> PluginTestReport {
+        let files = FileManager.default
+        try? files.removeItem(atPath: folder)
+        defer { try? files.removeItem(atPath: folder) }
+        let path = "\(folder)/\(package.name)"
+        do {
+            for file in package.files {
+                let target = "\(path)/\(file.path)"
+                let parent = String(target[..<(target.lastIndex(of: "/") ?? target.endIndex)])
+                try files.createDirectory(
+                    atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+                try Data(file.bytes).write(to: URL(fileURLWithPath: target))
+            }
+        } catch {
+            throw PluginError(file: path, message: "\(error)")
+        }
+        return try run(path: path)
+    }
+
+    private static func run(
+        _ package: PluginPackage, updatesGolden: Bool, seed: UInt64
+    ) throws(PluginError) -> PluginTestReport {
         _ = try PluginManifest(package)
         var report = PluginTestReport(plugin: package.name, seed: seed)
         var maxima: [PluginHook: PluginUnderTest.Maximum] = [:]

@@ -13,8 +13,8 @@ final class PluginUnderTest {
     private let set: PluginSet
     private let loop: HookChain
     private let worker: HookChain
-    private let events: EventsPlugins
-    let store = FakeStore()
+    private let events: EventHooks
+    let store: FakeStore
     let sinks = Sinks()
     let clock: TestClock
     let log: Log
@@ -59,12 +59,19 @@ final class PluginUnderTest {
         let log = Log()
         let sinks = sinks
         self.clock = clock
+        store = FakeStore { clock.now }
         self.log = log
         var environment = PluginEnvironment(configurationDirectory: package.directory, sinkDirectory: "")
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.monotonic })
         environment.log = { log.add($0) }
         environment.openSink = { options throws(SinkError) in
             try MemorySink(options: options, target: sinks.at(options.path))
+        }
+        if let prefixes = options["secret_prefixes"] {
+            guard let items = prefixes.items, items.allSatisfy({ $0.string != nil }) else {
+                throw PluginError(message: "t.plugin: secret_prefixes must be an array of strings")
+            }
+            environment.secrets = SecretPrefixes(items.compactMap(\.string))
         }
         environment.hookPeriod = 1
         environment.seed = seed
@@ -84,9 +91,15 @@ final class PluginUnderTest {
                 store.put(key, value)
             }
         }
+        for pair in options["leases"]?.pairs ?? [] {
+            guard let id = pair.key.integer, let lease = TestValues.lease(pair.value) else {
+                throw PluginError(message: "t.plugin: leases maps ids to { ttl =, remaining =, keys = }")
+            }
+            store.leases[id] = lease
+        }
         loop = HookChain(set, storeView: store)
         worker = HookChain(set, role: .worker, storeView: store)
-        events = try EventsPlugins(set, storeView: store)
+        events = try EventHooks(set, storeView: store)
     }
 
     private static func binding(
@@ -100,7 +113,7 @@ final class PluginUnderTest {
             switch key {
             case "id", "mode", "order", "allow_relax":
                 toml += "\(key) = \(LuaText.toml(pair.value) ?? "\"\"")\n"
-            case "now", "kv": break
+            case "now", "kv", "leases", "secret_prefixes": break
             case _ where tables.contains(key): break
             default: throw PluginError(message: "t.plugin: unknown option \(key)")
             }
@@ -137,15 +150,23 @@ final class PluginUnderTest {
         let identity = try TestValues.identity(identity)
         if hook != .authz { request.dropLeaseKeys() }
         loop.beginRequest()
-        let decision: Decision
+        var decision: Decision
         var changed = false
         switch hook {
         case .authz: decision = loop.authorize(request, identity)
         case .admitMutate: (decision, changed) = loop.mutate(&request, identity)
         default: decision = loop.validate(request, identity)
         }
-        let record = loop.records.last
+        var record = loop.records.last
         if record != nil && record?.verdict != .skipped { note(hook, loop.lastStatistics(0)) }
+        let notes = record?.detail?.annotations ?? []
+        if case .allow(let warnings) = decision, request.isWrite, let requirements = loop.requestRequirements {
+            let outcome = requirements.failed(store.unmet(requirements, by: request), request, identity)
+            decision =
+                outcome.denial.map { .deny(code: $0.code, text: $0.text) }
+                ?? .allow(warnings: warnings + outcome.warnings)
+            record = outcome.decisions.first ?? record
+        }
         var pairs: [(String, LuaValue)] = [("ran", .boolean(record != nil && record?.verdict != .skipped))]
         switch decision {
         case .allow(let warnings):
@@ -158,16 +179,14 @@ final class PluginUnderTest {
             pairs.append(("warnings", .array([])))
         case .needsReadPoint: preconditionFailure("a test's store is never behind")
         }
-        var annotations: [(String, LuaValue)] = []
         if let record {
             switch record.verdict {
             case .error: pairs.append(("error", .text(record.detail?.text ?? "failed")))
             case .deny, .wouldDeny: pairs.append(("reason", .text(record.detail?.text ?? "")))
             case .allow, .changed, .skipped: break
             }
-            annotations = (record.detail?.annotations ?? []).map { ($0.name, .text($0.value)) }
         }
-        pairs.append(("annotations", .table(annotations)))
+        pairs.append(("annotations", .table(notes.map { ($0.name, .text($0.value)) })))
         pairs.append(("changed", .boolean(changed)))
         if hook == .admitMutate { pairs.append(("request", TestValues.table(request))) }
         return .table(pairs)

@@ -1,13 +1,13 @@
 import Configuration
 
-/// The lists in docs/plugin-api.md that are made from the code. Each stands between `<!-- list NAME -->` and
-/// `<!-- end of list -->`.
+/// The lists in docs/plugin-api.md that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
+/// of list -->`.
 package enum ReferenceLists {
     private static let lists: [(name: String, text: String)] = [
         ("calls", calls), ("functions", functions), ("limits", limits), ("metrics", metrics),
     ]
 
-    /// The document with its lists as the code has them now; nil if one is missing.
+    /// Returns the document with up-to-date lists; nil if one is missing.
     package static func updated(_ document: String) -> String? {
         var document = document
         for list in lists {

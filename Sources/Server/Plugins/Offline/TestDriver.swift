@@ -1,12 +1,14 @@
 import CLua
-import Crypto
+import Cryptography
 import FoundationEssentials
+import JWT
+import Text
 
 #if canImport(Glibc)
     import Glibc
 #endif
 
-/// The VM of one test file and what its tests loaded.
+/// The VM of one test file, and the plugins that its tests have loaded.
 final class TestDriver {
     private let package: PluginPackage
     private let updatesGolden: Bool
@@ -97,8 +99,8 @@ final class TestDriver {
             switch function {
             case .hashSHA256: try SecretFunctions.hash(a)
             case .hashHMAC:
-                let key = SymmetricKey(data: try a.array(0, "key"))
-                a.push(Hex.encode(HMAC<SHA256>.authenticationCode(for: try a.array(1, "bytes"), using: key)))
+                let key = HMACKey(.sha256, try a.array(0, "key"))
+                a.push(Hex.encode(key.code(try a.array(1, "bytes")).bytes))
             case .testCall:
                 // A failure is a result, so the library can raise it at the test's line.
                 do throws(HostError) {

@@ -169,6 +169,14 @@ enum TestValues {
         return record
     }
 
+    /// A lease for `lease.get`, or nil if the value is none. It was granted just now unless `remaining` is there.
+    static func lease(_ value: LuaValue) -> PluginLease? {
+        guard let ttl = value["ttl"]?.integer else { return nil }
+        let keys = (value["keys"]?.items ?? []).compactMap(\.bytes)
+        return PluginLease(
+            ttl: ttl, remaining: value["remaining"]?.integer ?? ttl, keyCount: keys.count, keys: keys)
+    }
+
     static func event(_ value: LuaValue, number: Int, now: Double) throws(HostError) -> HookEvent {
         _ = try check(
             value, "an event",

@@ -2,6 +2,7 @@
 
 import CLua
 import Configuration
+import Text
 
 #if canImport(Glibc)
     import Glibc

@@ -8,8 +8,12 @@ struct ConfigValues: Sendable {
     private let directory: String
     /// Defaults are checked when the manifest is read. There is no directory yet, so files are not checked.
     private let isDefault: Bool
+    /// Whether the configuration may only name files below `directory`. It then comes from the cluster, and whoever may
+    /// change that must not read all files of the members.
+    private let isConfined: Bool
 
-    init(directory: String, isDefault: Bool = false) {
+    init(directory: String, isDefault: Bool = false, isConfined: Bool = false) {
+        self.isConfined = isConfined
         self.directory = directory
         self.isDefault = isDefault
     }
@@ -22,6 +26,7 @@ struct ConfigValues: Sendable {
     mutating func addFile(
         _ path: String, _ fail: (String) -> ConfigurationError
     ) throws(ConfigurationError) -> LuaValue {
+        try checkConfined(path, fail)
         let full = path.hasPrefix("/") ? path : directory.isEmpty ? path : "\(directory)/\(path)"
         if !isDefault {
             if let error = FileReading.problem(full) { throw fail("\(full): \(error)") }
@@ -30,10 +35,19 @@ struct ConfigValues: Sendable {
         return .handle(kind: MOONRAFT_HANDLE_FILE.int32, number: Int32(files.count))
     }
 
+    private func checkConfined(
+        _ path: String, _ fail: (String) -> ConfigurationError
+    ) throws(ConfigurationError) {
+        if isConfined, path.hasPrefix("/") || path.split(separator: "/").contains("..") {
+            throw fail("\(path): a set of the cluster can only use files below the folder of the configuration file")
+        }
+    }
+
     func readSecretFile(
         _ path: String, _ fail: (String) -> ConfigurationError
     ) throws(ConfigurationError) -> [UInt8] {
         guard !isDefault else { return [] }
+        try checkConfined(path, fail)
         let full = path.hasPrefix("/") ? path : "\(directory)/\(path)"
         do {
             var bytes = try FileReading.read(full, maximum: 64 << 10, followLinks: true)

@@ -6,6 +6,8 @@ package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible 
     /// The file or folder, if the error has no place in a TOML file.
     package let file: String?
     package let message: String
+    /// Why `init` refuses the configuration; nil for any other error.
+    var refusal: String?
 
     package init(file: String? = nil, message: String) {
         location = nil

@@ -5,9 +5,21 @@ package enum PluginCapability: String, CaseIterable, Sendable {
     case kvRead = "kv.read"
     case metrics
     case fileAppend = "file.append"
+    case network
     case store
+    case state
     case jwt
     case bcrypt
+}
+
+extension Set<PluginCapability> {
+    /// Whether a plugin with these capabilities gets a function that needs `capability`.
+    ///
+    /// Sinks to files and to other systems share their functions. `sink.open` tells them apart.
+    func permits(_ capability: PluginCapability?) -> Bool {
+        guard let capability else { return true }
+        return contains(capability) || (capability == .fileAppend && contains(.network))
+    }
 }
 
 /// Whether a failing hook stops the request.
@@ -30,6 +42,7 @@ package struct PluginManifest: Sendable {
     package let metrics: [MetricDeclaration]
 
     static let fileName = "plugin.toml"
+    static let defaultPriority = 1000
 
     /// Reads the manifest of a package.
     ///
@@ -69,7 +82,7 @@ package struct PluginManifest: Sendable {
         guard package.file(entry) != nil else { throw reader.error("entry", "the package has no file \(entry)") }
         hooks = try Self.hooks(reader)
         capabilities = try Self.capabilities(reader)
-        priority = try reader.integer("priority") ?? 1000
+        priority = try reader.integer("priority") ?? Self.defaultPriority
         isCritical = try reader.boolean("critical") ?? false
         match = try PluginMatch.parse(try reader.table("match"))
         budget = try PluginBudget.parse(try reader.table("budget"))

@@ -9,25 +9,28 @@ package struct PluginMatch: Sendable, Equatable {
     package var users: [String]?
     package var roles: [String]?
     package var stages: [Stage]?
+    /// Events are delivered by the leader only.
+    package var leader: Bool?
 
     static func parse(_ reader: TOMLReader?) throws(ConfigurationError) -> PluginMatch {
         var match = PluginMatch()
         guard let reader else { return match }
-        try reader.allow(["prefixes", "rpcs", "users", "roles", "stages"])
+        try reader.allow(["prefixes", "rpcs", "users", "roles", "stages", "leader"])
         match.prefixes = try reader.strings("prefixes")?.map { Array($0.text.utf8) }
         if let names = try reader.strings("rpcs") {
             var set = RPCSet()
             for (name, location) in names {
                 guard let kind = RPCKind(name: name) else {
-                    let near = EditDistance.nearest(to: name, among: RPCKind.allCases.map { "\($0.name)" })
+                    let near = suggestion(name, RPCKind.allCases.map { "\($0.name)" }) { "\"\($0)\"" }
                     throw ConfigurationError(
                         location: location,
-                        message: "\(reader.name("rpcs")): unknown call \"\(name)\"; did you mean \"\(near ?? "")\"?")
+                        message: "\(reader.name("rpcs")): unknown call \"\(name)\"\(near)")
                 }
                 set.insert(RPCSet(kind))
             }
             match.rpcs = set
         }
+        match.leader = try reader.boolean("leader")
         match.users = try reader.strings("users")?.map(\.text)
         match.roles = try reader.strings("roles")?.map(\.text)
         if let names = try reader.strings("stages") {
@@ -50,7 +53,7 @@ package struct PluginMatch: Sendable, Equatable {
     func overridden(by other: PluginMatch) -> PluginMatch {
         PluginMatch(
             prefixes: other.prefixes ?? prefixes, rpcs: other.rpcs ?? rpcs, users: other.users ?? users,
-            roles: other.roles ?? roles, stages: other.stages ?? stages)
+            roles: other.roles ?? roles, stages: other.stages ?? stages, leader: other.leader ?? leader)
     }
 }
 

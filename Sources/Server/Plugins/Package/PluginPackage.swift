@@ -1,6 +1,7 @@
 import CLua
 import Configuration
-import Crypto
+import Cryptography
+import Text
 
 #if canImport(Glibc)
     import Glibc
@@ -53,20 +54,35 @@ package final class PluginPackage: Sendable {
         digest = Self.digest(files)
     }
 
+    /// Takes a package from memory, under the same rules as a folder.
+    ///
+    /// - Throws: the first file that cannot be part of a package.
+    package init(name: String, files: [(path: String, bytes: [UInt8])]) throws(PluginError) {
+        guard PluginName.isValid(name) else {
+            throw PluginError(message: "\"\(name)\" is not a plugin name; \(PluginName.rule)")
+        }
+        self.name = name
+        directory = name
+        var reader = Reader(root: name)
+        for file in files { try reader.add(path: file.path, bytes: file.bytes) }
+        self.files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+        digest = Self.digest(self.files)
+    }
+
     package func file(_ path: String) -> File? { files.first { $0.path == path } }
 
     private static func digest(_ files: [File]) -> String {
-        var hash = SHA256()
+        let hash = RunningHash(.sha256)
         func add(_ count: Int) {
-            withUnsafeBytes(of: UInt64(count).bigEndian) { hash.update(bufferPointer: $0) }
+            withUnsafeBytes(of: UInt64(count).bigEndian) { hash.update($0) }
         }
         for file in files {
             add(file.path.utf8.count)
-            hash.update(data: Array(file.path.utf8))
+            hash.update(Array(file.path.utf8))
             add(file.bytes.count)
-            hash.update(data: file.bytes)
+            hash.update(file.bytes)
         }
-        return "sha256:" + Hex.encode(hash.finalize())
+        return "sha256:" + Hex.encode(hash.digest.bytes)
     }
 
     /// The private modules by their names for `require`: `lua/a/b.lua` is `NAME.a.b`.
@@ -147,6 +163,32 @@ package final class PluginPackage: Sendable {
             } catch {
                 throw self.error(path, error.message)
             }
+            try take(path, bytes)
+        }
+
+        /// Adds a file that was never in a folder.
+        mutating func add(path: String, bytes: [UInt8]) throws(PluginError) {
+            let parts = path.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+            var prefix = ""
+            for part in parts {
+                guard parts.count <= PluginPackage.maximumDepth, Self.isValid(part, prefix: prefix) else {
+                    throw error(path, "this file name is not allowed")
+                }
+                prefix += part + "/"
+            }
+            guard folded.insert(path.lowercased()).inserted else {
+                throw error(path, "another name differs only in case")
+            }
+            guard files.count < PluginPackage.maximumFiles else {
+                throw error(path, "more than \(PluginPackage.maximumFiles) files")
+            }
+            guard bytes.count <= PluginPackage.maximumFileBytes else {
+                throw error(path, "larger than \(PluginPackage.maximumFileBytes) bytes")
+            }
+            try take(path, bytes)
+        }
+
+        private mutating func take(_ path: String, _ bytes: [UInt8]) throws(PluginError) {
             total += bytes.count
             guard total <= PluginPackage.maximumBytes else {
                 throw error(path, "the package is larger than \(PluginPackage.maximumBytes) bytes")

@@ -1,0 +1,104 @@
+import Plugins
+import Synchronization
+
+/// Lines that wait for a receiver, in order. The plugin thread appends them, and the event loop takes them.
+protocol Backlog: Sendable {
+    /// Adds whole lines, each with its newline. When this returns, they are as safe as they will be.
+    func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError)
+    /// The first lines, which stay until they are dropped: at most `count`, and `bytes` unless a single line is larger.
+    func first(_ count: Int, bytes: Int) throws(SinkError) -> Parcel?
+    /// Drops the first lines. Returns false if they are gone already.
+    func drop(_ parcel: Parcel) -> Bool
+    /// Drops everything, and returns how many lines that were.
+    func clear() -> Int
+    /// Bytes that wait.
+    var size: Int { get }
+    /// Whether new lines should wait.
+    var isFull: Bool { get }
+    /// Makes a restart begin where the receiver is.
+    func save()
+}
+
+/// Keeps lines in memory. Feeds read lost events from the store's history again.
+final class MemoryBacklog: Backlog {
+    private struct State {
+        var chunks: [[UInt8]] = []
+        /// Bytes of the first chunk that were dropped.
+        var offset = 0
+        var size = 0
+        var count = 0
+        var epoch = 0
+    }
+
+    /// Above these limits, feeds wait.
+    private static let manyBytes = 8 << 20
+    private static let manyLines = 5_000
+    /// Above this limit, lines are refused. A plugin can write many lines about one event.
+    private static let mostBytes = 64 << 20
+    private let state = Mutex(State())
+
+    var size: Int { state.withLock { $0.size } }
+    var isFull: Bool { state.withLock { $0.size >= Self.manyBytes || $0.count >= Self.manyLines } }
+
+    func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
+        let isAccepted = state.withLock { state in
+            guard state.size + lines.count <= Self.mostBytes || state.size == 0 else { return false }
+            state.chunks.append(Array(lines))
+            state.size += lines.count
+            state.count += count
+            return true
+        }
+        guard isAccepted else { throw SinkError("too many lines wait for the receiver") }
+    }
+
+    func first(_ count: Int, bytes: Int) -> Parcel? {
+        state.withLock { state in
+            var parcel = Parcel(epoch: state.epoch)
+            var offset = state.offset
+            for chunk in state.chunks where parcel.count < count && parcel.bytes.count < bytes {
+                chunk.withUnsafeBytes { parcel.add($0[offset...], count, bytes) }
+                offset = 0
+            }
+            return parcel.count == 0 ? nil : parcel
+        }
+    }
+
+    func drop(_ parcel: Parcel) -> Bool {
+        state.withLock { state in
+            guard parcel.epoch == state.epoch else { return false }
+            state.size -= parcel.bytes.count
+            state.count -= parcel.count
+            state.offset += parcel.bytes.count
+            var passed = 0
+            while passed < state.chunks.count, state.offset >= state.chunks[passed].count {
+                state.offset -= state.chunks[passed].count
+                passed += 1
+            }
+            state.chunks.removeFirst(passed)
+            return true
+        }
+    }
+
+    func clear() -> Int {
+        state.withLock { state in
+            defer { state = State(epoch: state.epoch + 1) }
+            return state.count
+        }
+    }
+
+    func save() {}
+}
+
+extension Parcel {
+    /// Adds whole lines up to the limits. A first line may be larger than `bytes`.
+    mutating func add(_ lines: Slice<UnsafeRawBufferPointer>, _ count: Int, _ bytes: Int) {
+        let lines = UnsafeRawBufferPointer(rebasing: lines)
+        var end = 0
+        while self.count < count, let newline = lines.newline(from: end) {
+            if self.count > 0, self.bytes.count + newline + 1 > bytes { break }
+            end = newline + 1
+            self.count += 1
+        }
+        self.bytes.append(contentsOf: lines[..<end])
+    }
+}

@@ -1,0 +1,215 @@
+import NIOCore
+import Plugins
+import Synchronization
+
+/// Sends the lines of one sink in order, one parcel after the other, and writes those that nobody wants to a file.
+///
+/// Unchecked: except for ``backlog`` and ``delivery``, which are safe on all threads, everything is used on `loop` only.
+final class Courier: @unchecked Sendable {
+    typealias Log = @Sendable (PluginLogEntry.Level, String, [(name: String, value: String)]) -> Void
+
+    let backlog: any Backlog
+    let delivery: SinkDelivery
+    private let loop: any EventLoop
+    private let deadLetters: DeadLetters
+    private let log: Log
+    private let isCalled = Atomic(false)
+
+    private enum Phase {
+        case idle
+        case sending
+        case waiting(Scheduled<Void>)
+    }
+
+    private var phase = Phase.idle
+    private var carrier: (any Carrier)?
+    private var pace = CourierPace(most: 1, patience: 0)
+    /// Tells the outcome of the present carrier's parcel from that of an earlier one.
+    private var shift = 0
+    private var lines = LogRateLimit()
+
+    /// Bytes in one parcel, unless a single line is larger.
+    static let parcelBytes = 1 << 20
+
+    init(
+        backlog: any Backlog, delivery: SinkDelivery, deadLetters: DeadLetters, on loop: any EventLoop,
+        log: @escaping Log
+    ) {
+        self.backlog = backlog
+        self.delivery = delivery
+        self.deadLetters = deadLetters
+        self.loop = loop
+        self.log = log
+        delivery.onClear { [weak self] in self?.clear() }
+    }
+
+    // MARK: - From the plugin thread
+
+    /// Begins to send with this carrier, in place of the one before.
+    func start(_ make: @escaping @Sendable () -> any Carrier, most: Int, patience: Double) {
+        loop.execute { [self] in
+            retire()
+            carrier = make()
+            pace = CourierPace(most: most, patience: patience)
+            work()
+        }
+    }
+
+    /// Takes new lines.
+    func accept(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
+        // Counted first, because the receiver may have them before this returns.
+        delivery.update { $0.accepted += UInt64(count) }
+        do {
+            try backlog.append(lines, count: count)
+        } catch {
+            delivery.update { $0.accepted -= UInt64(count) }
+            throw error
+        }
+        noteBacklog { _ in }
+        wake()
+    }
+
+    /// Reads the backlog under the lock of the state. So the last of two threads leaves what is true.
+    private func noteBacklog(_ change: (inout SinkDelivery.State) -> Void) {
+        delivery.update {
+            change(&$0)
+            $0.waitingBytes = backlog.size
+            $0.isFull = backlog.isFull
+        }
+    }
+
+    private func wake() {
+        if isCalled.exchange(true, ordering: .acquiringAndReleasing) { return }
+        loop.execute { [self] in
+            isCalled.store(false, ordering: .releasing)
+            if case .idle = phase { work() }
+        }
+    }
+
+    /// The sink was closed. The lines stay for the next sink with this name.
+    func stop() {
+        backlog.save()
+        loop.execute { [self] in
+            retire()
+            deadLetters.close()
+        }
+    }
+
+    private func clear() {
+        let count = backlog.clear()
+        noteBacklog {
+            $0.settled += UInt64(count)
+            $0.problem = nil
+        }
+        // What is underway may arrive or not.
+        loop.execute { [self] in
+            interrupt()
+            work()
+        }
+    }
+
+    // MARK: - On the event loop
+
+    private func interrupt() {
+        shift += 1
+        if case .waiting(let timer) = phase { timer.cancel() }
+        phase = .idle
+        carrier?.close()
+    }
+
+    private func retire() {
+        interrupt()
+        carrier = nil
+    }
+
+    private func work() {
+        guard let carrier else { return }
+        let parcel: Parcel?
+        do throws(SinkError) {
+            parcel = try backlog.first(pace.lines, bytes: Self.parcelBytes)
+        } catch {
+            return settle(Parcel(), .failed(error.message, after: nil))
+        }
+        guard let parcel else {
+            phase = .idle
+            return
+        }
+        phase = .sending
+        delivery.update { $0.requests += 1 }
+        let shift = shift
+        carrier.send(parcel) { [self] outcome in
+            // The carrier may answer before `send` returns.
+            loop.execute { [self] in if shift == self.shift { settle(parcel, outcome) } }
+        }
+    }
+
+    private func settle(_ parcel: Parcel, _ outcome: ParcelOutcome) {
+        let hadProblem = pace.problem != nil
+        let now = PluginClock.system.monotonic()
+        switch pace.next(after: outcome, of: parcel.count, now: now, jitter: .random(in: 0...1)) {
+        case .drop(let count):
+            drop(parcel.first(count))
+            if hadProblem { log(.info, "sink delivers again", []) }
+            work()
+        case .divide: work()
+        case .bury(let reason): bury(parcel, reason, now)
+        case .wait(let seconds):
+            if case .failed(let reason, _) = outcome {
+                delivery.update {
+                    $0.problem = reason
+                    $0.failures += 1
+                }
+                if !hadProblem {
+                    log(.warning, "sink cannot deliver; it tries again until it can", [("reason", reason)])
+                }
+            }
+            rest(seconds)
+        }
+    }
+
+    private func rest(_ seconds: Double) {
+        phase = .waiting(loop.scheduleTask(in: .microseconds(Int64(seconds * 1e6))) { [self] in work() })
+    }
+
+    private func bury(_ parcel: Parcel, _ reason: String, _ now: Double) {
+        do throws(SinkError) {
+            try deadLetters.write(parcel)
+        } catch {
+            // The lines must not vanish, so they wait for the disk.
+            delivery.update { $0.problem = error.message }
+            log(.error, "cannot write dead letters", [("error", error.message)])
+            return rest(CourierPace.longestWait)
+        }
+        delivery.update { $0.deadLetters += UInt64(parcel.count) }
+        if let dropped = lines.take(now: now) {
+            log(
+                .error, "sink gave up lines, which are in the file of dead letters",
+                [
+                    ("reason", reason), ("lines", "\(parcel.count)"), ("file", deadLetters.path),
+                    ("lines_left_out", "\(dropped)"),
+                ])
+        }
+        drop(parcel)
+        work()
+    }
+
+    private func drop(_ parcel: Parcel) {
+        guard backlog.drop(parcel) else { return }
+        noteBacklog {
+            $0.settled += UInt64(parcel.count)
+            $0.problem = nil
+        }
+    }
+}
+
+extension Parcel {
+    /// The first lines.
+    fileprivate func first(_ lines: Int) -> Parcel {
+        if lines >= count { return self }
+        var end = 0
+        bytes.withUnsafeBytes { bytes in
+            for _ in 0..<lines { end = (bytes.newline(from: end) ?? end) + 1 }
+        }
+        return Parcel(bytes: Array(bytes[..<end]), count: lines, epoch: epoch)
+    }
+}

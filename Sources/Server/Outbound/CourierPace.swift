@@ -1,0 +1,66 @@
+/// Decides what becomes of a parcel after its outcome, and how large the next one is. A pure value.
+///
+/// A receiver that refuses a parcel may dislike one line of it. So the parcel is halved until one line is left, which
+/// becomes a dead letter. If nothing gets through, half of the lines are sent again, after 0.2 s, then twice the time.
+struct CourierPace: Sendable, Equatable {
+    static let firstWait = 0.2
+    static let longestWait = 30.0
+    /// The longest time that a receiver can ask for.
+    static let longestRequest = 600.0
+
+    enum Step: Equatable, Sendable {
+        /// The first lines were received. Go on.
+        case drop(Int)
+        /// Send fewer of the lines at once.
+        case divide
+        case wait(Double)
+        /// Nobody will receive these lines.
+        case bury(String)
+    }
+
+    private let most: Int
+    /// Seconds after which lines are given up; 0: never.
+    private let patience: Double
+    /// Most lines in the next parcel.
+    private(set) var lines: Int
+    private(set) var problem: String?
+    private var wait = firstWait
+    private var failingSince: Double?
+
+    init(most: Int, patience: Double) {
+        self.most = max(1, most)
+        self.patience = patience
+        lines = self.most
+    }
+
+    /// - Parameters:
+    ///   - now: monotonic seconds.
+    ///   - jitter: from 0 to 1, so that members do not retry at the same moment.
+    mutating func next(after outcome: ParcelOutcome, of count: Int, now: Double, jitter: Double) -> Step {
+        switch outcome {
+        case .received(let received):
+            (problem, failingSince, wait) = (nil, nil, Self.firstWait)
+            lines = min(most, max(lines, received) * 2)
+            return .drop(received)
+        case .busy(let seconds): return .wait(seconds)
+        case .refused(let text):
+            (failingSince, wait) = (nil, Self.firstWait)
+            guard count > 1 else { return .bury(text) }
+            lines = max(1, count / 2)
+            return .divide
+        case .failed(let text, let after):
+            problem = text
+            let since = failingSince ?? now
+            failingSince = since
+            if patience > 0 && now - since >= patience {
+                failingSince = now
+                return .bury(text)
+            }
+            // A slow receiver may manage fewer lines in time.
+            lines = max(1, count / 2)
+            defer { wait = min(wait * 2, Self.longestWait) }
+            let asked = min(after ?? 0, Self.longestRequest)
+            return .wait(max(asked, wait * (0.75 + jitter / 2)))
+        }
+    }
+}

@@ -1,0 +1,36 @@
+import Plugins
+
+/// The file of lines that their receiver refused. It is opened with the first one. Confined to one thread.
+final class DeadLetters {
+    /// Below the sink directory.
+    let path: String
+    private let directory: String
+    private var file: FileSink?
+
+    init(directory: String, path: String) {
+        self.directory = directory
+        self.path = path
+    }
+
+    func write(_ parcel: Parcel) throws(SinkError) {
+        let now = PluginClock.system.now()
+        let file: FileSink
+        if let open = self.file {
+            file = open
+        } else {
+            file = try FileSink(directory: directory, options: SinkOptions(path: path))
+            self.file = file
+        }
+        var failure: SinkError?
+        parcel.forEach { line in
+            do throws(SinkError) { try file.write(line, now: now) } catch { failure = error }
+        }
+        try file.flush(now: now)
+        if let failure { throw failure }
+    }
+
+    func close() {
+        file?.close()
+        file = nil
+    }
+}

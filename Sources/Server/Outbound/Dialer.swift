@@ -1,0 +1,71 @@
+import NIOCore
+import NIOPosix
+import Plugins
+import TLS
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// Opens connections to one receiver.
+struct Dialer: Sendable {
+    let loop: any EventLoop
+    let timeout: TimeAmount
+    private let credentials: TLSCredentials
+    private let threads: HandshakeThreads
+
+    /// Reads the certificates, so that a mistake in them is found when the sink is opened.
+    init(
+        on loop: any EventLoop, _ options: DeliveryOptions, protocols: [String] = [], threads: HandshakeThreads
+    ) throws(SinkError) {
+        self.loop = loop
+        self.threads = threads
+        timeout = .microseconds(Int64(options.timeout * 1e6))
+        var files = TLSFiles()
+        files.authorities = options.tls.authorities
+        files.certificate = options.tls.certificate
+        files.key = options.tls.key
+        var tls = TLSContext.Options(.client)
+        tls.protocols = protocols
+        do throws(TLSFiles.Problem) {
+            credentials = try TLSCredentials(tls, files: files)
+        } catch {
+            throw SinkError(error.description)
+        }
+    }
+
+    /// Connects, and puts `handlers` into the pipeline, behind TLS if the connection is secure.
+    func connect(
+        _ host: String, _ port: Int, isSecure: Bool, _ handlers: @escaping @Sendable () -> [any ChannelHandler]
+    ) -> EventLoopFuture<any Channel> {
+        ClientBootstrap(group: loop)
+            .connectTimeout(timeout)
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelInitializer { [credentials, threads] channel in
+                channel.eventLoop.makeCompletedFuture {
+                    let pipeline = channel.pipeline.syncOperations
+                    if isSecure {
+                        var transport = TLSTransport(.client, on: threads) { credentials.newest() }
+                        transport.host = host
+                        try pipeline.addHandler(transport.makeHandler())
+                    }
+                    try pipeline.addHandlers(handlers())
+                }
+            }
+            .connect(host: host, port: port)
+    }
+
+    /// What went wrong, for a person.
+    static func reason(_ error: any Error) -> String {
+        switch error {
+        case let error as IOError: return String(cString: strerror(error.errnoCode))
+        case let error as TLSRefusal: return "TLS: \(error.description)"
+        case let all as NIOConnectionError:
+            if let first = all.connectionErrors.first { return reason(first.error) }
+            return "the host \(all.host) is unknown"
+        case ChannelError.connectTimeout: return "no connection in time"
+        case is ChannelError: return "the connection was closed"
+        default: return "\(error)"
+        }
+    }
+}

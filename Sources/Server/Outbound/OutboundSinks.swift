@@ -1,0 +1,97 @@
+import NIOCore
+import NIOPosix
+import Plugins
+import Synchronization
+import TLS
+
+/// Opens the sinks of all plugins: files, webhooks and syslog servers.
+///
+/// Lines to other systems travel on an event loop of their own. Their queues outlive the sinks, so a reload of the
+/// plugins loses nothing.
+package final class OutboundSinks: Sendable {
+    private struct Network: Sendable {
+        let loop: any EventLoop
+        let threads: HandshakeThreads
+    }
+
+    private let directory: String
+    private let log: @Sendable (PluginLogEntry) -> Void
+    /// Started with the first sink that needs it.
+    private let network = Mutex<Network?>(nil)
+    private let couriers = Mutex([String: Courier]())
+
+    package init(directory: String, log: @escaping @Sendable (PluginLogEntry) -> Void) {
+        self.directory = directory
+        self.log = log
+    }
+
+    package func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
+        switch options.target {
+        case .file: return try FileSink(directory: directory, options: options)
+        case .webhook(let target):
+            let network = start()
+            let dialer = try Dialer(
+                on: network.loop, target.delivery, protocols: ["http/1.1"], threads: network.threads)
+            let courier = try courier(options, "webhook", target.delivery, network)
+            courier.start({ WebhookCarrier(target, dialer) }, most: target.batch, patience: target.delivery.patience)
+            return RemoteSink(courier)
+        case .syslog(let target):
+            let network = start()
+            let courier: Courier
+            let carrier: @Sendable () -> any Carrier
+            if case .tcp(let host, let port, let isSecure) = target.transport {
+                let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads)
+                carrier = { SyslogStream(host, port, isSecure: isSecure, dialer) }
+            } else {
+                carrier = { SyslogDatagrams(target.transport, on: network.loop) }
+            }
+            courier = try self.courier(options, "syslog", target.delivery, network)
+            courier.start(carrier, most: Self.syslogLines, patience: target.delivery.patience)
+            return RemoteSink(courier)
+        }
+    }
+
+    private static let syslogLines = 1_000
+
+    private func start() -> Network {
+        network.withLock { network in
+            if let network { return network }
+            let new = Network(
+                loop: MultiThreadedEventLoopGroup(numberOfThreads: 1).next(), threads: HandshakeThreads(count: 1))
+            network = new
+            return new
+        }
+    }
+
+    /// The courier of a sink with this name, or a new one.
+    private func courier(
+        _ options: SinkOptions, _ kind: String, _ delivery: DeliveryOptions, _ network: Network
+    ) throws(SinkError) -> Courier {
+        // Lines of another kind would mean nothing to the receiver.
+        let key = "\(options.owner)/\(options.path)/\(kind)/\(delivery.isSpooled)"
+        if let known = couriers.withLock({ $0[key] }) { return known }
+        let state = SinkDelivery(name: options.path, isVolatile: !delivery.isSpooled)
+        let backlog: any Backlog
+        if delivery.isSpooled {
+            let spool = try SpoolBacklog(
+                directory: "\(directory)/outbox/\(options.owner)/\(options.path)", maximumBytes: delivery.maximumSpool)
+            let lines = try spool.countLines()
+            state.update { $0.accepted = UInt64(lines) }
+            backlog = spool
+        } else {
+            backlog = MemoryBacklog()
+        }
+        let courier = Courier(
+            backlog: backlog, delivery: state,
+            deadLetters: DeadLetters(
+                directory: directory, path: "dead-letters/\(options.owner)/\(options.path).jsonl"),
+            on: network.loop
+        ) { [log] level, message, fields in
+            log(
+                PluginLogEntry(
+                    plugin: options.owner, level: level, message: message, fields: [("sink", options.path)] + fields))
+        }
+        couriers.withLock { $0[key] = courier }
+        return courier
+    }
+}

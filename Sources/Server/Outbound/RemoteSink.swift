@@ -1,0 +1,34 @@
+import Plugins
+import Text
+
+/// A sink whose lines go to another system. Confined to the plugin thread, which it never lets wait for the network.
+final class RemoteSink: PluginSink {
+    private static let keptBatch = 1 << 20
+    private let courier: Courier
+    private let batch = TextBuffer(capacity: 16 << 10)
+    private var count = 0
+
+    init(_ courier: Courier) { self.courier = courier }
+
+    var delivery: SinkDelivery? { courier.delivery }
+
+    func write(_ line: UnsafeRawBufferPointer, now: Double) throws(SinkError) {
+        batch.add(line)
+        batch.add(byte: 0x0A)
+        count += 1
+    }
+
+    func flush(now: Double) throws(SinkError) {
+        guard count > 0 else { return }
+        defer {
+            batch.clear(keeping: Self.keptBatch)
+            count = 0
+        }
+        try courier.accept(batch.bytes(), count: count)
+    }
+
+    /// What a crash would lose holds back the position of its feed instead (``SinkTicket``).
+    func makeDurable() throws(SinkError) {}
+    func tick(now: Double) throws(SinkError) {}
+    func close() { courier.stop() }
+}

@@ -1,0 +1,263 @@
+import CSupport
+import Plugins
+import Synchronization
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// Keeps lines in files until the receiver has them, so that a crash loses none.
+///
+/// The files are numbered. Lines are appended to the last one, and a file is removed when all its lines were received.
+/// The file `position` says how far the first one was received. It is written once a second, so after a crash the
+/// receiver gets some lines again.
+final class SpoolBacklog: Backlog {
+    private struct Segment {
+        let number: Int
+        var size: Int
+    }
+
+    private struct State {
+        var segments: [Segment] = []
+        /// Bytes of the first file that the receiver has.
+        var offset = 0
+        var writer: Int32 = -1
+        var reader: (number: Int, descriptor: Int32)?
+        var saved = 0
+    }
+
+    private static let segmentBytes = 8 << 20
+    private let directory: String
+    private let maximumBytes: Int
+    private let state = Mutex(State())
+
+    /// Opens the folder and cuts an incomplete last line, which was never acknowledged.
+    init(directory: String, maximumBytes: Int) throws(SinkError) {
+        self.directory = directory
+        self.maximumBytes = maximumBytes
+        try Self.makeFolders(directory)
+        let numbers = try Self.numbers(in: directory)
+        var segments: [Segment] = []
+        for number in numbers {
+            segments.append(Segment(number: number, size: try Self.wholeLines(Self.path(directory, number))))
+        }
+        let position = Self.readPosition(directory)
+        let found = segments
+        state.withLock { state in
+            state.segments = found
+            if let first = found.first, position.number == first.number {
+                state.offset = min(position.offset, first.size)
+            }
+        }
+    }
+
+    deinit {
+        state.withLock { state in
+            if state.writer >= 0 { close(state.writer) }
+            if let reader = state.reader { close(reader.descriptor) }
+        }
+    }
+
+    var size: Int { state.withLock { Self.size($0) } }
+    var isFull: Bool { size > maximumBytes / 2 }
+
+    private static func size(_ state: State) -> Int { state.segments.reduce(0) { $0 + $1.size } - state.offset }
+
+    /// Lines that wait from before the start. They are counted once, for the metrics.
+    func countLines() throws(SinkError) -> Int {
+        let (segments, start) = state.withLock { ($0.segments, $0.offset) }
+        var lines = 0
+        for (i, segment) in segments.enumerated() {
+            try Self.read(Self.path(directory, segment.number), from: i == 0 ? start : 0) { chunk in
+                lines += chunk.reduce(0) { $0 + ($1 == 0x0A ? 1 : 0) }
+            }
+        }
+        return lines
+    }
+
+    // MARK: - Writing
+
+    func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
+        let problem = state.withLock { state -> String? in
+            guard Self.size(state) + lines.count <= maximumBytes else {
+                return "more than \(maximumBytes >> 20) MiB wait for the receiver"
+            }
+            if state.writer < 0 || state.segments.last.map({ $0.size >= Self.segmentBytes }) ?? true {
+                if let problem = begin(&state) { return problem }
+            }
+            let last = state.segments.count - 1
+            let size = state.segments[last].size
+            if let problem = Self.write(lines, to: state.writer) {
+                // Nothing of a batch may stay if it was not acknowledged.
+                if ftruncate(state.writer, off_t(size)) != 0 {
+                    close(state.writer)
+                    state.writer = -1
+                }
+                return problem
+            }
+            state.segments[last].size += lines.count
+            return nil
+        }
+        if let problem { throw SinkError("\(directory): \(problem)") }
+    }
+
+    /// Starts the next file, or continues the last one after a restart.
+    private func begin(_ state: inout State) -> String? {
+        if state.writer >= 0 { close(state.writer) }
+        let last = state.segments.last
+        let isNew = last.map { $0.size >= Self.segmentBytes } ?? true
+        let number = isNew ? (last?.number ?? 0) + 1 : last?.number ?? 1
+        state.writer = moonraft_open(Self.path(directory, number), O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW, 0o600)
+        guard state.writer >= 0 else { return Self.reason("open") }
+        // A batch that failed may have left bytes behind.
+        guard ftruncate(state.writer, off_t(isNew ? 0 : last?.size ?? 0)) == 0 else { return Self.reason("truncate") }
+        if isNew {
+            state.segments.append(Segment(number: number, size: 0))
+            let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            if folder >= 0 {
+                fsync(folder)
+                close(folder)
+            }
+        }
+        return nil
+    }
+
+    private static func write(_ lines: UnsafeRawBufferPointer, to descriptor: Int32) -> String? {
+        var offset = 0
+        while offset < lines.count {
+            let count = Glibc.write(descriptor, lines.baseAddress.map { $0 + offset }, lines.count - offset)
+            if count < 0 && errno == EINTR { continue }
+            guard count > 0 else { return reason("write") }
+            offset += count
+        }
+        return fdatasync(descriptor) == 0 ? nil : reason("fdatasync")
+    }
+
+    // MARK: - Reading
+
+    func first(_ count: Int, bytes: Int) throws(SinkError) -> Parcel? {
+        let (parcel, problem) = state.withLock { state -> (Parcel?, String?) in
+            while let first = state.segments.first, state.offset >= first.size, state.segments.count > 1 {
+                unlink(Self.path(directory, first.number))
+                state.segments.removeFirst()
+                state.offset = 0
+                savePosition(&state, force: true)
+            }
+            guard let first = state.segments.first, state.offset < first.size else { return (nil, nil) }
+            if state.reader?.number != first.number {
+                if let old = state.reader { close(old.descriptor) }
+                let opened = moonraft_open(Self.path(directory, first.number), O_RDONLY | O_NOFOLLOW, 0)
+                state.reader = opened < 0 ? nil : (first.number, opened)
+            }
+            guard let reader = state.reader else { return (nil, Self.reason("open")) }
+            var wanted = min(first.size - state.offset, bytes)
+            while true {
+                var chunk = [UInt8](repeating: 0, count: wanted)
+                guard pread(reader.descriptor, &chunk, wanted, off_t(state.offset)) == wanted else {
+                    return (nil, Self.reason("read"))
+                }
+                var parcel = Parcel()
+                chunk.withUnsafeBytes { parcel.add($0[...], count, bytes) }
+                if parcel.count > 0 { return (parcel, nil) }
+                // The first line is longer than that.
+                if wanted == first.size - state.offset { return (nil, "a line has no end") }
+                wanted = min(first.size - state.offset, wanted * 2)
+            }
+        }
+        if let problem { throw SinkError("\(directory): \(problem)") }
+        return parcel
+    }
+
+    func drop(_ parcel: Parcel) -> Bool {
+        state.withLock { state in
+            state.offset += parcel.bytes.count
+            savePosition(&state, force: false)
+            return true
+        }
+    }
+
+    /// Lines in files belong to this member alone.
+    func clear() -> Int { 0 }
+
+    func save() { state.withLock { savePosition(&$0, force: true) } }
+
+    // MARK: - Files
+
+    private func savePosition(_ state: inout State, force: Bool) {
+        let now = time(nil)
+        guard force || now != state.saved, let first = state.segments.first else { return }
+        state.saved = now
+        let text = Array("\(first.number) \(state.offset)\n".utf8)
+        let path = "\(directory)/position"
+        let file = moonraft_open("\(path).tmp", O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0o600)
+        guard file >= 0 else { return }
+        let isWritten = Glibc.write(file, text, text.count) == text.count
+        close(file)
+        // Without a position, the receiver gets more lines again.
+        if isWritten { rename("\(path).tmp", path) }
+    }
+
+    private static func readPosition(_ directory: String) -> (number: Int, offset: Int) {
+        var text: [UInt8] = []
+        try? read("\(directory)/position", from: 0) { if text.count < 64 { text += $0.prefix(64) } }
+        let numbers = String(decoding: text, as: UTF8.self).split(whereSeparator: \.isWhitespace).map { Int($0) ?? 0 }
+        return numbers.count == 2 && numbers[1] >= 0 ? (numbers[0], numbers[1]) : (0, 0)
+    }
+
+    private static func path(_ directory: String, _ number: Int) -> String { "\(directory)/\(number).lines" }
+
+    private static func reason(_ what: String) -> String { "\(what): \(String(cString: strerror(errno)))" }
+
+    private static func makeFolders(_ directory: String) throws(SinkError) {
+        var path = ""
+        for part in directory.split(separator: "/", omittingEmptySubsequences: false) {
+            path += part
+            if !path.isEmpty && mkdir(path, 0o700) != 0 && errno != EEXIST && errno != EROFS && errno != EACCES {
+                throw SinkError("\(path): \(reason("mkdir"))")
+            }
+            path += "/"
+        }
+    }
+
+    /// The numbers of the files, sorted.
+    private static func numbers(in directory: String) throws(SinkError) -> [Int] {
+        guard let stream = opendir(directory) else { throw SinkError("\(directory): \(reason("open"))") }
+        defer { closedir(stream) }
+        var numbers: [Int] = []
+        while let entry = readdir(stream) {
+            let name = withUnsafePointer(to: &entry.pointee.d_name) { pointer in
+                pointer.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+            }
+            if name.hasSuffix(".lines"), let number = Int(name.dropLast(6)), number > 0 { numbers.append(number) }
+        }
+        return numbers.sorted()
+    }
+
+    /// Cuts an incomplete last line, and returns the size.
+    private static func wholeLines(_ path: String) throws(SinkError) -> Int {
+        var size = 0
+        var end = 0
+        try read(path, from: 0) { chunk in
+            if let newline = chunk.lastIndex(of: 0x0A) { end = size + (newline - chunk.startIndex) + 1 }
+            size += chunk.count
+        }
+        if end < size, truncate(path, off_t(end)) != 0 { throw SinkError("\(path): \(reason("truncate"))") }
+        return end
+    }
+
+    private static func read(_ path: String, from start: Int, _ body: (ArraySlice<UInt8>) -> Void) throws(SinkError) {
+        let file = moonraft_open(path, O_RDONLY | O_NOFOLLOW, 0)
+        guard file >= 0 else { throw SinkError("\(path): \(reason("open"))") }
+        defer { close(file) }
+        var offset = start
+        var chunk = [UInt8](repeating: 0, count: 256 << 10)
+        while true {
+            let count = pread(file, &chunk, chunk.count, off_t(offset))
+            if count < 0 && errno == EINTR { continue }
+            guard count >= 0 else { throw SinkError("\(path): \(reason("read"))") }
+            if count == 0 { return }
+            body(chunk[..<count])
+            offset += count
+        }
+    }
+}

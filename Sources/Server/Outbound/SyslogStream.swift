@@ -1,0 +1,139 @@
+import NIOCore
+import Plugins
+
+/// Sends messages to a syslog server over TCP, with octet counting (RFC 6587) and perhaps TLS (RFC 5425). Confined to
+/// its event loop.
+///
+/// The server confirms nothing. A message counts as received when the other side's system has acknowledged its bytes.
+///
+/// Unchecked: it is Sendable only so that closures can carry it to that loop.
+final class SyslogStream: Carrier, @unchecked Sendable {
+    /// How often the system is asked whether the bytes have arrived.
+    private static let checkInterval = TimeAmount.milliseconds(5)
+
+    private let dialer: Dialer
+    private let host: String
+    private let port: Int
+    private let isSecure: Bool
+    private var connection: SyslogConnection?
+    private var work: (number: Int, count: Int, timer: Scheduled<Void>, done: (ParcelOutcome) -> Void)?
+    private var number = 0
+
+    init(_ host: String, _ port: Int, isSecure: Bool, _ dialer: Dialer) {
+        (self.host, self.port, self.isSecure, self.dialer) = (host, port, isSecure, dialer)
+    }
+
+    func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void) {
+        number += 1
+        let number = number
+        let timer = dialer.loop.scheduleTask(in: dialer.timeout) { [self] in
+            fail(number, "the server takes no messages")
+        }
+        work = (number, parcel.count, timer, done)
+        var frames = ByteBuffer()
+        frames.reserveCapacity(parcel.bytes.count + parcel.count * 6)
+        parcel.forEach { line in
+            frames.writeString("\(line.count) ")
+            frames.writeBytes(line)
+        }
+        if let connection, connection.isOpen { return write(frames, to: connection, number) }
+        let connection = SyslogConnection()
+        connection.closed = { [self] reason in fail(self.number, reason) }
+        dialer.connect(host, port, isSecure: isSecure) { [connection] }.assumeIsolated().whenComplete { [self] result in
+            guard work?.number == number else { return connection.close() }
+            switch result {
+            case .success:
+                self.connection = connection
+                write(frames, to: connection, number)
+            case .failure(let error): fail(number, Dialer.reason(error))
+            }
+        }
+    }
+
+    func close() {
+        work?.timer.cancel()
+        work = nil
+        connection?.close()
+        connection = nil
+    }
+
+    private func write(_ frames: ByteBuffer, to connection: SyslogConnection, _ number: Int) {
+        connection.write(frames) { [self] in confirm(number) }
+    }
+
+    /// Waits until the other side has acknowledged everything.
+    private func confirm(_ number: Int) {
+        guard work?.number == number, let connection else { return }
+        connection.countUnacknowledged { [self] count in
+            guard work?.number == number else { return }
+            guard count == 0 else {
+                dialer.loop.scheduleTask(in: Self.checkInterval) { [self] in confirm(number) }
+                return
+            }
+            finish(.received(work?.count ?? 0))
+        }
+    }
+
+    private func fail(_ number: Int, _ reason: String) {
+        connection?.close()
+        connection = nil
+        if work?.number == number { finish(.failed(reason, after: nil)) }
+    }
+
+    private func finish(_ outcome: ParcelOutcome) {
+        let work = work
+        self.work = nil
+        work?.timer.cancel()
+        work?.done(outcome)
+    }
+}
+
+/// The end of the pipeline to a syslog server. Confined to its event loop; Sendable as above.
+final class SyslogConnection: ChannelInboundHandler, @unchecked Sendable {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    private var context: ChannelHandlerContext?
+    private var problem: String?
+    private(set) var isOpen = true
+    var closed: ((String) -> Void)?
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    func write(_ bytes: ByteBuffer, _ done: @escaping () -> Void) {
+        guard let context else { return }
+        context.writeAndFlush(wrapOutboundOut(bytes)).assumeIsolated().whenSuccess(done)
+    }
+
+    func countUnacknowledged(_ done: @escaping (Int) -> Void) {
+        #if os(Linux)
+            if let provider = context?.channel as? any SocketOptionProvider {
+                provider.getTCPInfo().assumeIsolated().whenSuccess { done(Int($0.tcpi_unacked)) }
+                return
+            }
+        #endif
+        done(0)
+    }
+
+    func close() {
+        isOpen = false
+        closed = nil
+        context?.close(promise: nil)
+    }
+
+    /// Servers send nothing.
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {}
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        problem = Dialer.reason(error)
+        context.close(promise: nil)
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        isOpen = false
+        let closed = closed
+        self.closed = nil
+        closed?(problem ?? "the server closed the connection")
+    }
+}

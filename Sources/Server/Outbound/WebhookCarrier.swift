@@ -1,0 +1,122 @@
+import Cryptography
+import NIOCore
+import NIOHTTP1
+import Plugins
+
+/// Sends parcels to a webhook, over one connection that stays open. Confined to its event loop.
+///
+/// Unchecked: it is Sendable only so that closures can carry it to that loop.
+final class WebhookCarrier: Carrier, @unchecked Sendable {
+    private static let mostRedirects = 5
+
+    private let dialer: Dialer
+    private let target: WebhookTarget
+    private let key: HMACKey?
+    private var connection: (exchange: HTTPExchange, url: SinkURL)?
+    /// Where the receiver wants its requests.
+    private var url: SinkURL
+    /// The request that is underway.
+    private var work: Work?
+
+    private struct Work {
+        let request: WebhookRequest
+        let count: Int
+        let timer: Scheduled<Void>
+        let done: (ParcelOutcome) -> Void
+        var redirects = 0
+        /// Tells late events of an earlier request.
+        let number: Int
+    }
+    private var number = 0
+
+    init(_ target: WebhookTarget, _ dialer: Dialer) {
+        self.target = target
+        self.dialer = dialer
+        key = WebhookRequest.key(target.signingKey)
+        url = target.url
+    }
+
+    func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void) {
+        number += 1
+        let number = number
+        let seconds = target.delivery.timeout
+        let timer = dialer.loop.scheduleTask(in: dialer.timeout) { [self] in
+            guard work?.number == number else { return }
+            disconnect()
+            finish(.failed("no answer within \(seconds) s", after: nil))
+        }
+        work = Work(
+            request: WebhookRequest(parcel, target, key), count: parcel.count, timer: timer, done: done, number: number)
+        attempt()
+    }
+
+    func close() {
+        work?.timer.cancel()
+        work = nil
+        disconnect()
+    }
+
+    private func disconnect() {
+        connection?.exchange.close()
+        connection = nil
+    }
+
+    private func attempt() {
+        guard let number = work?.number else { return }
+        if let connection, connection.url.origin == url.origin, connection.exchange.isFree {
+            return exchange(connection.exchange)
+        }
+        disconnect()
+        let url = url
+        let exchange = HTTPExchange(AnswerLimit())
+        let connected = dialer.connect(url.host, url.port, isSecure: url.isSecure) { HTTPExchange.handlers(exchange) }
+        connected.assumeIsolated().whenComplete { [self] result in
+            guard work?.number == number else { return exchange.close() }
+            switch result {
+            case .success:
+                connection = (exchange, url)
+                self.exchange(exchange)
+            case .failure(let error): finish(.failed(Dialer.reason(error), after: nil))
+            }
+        }
+    }
+
+    private func exchange(_ exchange: HTTPExchange) {
+        guard let work else { return }
+        let wasUsed = exchange.isUsed
+        let head = work.request.head(to: url, seconds: Int(PluginClock.system.now()))
+        exchange.send(head, work.request.body) { [self] result in
+            guard self.work?.number == work.number else { return }
+            switch result {
+            case .answer(let head): judge(head)
+            case .lost(let reason, let isSilent):
+                connection = nil
+                // The receiver may close an idle connection at any time. That is no failure of this request.
+                if isSilent && wasUsed { attempt() } else { finish(.failed(reason, after: nil)) }
+            }
+        }
+    }
+
+    private func judge(_ head: HTTPResponseHead) {
+        guard let work else { return }
+        switch WebhookVerdict(head, from: url, of: work.count) {
+        case .final(let outcome): finish(outcome)
+        case .redirect(let next):
+            self.work?.redirects += 1
+            guard work.redirects < Self.mostRedirects else {
+                return finish(.failed("more than \(Self.mostRedirects) redirects", after: nil))
+            }
+            url = next
+            attempt()
+        }
+    }
+
+    private func finish(_ outcome: ParcelOutcome) {
+        guard let work else { return }
+        self.work = nil
+        work.timer.cancel()
+        // Start again at the configured address, because the redirect may be the problem.
+        if case .failed = outcome { url = target.url }
+        work.done(outcome)
+    }
+}

@@ -1,0 +1,180 @@
+// Updates metrics from audit records without Lua code for each record. `metric:from_records` adds a rule in `init`
+// (docs/plugin-api.md 6).
+
+/// How one metric is computed from records.
+struct RecordRule: Sendable {
+    enum Label: String {
+        case prefix, kind, result, rpc, stage
+    }
+
+    enum Value: String {
+        /// One for each operation.
+        case operations
+        /// Bytes of keys and values of puts that succeeded.
+        case writtenBytes = "written_bytes"
+        /// Time of the request, once for each series that it has operations in.
+        case seconds
+    }
+
+    let metric: Int
+    let update: MetricRegistry.Update
+    let value: Value
+    let labels: [Label]
+    /// Index of the list of prefixes. The label is the longest one that contains all keys of the operation.
+    fileprivate(set) var list = 0
+    let except: RPCSet
+    /// Places of series by the code of their labels. At most the metric's `max_series`.
+    fileprivate var places: [UInt64: Int] = [:]
+    /// The last code and its place. Most records are like the one before.
+    fileprivate var last: (code: UInt64, place: Int) = (.max, 0)
+
+    init(metric: Int, update: MetricRegistry.Update, value: Value, labels: [Label], except: RPCSet) {
+        self.metric = metric
+        self.update = update
+        self.value = value
+        self.labels = labels
+        self.except = except
+    }
+}
+
+/// Counts records by the rules of one plugin. Each thread that counts has a copy of its own.
+package struct RecordCounter: Sendable {
+    static let maximumRules = 16
+    static let maximumPrefixes = 128
+    /// The label if no prefix contains the operation.
+    private static let other = Array("other".utf8)
+
+    private var rules: [RecordRule] = []
+    /// Changes that ``flush(into:)`` has not passed on yet.
+    private var pending: [MetricRegistry.Change] = []
+
+    package init() {}
+
+    var isEmpty: Bool { rules.isEmpty }
+    var isFull: Bool { rules.count >= Self.maximumRules }
+    /// Lists of prefixes, longest first. Rules with the same prefixes share a list.
+    private var lists: [[[UInt8]]] = []
+    /// By list: index of the prefix that contains the current operation, or the length of the list.
+    private var found: [Int] = []
+    /// Series in which the time of the current record was counted.
+    private var timed: [UInt64] = []
+
+    /// Adds a rule. Rules with the same prefixes share a list.
+    mutating func add(_ rule: RecordRule, prefixes: [[UInt8]]) {
+        let prefixes = prefixes.sorted { $0.count > $1.count }
+        var rule = rule
+        rule.list = lists.firstIndex(of: prefixes) ?? lists.count
+        if rule.list == lists.count {
+            lists.append(prefixes)
+            found.append(0)
+        }
+        rules.append(rule)
+    }
+
+    /// Passes on all changes since the last time, with one lock.
+    mutating func flush(into registry: MetricRegistry) {
+        if pending.isEmpty { return }
+        registry.apply(pending)
+        pending.removeAll(keepingCapacity: true)
+    }
+
+    /// Counts a record. ``flush(into:)`` makes the result visible.
+    ///
+    /// - Returns: the work done, in comparisons and updates.
+    mutating func count(_ entry: AuditEntry, into registry: MetricRegistry) -> Int {
+        let ops = entry.record.request.ops.count
+        timed.removeAll(keepingCapacity: true)
+        var work = 0
+        for i in 0..<ops {
+            for list in lists.indices {
+                found[list] = Self.place(entry.record.request.ops, i, lists[list])
+                work += found[list] + 1
+            }
+            for rule in rules.indices where !rules[rule].except.contains(entry.record.request.rpc) {
+                apply(rule, entry, i, isOnly: ops == 1, registry)
+                work += 1
+            }
+        }
+        return work
+    }
+
+    private static func place(_ ops: [PluginOp], _ i: Int, _ prefixes: [[UInt8]]) -> Int {
+        ops.withUnsafeBufferPointer { ops in
+            var place = 0
+            while place < prefixes.count && !KeyMatch.within(ops[i].key, ops[i].rangeEnd, prefixes[place]) {
+                place += 1
+            }
+            return place
+        }
+    }
+
+    /// Applies one rule to one operation.
+    private mutating func apply(_ rule: Int, _ entry: AuditEntry, _ i: Int, isOnly: Bool, _ registry: MetricRegistry) {
+        let isOK = entry.record.code == 0
+        let value: Double
+        switch rules[rule].value {
+        case .operations: value = 1
+        case .writtenBytes:
+            guard isOK, entry.record.request.ops[i].kind == .put else { return }
+            value = Double(entry.record.request.ops[i].key.count + entry.record.request.ops[i].value.count)
+        case .seconds: value = Double(entry.record.totalMicroseconds) / 1e6
+        }
+        // One byte for each label. Equal codes mean the same series.
+        var code: UInt64 = 0
+        for label in rules[rule].labels {
+            let part: Int
+            switch label {
+            case .prefix: part = found[rules[rule].list]
+            case .kind: part = Int(entry.record.request.ops[i].kind.rawValue)
+            case .result: part = isOK ? 0 : entry.record.isAllowed ? 1 : 2
+            case .rpc: part = Int(entry.record.request.rpc.rawValue)
+            case .stage: part = entry.record.stage == .decided ? 0 : 1
+            }
+            code = code << 8 | UInt64(part)
+        }
+        if rules[rule].value == .seconds && !isOnly {
+            // The highest byte is the rule. It is free, because there are fewer than eight kinds of labels.
+            let mark = code ^ UInt64(rule) << 56
+            if timed.contains(mark) { return }
+            timed.append(mark)
+        }
+        if rules[rule].last.code == code { return note(rule, value, at: rules[rule].last.place) }
+        if let place = rules[rule].places[code] {
+            rules[rule].last = (code, place)
+            return note(rule, value, at: place)
+        }
+        let key = key(entry, i, rule)
+        if let place = registry.place(rules[rule].metric, key: key) {
+            rules[rule].places[code] = place
+            note(rule, value, at: place)
+        } else {
+            registry.update(rules[rule].metric, rules[rule].update, value, key: key)
+        }
+    }
+
+    private mutating func note(_ rule: Int, _ value: Double, at place: Int) {
+        pending.append(
+            MetricRegistry.Change(metric: rules[rule].metric, place: place, update: rules[rule].update, value: value))
+    }
+
+    /// The key of the series in the ``MetricRegistry``.
+    private func key(_ entry: AuditEntry, _ i: Int, _ rule: Int) -> [UInt8] {
+        var key: [UInt8] = []
+        for label in rules[rule].labels {
+            switch label {
+            case .prefix:
+                let list = lists[rules[rule].list]
+                let place = found[rules[rule].list]
+                let text = place < list.count ? list[place] : Self.other
+                // Labels are UTF-8; 0xff separates them in the key.
+                key += String(decoding: text.prefix(MetricRegistry.maximumLabelBytes), as: UTF8.self).utf8
+            case .kind: key += "\(entry.record.request.ops[i].kind.name)".utf8
+            case .result: key += (entry.record.code == 0 ? "ok" : entry.record.isAllowed ? "failed" : "denied").utf8
+            case .rpc: key += "\(entry.record.request.rpc.name)".utf8
+            case .stage: key += entry.record.stage.rawValue.utf8
+            }
+            key.append(0xFF)
+        }
+        return key
+    }
+}

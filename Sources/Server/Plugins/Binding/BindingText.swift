@@ -1,0 +1,62 @@
+import Configuration
+
+/// Texts with `[[plugin]]` tables and nothing else. A set of plugins keeps them as the operator wrote them.
+package enum BindingText {
+    /// A table with its lines.
+    package struct Table: Sendable {
+        package let binding: PluginBinding
+        package let text: String
+    }
+
+    /// Splits a text into its tables.
+    ///
+    /// - Throws: the place of the first error, a repeated id or another setting included.
+    package static func tables(_ text: String, file: String) throws(ConfigurationError) -> [Table] {
+        let root = try TOMLDocument.parse(text: text, file: file)
+        if let other = root.keys.first(where: { $0 != "plugin" }) {
+            throw ConfigurationError(
+                location: root.keyLocation(other) ?? root.location,
+                message: "\(other): only [[plugin]] tables can be here")
+        }
+        let bindings = try PluginBinding.parse((root["plugin"]?.array ?? []).compactMap(\.table))
+        let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
+        var starts = bindings.map { min(max(0, $0.location.line - 1), lines.count) }
+        starts.append(lines.count)
+        var tables: [Table] = []
+        for (index, binding) in bindings.enumerated() {
+            var own = lines[starts[index]..<max(starts[index], starts[index + 1])]
+            guard own.first?.contains("[[") == true else {
+                throw ConfigurationError(location: binding.location, message: "plugin: write it as a [[plugin]] table")
+            }
+            while own.last?.allSatisfy(\.isWhitespace) == true { own.removeLast() }
+            tables.append(Table(binding: binding, text: own.joined(separator: "\n") + "\n"))
+        }
+        return tables
+    }
+
+    /// The bindings after new packages were pushed.
+    ///
+    /// - Parameters:
+    ///   - base: the bindings of the set on which the new one builds.
+    ///   - changes: tables that replace those with the same id, or are added.
+    ///   - packages: names of the new packages with the priorities in their manifests. One without a table gets the
+    ///     simplest one. It comes after the others if one of them may have the same order.
+    package static func merge(
+        _ base: [Table], changes: [Table], packages: [(name: String, priority: Int)]
+    ) -> String {
+        var merged = base.map { old in changes.first { $0.binding.id == old.binding.id } ?? old }
+        merged += changes.filter { change in !base.contains { $0.binding.id == change.binding.id } }
+        var texts = merged.map(\.text)
+        var orders = merged.map { table in
+            table.binding.order ?? packages.first { $0.name == table.binding.name }?.priority
+                ?? PluginManifest.defaultPriority
+        }
+        for package in packages where !merged.contains(where: { $0.binding.name == package.name }) {
+            let isTaken = orders.contains(package.priority)
+            let order = isTaken ? (orders.max() ?? 0) + 10 : package.priority
+            orders.append(order)
+            texts.append("[[plugin]]\nname = \"\(package.name)\"\n" + (isTaken ? "order = \(order)\n" : ""))
+        }
+        return texts.joined(separator: "\n")
+    }
+}

@@ -1,0 +1,118 @@
+import Synchronization
+import Text
+
+/// Counts for `limit.take`: how often something happened in this second, here and at the other members.
+///
+/// Members tell each other once a second how much they have let pass. A member lets pass what the others have left of
+/// the limit, but always its own part. So a client can use the whole limit at any member. When it moves, or begins at
+/// several members at once, more can pass for the two seconds until all of them know.
+package final class PluginRates: Sendable {
+    /// Most keys. All further ones count as one.
+    package static let maximumKeys = 8192
+    /// The busiest keys are told to the others, at most so many.
+    static let maximumTold = 128
+    /// Seconds after which a silent member counts as idle.
+    static let memory = 3.0
+
+    private struct Count {
+        /// Seconds since 1970.
+        var second: Int64
+        var taken: Int64 = 0
+        /// The same in the second before.
+        var before: Int64 = 0
+
+        mutating func move(to now: Int64) {
+            if second == now { return }
+            before = second == now - 1 ? taken : 0
+            (second, taken) = (now, 0)
+        }
+    }
+
+    private struct State {
+        var counts: [[UInt8]: Count] = [:]
+        /// What other members have told, and when, in monotonic seconds.
+        var others: [UInt64: (time: Double, taken: [[UInt8]: Int64])] = [:]
+        var members = 1
+        var told: [String] = []
+    }
+
+    private let state = Mutex(State())
+    private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
+
+    package init() {}
+
+    // MARK: - Limits
+
+    /// Counts one event, unless there were too many in this second.
+    ///
+    /// - Parameters:
+    ///   - limit: most events in a second, in the whole cluster.
+    ///   - members: members that share the limit; nil for those of the cluster.
+    /// - Returns: whether the event is within the limit.
+    func take(_ key: [UInt8], limit: Int64, members: Int64? = nil, _ clock: PluginClock) -> Bool {
+        let second = Int64(clock.now())
+        return state.withLock { state in
+            let key = state.counts[key] != nil || state.counts.count < Self.maximumKeys ? key : []
+            var count = state.counts[key] ?? Count(second: second)
+            count.move(to: second)
+            var elsewhere: Int64 = 0
+            if !state.others.isEmpty {
+                let now = clock.monotonic()
+                for report in state.others.values where now - report.time < Self.memory {
+                    elsewhere += report.taken[key] ?? 0
+                }
+            }
+            let part = limit / max(1, members ?? Int64(state.members))
+            let isWithin = count.taken < max(1, part, limit - elsewhere)
+            if isWithin { count.taken += 1 }
+            state.counts[key] = count
+            return isWithin
+        }
+    }
+
+    // MARK: - Other members
+
+    package func setMembers(_ count: Int) { state.withLock { $0.members = max(1, count) } }
+
+    /// Sets how lines reach the other members.
+    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
+
+    /// Takes the lines of another member: `COUNT KEY`, with the key in hexadecimal.
+    package func received(_ lines: [String], from member: UInt64, _ clock: PluginClock = .system) {
+        var taken: [[UInt8]: Int64] = [:]
+        for line in lines.prefix(Self.maximumTold) {
+            let parts = line.split(separator: " ")
+            guard parts.count == 2, let count = Int64(parts[0]), count > 0, let key = Self.bytes(parts[1]) else {
+                continue
+            }
+            taken[key] = count
+        }
+        state.withLock { state in
+            if taken.isEmpty { state.others[member] = nil } else { state.others[member] = (clock.monotonic(), taken) }
+        }
+    }
+
+    private static func bytes(_ digits: Substring) -> [UInt8]? {
+        let values = digits.utf8.compactMap(Hex.value)
+        guard values.count == digits.utf8.count, values.count.isMultiple(of: 2) else { return nil }
+        return stride(from: 0, to: values.count, by: 2).map { values[$0] << 4 | values[$0 + 1] }
+    }
+
+    /// Forgets old counts, and tells the others about the last second. Call it once a second.
+    package func share(_ clock: PluginClock = .system) {
+        let now = Int64(clock.now())
+        let lines = state.withLock { state -> [String]? in
+            if state.counts.isEmpty && state.told.isEmpty { return nil }
+            state.counts = state.counts.filter { $0.value.second >= now - 1 }
+            guard state.members > 1 else { return nil }
+            let last = state.counts.map { ($0.key, $0.value.second == now ? $0.value.before : $0.value.taken) }
+            let lines = last.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }.prefix(Self.maximumTold)
+                .map { "\($0.1) \(Hex.encode($0.0))" }
+            // Equal counts are told again, because old ones are forgotten.
+            if lines.isEmpty && state.told.isEmpty { return nil }
+            state.told = lines
+            return lines
+        }
+        if let lines { sender.withLock { $0 }?(lines) }
+    }
+}

@@ -1,0 +1,54 @@
+import Configuration
+
+/// The set of plugins that all members of the cluster share, as one member has received it.
+package struct SharedBindings: Sendable {
+    /// The activation that puts the set in force.
+    package let activation: UInt64
+    /// The number of the set; 0 for the one without plugins.
+    package let set: UInt64
+    package let bindings: [PluginBinding]
+    /// By name.
+    package let packages: [String: PluginPackage]
+
+    /// - Parameter text: `[[plugin]]` tables.
+    /// - Throws: the first error in the text, or a binding without its package.
+    package init(activation: UInt64, set: UInt64, text: String, packages: [PluginPackage]) throws(PluginError) {
+        self.activation = activation
+        self.set = set
+        do {
+            bindings = try BindingText.tables(text, file: "bindings (set \(set))").map { table in
+                var binding = table.binding
+                binding.isShared = true
+                return binding
+            }
+        } catch {
+            throw PluginError(error)
+        }
+        var byName: [String: PluginPackage] = [:]
+        for package in packages { byName[package.name] = package }
+        self.packages = byName
+        for binding in bindings {
+            if byName[binding.name] == nil {
+                throw PluginError(
+                    location: binding.table["name"]?.location ?? binding.location,
+                    message: "plugin.name: the set has no package \"\(binding.name)\"")
+            }
+            if let place = binding.table["path"]?.location {
+                throw PluginError(
+                    location: place, message: "plugin.path: the packages of a set are in the cluster")
+            }
+        }
+    }
+
+    /// The bindings after those of the member's own configuration.
+    func joined(to own: [PluginBinding]) throws(PluginError) -> [PluginBinding] {
+        for binding in bindings {
+            if let other = own.first(where: { $0.id == binding.id }) {
+                throw PluginError(
+                    location: binding.location,
+                    message: "plugin.id: this member binds \"\(binding.id)\" itself, at \(other.location)")
+            }
+        }
+        return own + bindings
+    }
+}

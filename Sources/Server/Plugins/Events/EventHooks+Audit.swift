@@ -1,0 +1,152 @@
+import CLua
+import Configuration
+
+extension EventHooks {
+    /// Whether every required plugin has written a record.
+    package enum AuditOutcome: Sendable, Equatable {
+        case written
+        /// A required record was not written. In the stage *decided*, refuse the request with FailedPrecondition and
+        /// this text. In *completed*, count a gap.
+        case failed(text: String)
+    }
+
+    /// The result for one record so far. ``flushAudit()`` tells whether it was written.
+    package struct AuditReceipt: Sendable {
+        /// The required plugins that received it, one bit each, and those of them that did not write it.
+        fileprivate var takers: UInt64 = 0
+        fileprivate var refusers: UInt64 = 0
+        fileprivate var problem: String?
+        /// No plugin requires the record, so the outcome is always `written`.
+        package var isOptional: Bool { takers == 0 }
+    }
+
+    /// Required plugins whose sink failed, with the text for waiting requests.
+    package struct AuditFlush: Sendable {
+        fileprivate let rule: NodeConfiguration.Plugins.AuditRule
+        fileprivate var failures: [(taker: UInt64, text: String)] = []
+
+        fileprivate init(_ rule: NodeConfiguration.Plugins.AuditRule) { self.rule = rule }
+
+        package func outcome(_ receipt: AuditReceipt) -> AuditOutcome {
+            let failed = failures.reduce(receipt.refusers) { $0 | $1.taker } & receipt.takers
+            if failed == 0 || (rule == .any && failed != receipt.takers) { return .written }
+            let failure = failures.last { $0.taker & receipt.takers != 0 }
+            return .failed(text: failure?.text ?? receipt.problem ?? "the audit record cannot be written")
+        }
+    }
+
+    /// Runs the `audit` hooks on a record.
+    ///
+    /// - Parameter isSeen: whether a ``RecordScribe`` has seen the record.
+    package func audit(_ entry: AuditEntry, isSeen: Bool = false) -> AuditReceipt {
+        var receipt = AuditReceipt()
+        var isShown = false
+        scope.record = entry
+        for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].filter.wants(entry) {
+            let problem: String?
+            if auditors[a].vm.leavesRecords {
+                problem = take(entry, auditors[a])
+            } else {
+                // All hooks read the record through the same view, and none of them can change it.
+                if !isShown {
+                    show(entry)
+                    isShown = true
+                }
+                problem = auditOne(auditors[a].plugin, auditors[a].vm)
+            }
+            guard auditors[a].isRequired else { continue }
+            receipt.takers |= 1 << UInt64(a)
+            if let problem {
+                receipt.refusers |= 1 << UInt64(a)
+                receipt.problem = "plugin \(auditors[a].plugin.id): \(problem)"
+            }
+        }
+        scope.record = nil
+        // The entry is reused, so release its memory.
+        if isShown { scope.request.ops = [] }
+        return receipt
+    }
+
+    /// Takes lines that event loops have made of records for which no request waits.
+    package func write(_ lines: AuditLines) {
+        for part in lines.parts {
+            // A plugin that was removed in the meantime has closed its file.
+            guard let auditor = auditors.first(where: { $0.plugin.id == part.plugin }) else { continue }
+            do {
+                if let problem = try auditor.vm.write(part) { _ = refused(auditor.plugin, auditor.vm, problem) }
+            } catch {
+                auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.text)])
+            }
+        }
+    }
+
+    /// Writes the lines of all hook calls since the last flush.
+    package func flushAudit() -> AuditFlush {
+        var flush = AuditFlush(set.environment.auditRule)
+        for a in auditors.indices {
+            auditors[a].vm.countRecords()
+            do {
+                try auditors[a].vm.functions.sinks.flush()
+            } catch {
+                auditors[a].plugin.logBounded(.error, "audit sink failed", [("error", error.message)])
+                guard auditors[a].isRequired else { continue }
+                let text = "plugin \(auditors[a].plugin.id): the audit record cannot be written"
+                flush.failures.append((1 << UInt64(a), text))
+            }
+        }
+        return flush
+    }
+
+    /// Runs the hooks for a batch of records and flushes. The outcomes are in the order of `records`.
+    package func audit(_ records: [AuditEntry]) -> [AuditOutcome] {
+        let receipts = records.map { audit($0) }
+        let flush = flushAudit()
+        return receipts.map(flush.outcome)
+    }
+
+    private func show(_ entry: AuditEntry) {
+        scope.request = entry.record.request
+        scope.show(entry.record.identity)
+        let prefix = set.environment.idPrefix
+        scope.setText(MOONRAFT_TEXT_ID, prefix.isEmpty ? entry.record.id : prefix + entry.record.id)
+        scope.setText(MOONRAFT_TEXT_STAGE, entry.record.stage.rawValue)
+        if !entry.record.message.isEmpty { scope.setText(MOONRAFT_TEXT_MESSAGE, entry.record.message) }
+        scope.set(MOONRAFT_INT_TIME_MICROSECONDS, entry.record.microseconds)
+        scope.set(MOONRAFT_INT_CODE, Int64(entry.record.code))
+        scope.set(MOONRAFT_INT_ALLOWED, entry.record.isAllowed ? 1 : 0)
+        scope.set(MOONRAFT_INT_RESULT_REVISION, entry.record.resultRevision)
+        scope.set(MOONRAFT_INT_TERM, Int64(clamping: entry.record.term))
+        scope.set(MOONRAFT_INT_INDEX, Int64(clamping: entry.record.index))
+        scope.set(MOONRAFT_INT_HOOKS, entry.record.hooksMicroseconds)
+        scope.set(MOONRAFT_INT_RAFT, entry.record.raftMicroseconds)
+        scope.set(MOONRAFT_INT_TOTAL, entry.record.totalMicroseconds)
+    }
+
+    private static let notWritten = "the audit record cannot be written"
+
+    /// Returns why the record was not written, or nil.
+    private func auditOne(_ plugin: LoadedPlugin, _ vm: PluginVM) -> String? {
+        do {
+            guard case .refused = try vm.call(.audit, MOONRAFT_HANDLE_REC) else { return nil }
+            return refused(plugin, vm, vm.refusalText.isEmpty ? "not written" : scope.withoutValues(vm.refusalText))
+        } catch {
+            return Self.notWritten
+        }
+    }
+
+    /// The same for a plugin that leaves its records to the node.
+    private func take(_ entry: AuditEntry, _ auditor: Auditor) -> String? {
+        do {
+            return try auditor.vm.take(entry).map { refused(auditor.plugin, auditor.vm, $0) }
+        } catch {
+            auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.text)])
+            return Self.notWritten
+        }
+    }
+
+    private func refused(_ plugin: LoadedPlugin, _ vm: PluginVM, _ text: String) -> String {
+        vm.counters.denied(.audit)
+        plugin.logBounded(.error, "audit record not written", [("error", text)])
+        return Self.notWritten
+    }
+}

@@ -1,0 +1,213 @@
+import CLua
+
+/// The result of a `health` hook.
+package struct PluginHealth: Sendable, Equatable {
+    package let id: String
+    package let isHealthy: Bool
+    /// If a critical plugin is not healthy, the node is not ready.
+    package let isCritical: Bool
+    package let text: String
+}
+
+/// Runs the hooks that no request waits for, except required audit records: audit, events, metrics, health. Each
+/// binding with such a hook has one VM. Confined to its owner's thread, which may block on files.
+package final class EventHooks {
+    package let set: PluginSet
+    let scope: HookScope
+    private let vms: [PluginVM?]
+    /// The plugins with an `audit` hook, in the order in which they run.
+    let auditors: [Auditor]
+
+    struct Auditor {
+        let plugin: LoadedPlugin
+        let vm: PluginVM
+        /// Whether a request is refused if this plugin cannot write its record.
+        let isRequired: Bool
+        /// Whether event loops write its records.
+        let isRelieved: Bool
+        let filter: AuditFilter
+
+        init(_ plugin: LoadedPlugin, _ vm: PluginVM) {
+            self.plugin = plugin
+            self.vm = vm
+            isRequired = plugin.needsRecord
+            isRelieved = plugin.recordPlan != nil
+            filter = AuditFilter(plugin)
+        }
+    }
+
+    /// Creates the VMs, which open their sinks. A file has only one sink, so call ``shutdown()`` on an old object
+    /// first.
+    ///
+    /// - Parameter onSinkRoom: called on any thread when a full sink has room again, see ``deliveries(_:)``.
+    /// - Throws: the first plugin whose VM cannot be created, for example because its sink cannot be opened.
+    package init(
+        _ set: PluginSet, storeView: (any PluginStoreView)? = nil, onSinkRoom: (@Sendable () -> Void)? = nil
+    ) throws(PluginError) {
+        self.set = set
+        let scope = HookScope(environment: set.environment, storeView: storeView, onSinkRoom: onSinkRoom)
+        self.scope = scope
+        var vms: [PluginVM?] = []
+        for plugin in set.plugins {
+            guard !plugin.hooks.isDisjoint(with: [.audit, .onEvent, .metricsCollect, .health]) else {
+                vms.append(nil)
+                continue
+            }
+            let vm = PluginVM(plugin, role: .events, scope: scope)
+            do {
+                try vm.build()
+            } catch {
+                throw PluginError(
+                    location: plugin.binding.location, message: "plugin \"\(plugin.id)\" does not start: \(error.text)")
+            }
+            vms.append(vm)
+        }
+        self.vms = vms
+        auditors = set.chain(.audit).compactMap { index in
+            vms[index].map { Auditor(set.plugins[index], $0) }
+        }
+        precondition(auditors.count <= UInt64.bitWidth, "\(auditors.count) plugins with an audit hook")
+    }
+
+    // MARK: - Events
+
+    /// The plugins with an `on_event` hook, in order: index in the set and id of the binding. The caller keeps a
+    /// position for each.
+    package var subscribers: [(index: Int, id: String)] {
+        self.set.chain(.onEvent).map { (index: $0, id: set.plugins[$0].id) }
+    }
+
+    /// Whether a plugin wants an event of this key.
+    package func wants(_ key: UnsafeRawBufferPointer, _ index: Int) -> Bool {
+        let prefixes = set.plugins[index].prefixes
+        return prefixes.isEmpty || prefixes.contains { KeyMatch.hasPrefix(key, $0) }
+    }
+
+    /// Delivers a batch to one plugin, without the events of keys that its prefixes exclude.
+    package func deliver(_ batch: [HookEvent], to index: Int) -> FeedOutcome {
+        guard set.plugins.indices.contains(index), let vm = vms[index] else { return .taken(load: 0) }
+        let plugin = set.plugins[index]
+        let wanted = batch.filter { event in
+            event.keyValue?.key.withUnsafeBytes { wants($0, index) } ?? true
+        }
+        guard !wanted.isEmpty else { return .taken(load: 0) }
+        if vm.leavesChanges { return deliver(wanted, vm) }
+        scope.forgetIdentity()
+        scope.eventValues = wanted.compactMap { $0.keyValue?.value }
+        defer { scope.eventValues = [] }
+        do throws(PluginVM.Failure) {
+            let verdict = try vm.call(.onEvent, data: LuaEncoder.encode(.array(wanted.map(shown))))
+            if let problem = flush(vm) { return .refused(problem) }
+            if case .refused = verdict {
+                return .refused(vm.refusalText.isEmpty ? "refused" : scope.withoutValues(vm.refusalText))
+            }
+            return .taken(
+                load: max(
+                    Double(vm.lastInstructions) / Double(plugin.budget(.onEvent).instructions),
+                    Double(vm.lastNanoseconds) / Double(plugin.nanoseconds)))
+        } catch {
+            if let problem = flush(vm) { return .refused(problem) }
+            return error.isBuild ? .refused(error.text) : .failed(scope.withoutValues(error.text))
+        }
+    }
+
+    /// The same for a plugin that leaves its events to the node.
+    private func deliver(_ events: [HookEvent], _ vm: PluginVM) -> FeedOutcome {
+        do throws(PluginVM.Failure) {
+            try vm.build()
+            vm.counters.called(.onEvent, times: 1)
+            let problem = try vm.take(events) ?? flush(vm)
+            return problem.map { .refused($0) } ?? .taken(load: 0)
+        } catch {
+            _ = flush(vm)
+            return error.isBuild ? .refused(error.text) : .failed(error.text)
+        }
+    }
+
+    private func shown(_ event: HookEvent) -> LuaValue {
+        let secrets = set.environment.secrets
+        return event.luaValue(hidesValue: !secrets.isEmpty && event.keyValue.map { secrets.cover($0.key) } ?? false)
+    }
+
+    /// Returns why lines cannot be written, or nil.
+    private func flush(_ vm: PluginVM) -> String? {
+        do throws(SinkError) {
+            try vm.functions.sinks.flush()
+            return nil
+        } catch {
+            return error.message
+        }
+    }
+
+    /// The sinks of a plugin whose lines go to other systems.
+    package func deliveries(_ index: Int) -> [SinkDelivery] { vms[index]?.functions.sinks.deliveries ?? [] }
+
+    /// Syncs what a plugin has written about its events. Returns why that failed, or nil.
+    package func makeDurable(_ index: Int) -> String? {
+        do throws(SinkError) {
+            try vms[index]?.functions.sinks.makeDurable()
+            return nil
+        } catch {
+            return error.message
+        }
+    }
+
+    // MARK: - Metrics, health, time
+
+    /// Runs the `metrics_collect` hooks. ``PluginSet/metricFamilies()`` then has their values.
+    package func collectMetrics() {
+        for index in set.chain(.metricsCollect) {
+            if case .refused? = try? vms[index]?.call(.metricsCollect) {
+                vms[index]?.counters.denied(.metricsCollect)
+                set.plugins[index].logBounded(
+                    .error, "metrics not collected", [("error", vms[index]?.refusalText ?? "")])
+            }
+            vms[index]?.reportMemory()
+        }
+    }
+
+    /// Runs the `health` hooks, and logs changes.
+    package func health() -> [PluginHealth] {
+        set.chain(.health).map { index in
+            let plugin = set.plugins[index]
+            var text = ""
+            var healthy = true
+            do {
+                if case .refused = try vms[index]?.call(.health) {
+                    healthy = false
+                    text = vms[index]?.refusalText ?? ""
+                }
+            } catch {
+                healthy = false
+                text = (error as? PluginVM.Failure)?.text ?? "\(error)"
+            }
+            if plugin.shared.note(isHealthy: healthy) {
+                plugin.log(
+                    healthy ? .info : .warning, healthy ? "plugin is healthy again" : "plugin is not healthy",
+                    healthy ? [] : [("reason", text)])
+            }
+            return PluginHealth(id: plugin.id, isHealthy: healthy, isCritical: plugin.manifest.isCritical, text: text)
+        }
+    }
+
+    /// Lets sinks rotate by age and sync by interval, and saves the state of plugins. Call it about once a second.
+    package func tick() {
+        for vm in vms { vm?.functions.sinks.tick() }
+        set.saveState()
+    }
+
+    /// Runs the `shutdown` hooks and closes the sinks. Do not use the object afterwards.
+    package func shutdown() {
+        for (plugin, vm) in zip(set.plugins, vms) {
+            guard let vm else { continue }
+            if plugin.hooks.contains(.shutdown) { _ = try? vm.call(.shutdown) }
+            vm.close()
+        }
+        set.saveState()
+    }
+
+    /// Statistics of the last call of a plugin's VM, for the test runner.
+    func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
+        (vms[index]?.lastInstructions ?? 0, vms[index]?.lastNanoseconds ?? 0)
+    }
+}

@@ -1,0 +1,16 @@
+/// Starts the plugins of a set for a moment, beside those in use. Loading a set does not open its sinks, and a set that
+/// cannot open them must not take effect.
+package enum PluginTrial {
+    /// - Throws: why the plugins would not start.
+    package static func run(
+        own: [PluginBinding], folder: String, environment: PluginEnvironment, shared: SharedBindings?
+    ) throws(PluginError) {
+        let sinks = TrialSinks(directory: environment.sinkDirectory)
+        var environment = environment
+        environment.log = { _ in }
+        environment.openSink = { options throws(SinkError) in try sinks.open(options) }
+        // Without the previous set, so that the plugins in use keep their metrics and stores to themselves.
+        let set = try PluginSet(bindings: own, folder: folder, environment: environment, shared: shared)
+        try EventHooks(set).shutdown()
+    }
+}

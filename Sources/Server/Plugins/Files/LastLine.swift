@@ -1,0 +1,30 @@
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// The last line of a file without its newline. Nil if there is no file, or nothing in it.
+func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {
+    let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
+    guard descriptor >= 0 else {
+        if errno == ENOENT { return nil }
+        throw SinkError("\(path): \(FileReading.reason(errno))")
+    }
+    defer { Glibc.close(descriptor) }
+    let size = Int(lseek(descriptor, 0, SEEK_END))
+    guard size > 0 else { return nil }
+    var tail: [UInt8] = []
+    var start = size
+    while start > 0 && tail.count < 8 << 20 {
+        let from = max(0, start - 64 << 10)
+        var chunk = [UInt8](repeating: 0, count: start - from)
+        guard pread(descriptor, &chunk, chunk.count, off_t(from)) == chunk.count else {
+            throw SinkError("\(path): \(FileReading.reason(errno))")
+        }
+        tail = chunk + tail
+        start = from
+        if tail.dropLast().contains(0x0A) { break }
+    }
+    while tail.last == 0x0A { tail.removeLast() }
+    if let newline = tail.lastIndex(of: 0x0A) { tail.removeFirst(newline + 1) }
+    return tail.isEmpty ? nil : tail
+}

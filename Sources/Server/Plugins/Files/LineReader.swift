@@ -1,0 +1,87 @@
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// Reads a file in large pieces that end where a line ends. Another process may append to the file meanwhile.
+///
+/// The file is not mapped into memory, because access to a part that is cut off would stop the process.
+package final class LineReader {
+    private static let usualBytes = 1 << 20
+    /// Room for the longest line of a sink with its chain fields.
+    static let maximumLine = 5 << 20
+
+    /// Tells files apart, whatever their names are by now.
+    struct Identity: Hashable {
+        fileprivate let device: UInt64
+        fileprivate let number: UInt64
+    }
+
+    let identity: Identity
+    private let descriptor: Int32
+    private var buffer: UnsafeMutableRawBufferPointer
+    /// Bytes in the buffer, and how many of them the caller has had.
+    private var filled = 0
+    private var taken = 0
+
+    package init(_ path: String) throws(FileReading.Failure) {
+        descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        guard descriptor >= 0 else { throw FileReading.Failure(message: FileReading.reason(errno)) }
+        buffer = .allocate(byteCount: Self.usualBytes, alignment: 16)
+        var info = stat()
+        let isKnown = fstat(descriptor, &info) == 0
+        identity = Identity(device: UInt64(info.st_dev), number: UInt64(info.st_ino))
+        guard isKnown, info.st_mode & S_IFMT == S_IFREG else {
+            throw FileReading.Failure(message: "not a regular file")
+        }
+    }
+
+    deinit {
+        close(descriptor)
+        buffer.deallocate()
+    }
+
+    /// The bytes after the last line end, once ``next()`` has returned nil.
+    package var unfinished: Int { filled - taken }
+
+    /// The next lines, with the newline of the last one. Valid until the next call. Nil at the end of the file.
+    package func next() throws(FileReading.Failure) -> UnsafeRawBufferPointer? {
+        let rest = filled - taken
+        if let start = buffer.baseAddress, rest > 0, taken > 0 { memmove(start, start + taken, rest) }
+        (filled, taken) = (rest, 0)
+        while true {
+            if filled == buffer.count { try grow() }
+            guard let start = buffer.baseAddress else { return nil }
+            let count = read(descriptor, start + filled, buffer.count - filled)
+            if count < 0 && errno == EINTR { continue }
+            guard count >= 0 else { throw FileReading.Failure(message: FileReading.reason(errno)) }
+            if count == 0 { return nil }
+            let old = filled
+            filled += count
+            var end = filled
+            while end > old && buffer[end - 1] != 0x0A { end -= 1 }
+            if end > old {
+                taken = end
+                return UnsafeRawBufferPointer(start: start, count: taken)
+            }
+        }
+    }
+
+    private func grow() throws(FileReading.Failure) {
+        guard buffer.count < Self.maximumLine else { throw FileReading.Failure(message: "a line is too long") }
+        let larger = UnsafeMutableRawBufferPointer.allocate(
+            byteCount: min(buffer.count * 2, Self.maximumLine), alignment: 16)
+        larger.copyMemory(from: UnsafeRawBufferPointer(rebasing: buffer[..<filled]))
+        buffer.deallocate()
+        buffer = larger
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// The bytes up to the next newline from `start` on, without it. Nil if there is none.
+    func line(from start: Int) -> UnsafeRawBufferPointer? {
+        guard start < count, let base = baseAddress, let end = memchr(base + start, 0x0A, count - start) else {
+            return nil
+        }
+        return UnsafeRawBufferPointer(start: base + start, count: (base + start).distance(to: end))
+    }
+}

@@ -1,0 +1,68 @@
+import Synchronization
+
+/// How far the lines of a sink have come on their way to another system.
+///
+/// The plugin thread adds lines, and the thread that sends them settles them. It outlives the VM that opened the sink.
+package final class SinkDelivery: Sendable {
+    package struct State: Sendable, Equatable {
+        /// Lines that were accepted, and lines that were received or became dead letters.
+        package var accepted: UInt64 = 0
+        package var settled: UInt64 = 0
+        package var deadLetters: UInt64 = 0
+        package var requests: UInt64 = 0
+        package var failures: UInt64 = 0
+        package var waitingBytes = 0
+        /// Whether new lines should wait. A sink takes some more, but not many.
+        package var isFull = false
+        /// Why nothing gets through now.
+        package var problem: String?
+
+        package var waiting: UInt64 { accepted > settled ? accepted - settled : 0 }
+        package init() {}
+    }
+
+    /// The sink's name in its binding.
+    package let name: String
+    /// Whether a crash would lose the lines that wait.
+    package let isVolatile: Bool
+    private let values = Mutex(State())
+    private let room = Mutex<(@Sendable () -> Void)?>(nil)
+    private let clearing = Mutex<(@Sendable () -> Void)?>(nil)
+
+    package init(name: String, isVolatile: Bool) {
+        self.name = name
+        self.isVolatile = isVolatile
+    }
+
+    package var state: State { values.withLock { $0 } }
+
+    /// Called on any thread when a full sink has room again.
+    package func onRoom(_ call: (@Sendable () -> Void)?) { room.withLock { $0 = call } }
+
+    /// Sets how ``clear()`` drops the lines.
+    package func onClear(_ call: @escaping @Sendable () -> Void) { clearing.withLock { $0 = call } }
+
+    /// Drops the lines that a crash would have lost, because another member sends them.
+    package func clear() { if isVolatile { clearing.withLock { $0 }?() } }
+
+    package func update(_ change: (inout State) -> Void) {
+        let hasRoom = values.withLock { state in
+            let wasFull = state.isFull
+            change(&state)
+            return wasFull && !state.isFull
+        }
+        if hasRoom { room.withLock { $0 }?() }
+    }
+}
+
+/// The lines that a plugin had written at one moment and that a crash would lose.
+package struct SinkTicket: Sendable {
+    private let parts: [(delivery: SinkDelivery, accepted: UInt64)]
+
+    package init(_ deliveries: [SinkDelivery]) {
+        parts = deliveries.filter(\.isVolatile).map { ($0, $0.state.accepted) }
+    }
+
+    /// Whether the receivers have all of them.
+    package var isSettled: Bool { parts.allSatisfy { $0.delivery.state.settled >= $0.accepted } }
+}

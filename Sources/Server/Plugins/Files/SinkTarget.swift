@@ -1,0 +1,64 @@
+/// Where the lines of a sink go.
+package enum SinkTarget: Sendable, Equatable {
+    case file
+    case webhook(WebhookTarget)
+    case syslog(SyslogTarget)
+}
+
+/// Certificates for connections to the receiver. An empty path means that there is none.
+package struct SinkTLS: Sendable, Equatable {
+    package var authorities = ""
+    package var certificate = ""
+    package var key = ""
+
+    package init() {}
+}
+
+/// How lines are sent to another system, whatever the protocol.
+package struct DeliveryOptions: Sendable, Equatable {
+    /// Seconds for connecting, sending and the answer.
+    package var timeout = 10.0
+    /// Seconds after which lines that do not get through become dead letters; 0: never.
+    package var patience = 0.0
+    /// Whether lines wait in files instead of in memory. Events can be read from the store's history again, audit
+    /// records cannot.
+    package var isSpooled = false
+    /// Bytes that may wait in files.
+    package var maximumSpool = 256 << 20
+    package var tls = SinkTLS()
+
+    package init() {}
+}
+
+/// A receiver of HTTP requests.
+package struct WebhookTarget: Sendable, Equatable {
+    package struct Header: Sendable, Equatable {
+        package let name: String
+        package let value: String
+    }
+
+    package var url: SinkURL
+    package var isCloudEvents = true
+    /// Most lines in one request. With 1, the body is the line itself, otherwise an array.
+    package var batch = 500
+    package var headers: [Header] = []
+    package var signingKey: [UInt8]?
+    package var delivery = DeliveryOptions()
+
+    package init(url: SinkURL) { self.url = url }
+}
+
+/// A receiver of syslog messages (RFC 5424).
+package struct SyslogTarget: Sendable, Equatable {
+    package enum Transport: Sendable, Equatable {
+        case unix(path: String)
+        case udp(host: String, port: Int)
+        /// With octet counting (RFC 6587).
+        case tcp(host: String, port: Int, isSecure: Bool)
+    }
+
+    package var transport: Transport
+    package var delivery = DeliveryOptions()
+
+    package init(transport: Transport) { self.transport = transport }
+}

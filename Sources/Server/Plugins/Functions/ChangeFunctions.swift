@@ -1,0 +1,113 @@
+import CLua
+import Text
+
+/// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugin-api.md 6). Confined to the VM's thread.
+final class ChangeFunctions {
+    private static let maximumWriters = 8
+
+    private let context: VMContext
+    private let sinks: SinkFunctions
+    /// What `sink:changes` asked for.
+    private var writers: [(sink: Int, hasValues: Bool)] = []
+    private let text = TextBuffer()
+
+    init(_ context: VMContext, _ sinks: SinkFunctions) {
+        self.context = context
+        self.sinks = sinks
+    }
+
+    func reset() { writers.removeAll() }
+
+    func open(_ call: HostCall) throws(HostError) {
+        let sink = try sinks.place(call)
+        guard writers.count < Self.maximumWriters else {
+            throw HostError("more than \(Self.maximumWriters) writers of changes")
+        }
+        var hasValues = true
+        if !call.isNil(1) {
+            guard let pairs = call.any(1).pairs else { throw HostError("options must be a table") }
+            for pair in pairs {
+                guard pair.key.string == "values", let value = pair.value.boolean else {
+                    throw HostError("the option \(pair.key.described) is unknown or has a wrong value")
+                }
+                hasValues = value
+            }
+        }
+        writers.append((sink, hasValues))
+    }
+
+    /// Writes a batch with all writers. Returns why that failed, or nil.
+    func take(_ events: [HookEvent]) throws(HostError) -> String? {
+        for event in events where event.keyValue != nil || event.type == "gap" {
+            var attributes = LineAttributes(time: event.time)
+            attributes.id = event.id
+            attributes.type = "moonraft.\(event.type)"
+            // All members describe a change in the same way, so a receiver can drop what it gets twice.
+            attributes.source = "moonraft/\(event.source.prefix { $0 != "/" })"
+            if let key = event.keyValue?.key, key.isUTF8 { attributes.subject = String(decoding: key, as: UTF8.self) }
+            for writer in writers {
+                describe(event, hasValue: writer.hasValues)
+                if let problem = try sinks.append(text.bytes(), to: writer.sink, as: attributes) { return problem }
+            }
+        }
+        return nil
+    }
+
+    /// Writes an event as JSON, with the names in alphabetical order.
+    private func describe(_ event: HookEvent, hasValue: Bool) {
+        text.clear(keeping: 1 << 20)
+        guard let pair = event.keyValue else {
+            text.add("{\"from\":")
+            text.add(decimal: number("from", event))
+            text.add(",\"reason\":")
+            text.add(json: event.fields.first { $0.0 == "reason" }?.1.string ?? "")
+            text.add(",\"revision\":")
+            text.add(decimal: event.revision)
+            text.add(",\"to\":")
+            text.add(decimal: number("to", event))
+            return text.add(",\"type\":\"gap\"}")
+        }
+        let isPut = event.type == "put"
+        text.add("{")
+        if isPut {
+            text.add("\"create_revision\":")
+            text.add(decimal: pair.createRevision)
+            text.add(",")
+        }
+        add("\"key", pair.key)
+        if isPut {
+            text.add(",\"lease\":")
+            text.add(decimal: pair.lease)
+        }
+        if let reason = event.reason {
+            text.add(",\"reason\":")
+            text.add(json: reason)
+        }
+        text.add(",\"revision\":")
+        text.add(decimal: event.revision)
+        text.add(isPut ? ",\"type\":\"put\"" : ",\"type\":\"delete\"")
+        if isPut {
+            // The values of secret prefixes stay here.
+            if hasValue && !context.hides(pair.key) { add(",\"value", pair.value) }
+            text.add(",\"version\":")
+            text.add(decimal: pair.version)
+        }
+        text.add("}")
+    }
+
+    private func number(_ name: String, _ event: HookEvent) -> Int64 {
+        event.fields.first { $0.0 == name }?.1.integer ?? 0
+    }
+
+    /// JSON holds text only, so other bytes are written as base64 under another name.
+    private func add(_ name: StaticString, _ bytes: [UInt8]) {
+        text.add(name)
+        if bytes.isUTF8 {
+            text.add("\":")
+            bytes.withUnsafeBufferPointer { text.add(json: $0) }
+        } else {
+            text.add("_b64\":")
+            text.add(json: Base64.encode(bytes))
+        }
+    }
+}

@@ -1,0 +1,82 @@
+/// What a hook keeps when it is stopped and runs again from the beginning, because it waits for a lease.
+///
+/// The second run must not repeat what others see. So the results of such calls are kept, and the same calls of the next
+/// run return them without doing anything.
+package struct HookReplay {
+    /// Each lease takes one more run.
+    static let maximumLeases = 16
+
+    /// The lease for which the hook waits.
+    package private(set) var wantedLease: Int64?
+    /// Leases that the hook has asked for.
+    private var leases: [Int64: PluginLease.Answer] = [:]
+    /// Finished calls with effects and their results, and the number of those that this run has repeated.
+    private var effects: [(function: HostFunction, result: Int64)] = []
+    private var repeated = 0
+
+    /// For a plugin with shadows: what each of them keeps, and which one waits.
+    private var parts: [HookReplay] = []
+    private var waiting = 0
+
+    package init() {}
+
+    /// Keeps the runs of plugins that judge a request together, one of which waits.
+    init(together parts: [HookReplay], waiting: Int) {
+        self.parts = parts
+        self.waiting = waiting
+        wantedLease = parts[waiting].wantedLease
+    }
+
+    /// What each of these plugins keeps.
+    func separated(_ count: Int) -> [HookReplay] {
+        guard parts.count == count else { return Array(repeating: HookReplay(), count: count) }
+        var parts = parts
+        parts[waiting].leases.merge(leases) { $1 }
+        return parts
+    }
+
+    mutating func clear() {
+        wantedLease = nil
+        if !leases.isEmpty { leases.removeAll() }
+        if !effects.isEmpty { effects.removeAll(keepingCapacity: true) }
+        repeated = 0
+        if !parts.isEmpty { parts.removeAll() }
+    }
+
+    /// Begins the next run.
+    mutating func restart() {
+        wantedLease = nil
+        repeated = 0
+    }
+
+    /// The result of a call that an earlier run has finished, or nil if it must be done now.
+    mutating func result(of function: HostFunction) -> Int64? {
+        guard repeated < effects.count else { return nil }
+        guard effects[repeated].function == function else {
+            // This run took another way, for example because time has passed. What follows is new.
+            effects.removeSubrange(repeated...)
+            return nil
+        }
+        defer { repeated += 1 }
+        return effects[repeated].result
+    }
+
+    mutating func finished(_ function: HostFunction, _ result: Int64) {
+        effects.append((function, result))
+        repeated = effects.count
+    }
+
+    func lease(_ id: Int64) -> PluginLease.Answer { leases[id] ?? .unknown }
+
+    /// Returns false if the hook has asked for too many leases.
+    mutating func want(_ id: Int64) -> Bool {
+        guard leases.count < Self.maximumLeases else { return false }
+        wantedLease = id
+        return true
+    }
+
+    package mutating func answer(_ lease: PluginLease.Answer) {
+        if let wantedLease { leases[wantedLease] = lease }
+        wantedLease = nil
+    }
+}

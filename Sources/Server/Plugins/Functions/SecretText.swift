@@ -1,0 +1,111 @@
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// Secret values that a hook has read from the store.
+struct SecretsRead {
+    /// After more bytes, values are no longer kept, and the texts of the hook are left out.
+    static let maximumBytes = 4 << 20
+
+    private(set) var values: [[UInt8]] = []
+    private(set) var bytes = 0
+
+    mutating func add(_ value: [UInt8]) {
+        bytes += value.count
+        if bytes <= Self.maximumBytes { values.append(value) }
+    }
+}
+
+/// Replaces secret values in a text. All values are found before any is replaced, so a short value cannot hide parts of a
+/// longer one.
+struct SecretText {
+    /// Shorter pieces are also in ordinary words.
+    private static let shortestPiece = 4
+    /// Texts can be cut, so the first bytes of a value count as the value.
+    private static let tellingBytes = 16
+
+    private let text: [UInt8]
+    /// Which bytes of the text are secret; empty if none are.
+    private var isSecret: [Bool] = []
+
+    init(_ text: [UInt8]) { self.text = text }
+
+    /// The text with `<value>` in place of each secret part; nil if there was none.
+    var replaced: [UInt8]? {
+        if isSecret.isEmpty { return nil }
+        var out: [UInt8] = []
+        for i in text.indices {
+            if !isSecret[i] {
+                out.append(text[i])
+            } else if i == 0 || !isSecret[i - 1] {
+                out += "<value>".utf8
+            }
+        }
+        return out
+    }
+
+    private mutating func mark(_ range: Range<Int>) {
+        if isSecret.isEmpty { isSecret = [Bool](repeating: false, count: text.count) }
+        for i in range { isSecret[i] = true }
+    }
+
+    /// Finds every piece of the value, such as one field of a JSON document.
+    mutating func findPieces(of value: [UInt8]) {
+        guard value.count >= Self.shortestPiece, text.count >= Self.shortestPiece else { return }
+        // Values can be long, so most of their pieces are ruled out without a search.
+        var mayHave = [Bool](repeating: false, count: 1 << 16)
+        var pieces: Set<UInt32> = []
+        Self.forEachPiece(of: text) { _, piece in
+            mayHave[Self.place(piece)] = true
+            pieces.insert(piece)
+        }
+        var found: Set<UInt32> = []
+        Self.forEachPiece(of: value) { _, piece in
+            if mayHave[Self.place(piece)] && pieces.contains(piece) { found.insert(piece) }
+        }
+        if found.isEmpty { return }
+        var ends: [Int] = []
+        Self.forEachPiece(of: text) { end, piece in if found.contains(piece) { ends.append(end) } }
+        for end in ends { mark(end - Self.shortestPiece..<end) }
+    }
+
+    /// Finds the value as a whole, or its beginning.
+    mutating func find(_ value: [UInt8]) {
+        let head = min(value.count, Self.tellingBytes)
+        var from = 0
+        while let start = Self.position(of: value, head, in: text, from: from) {
+            let end = start + zip(text[start...], value).prefix { $0 == $1 }.count
+            mark(start..<end)
+            from = end
+        }
+    }
+
+    private static func position(of value: [UInt8], _ head: Int, in text: [UInt8], from: Int) -> Int? {
+        text.withUnsafeBytes { text in
+            value.withUnsafeBytes { value in
+                guard head > 0, let start = text.baseAddress, let pattern = value.baseAddress else { return nil }
+                var from = from
+                while from + head <= text.count {
+                    guard let found = memchr(start + from, Int32(value[0]), text.count - from - head + 1) else {
+                        return nil
+                    }
+                    from = start.distance(to: found)
+                    if memcmp(found, pattern, head) == 0 { return from }
+                    from += 1
+                }
+                return nil
+            }
+        }
+    }
+
+    private static func place(_ piece: UInt32) -> Int { Int((piece ^ piece >> 13) & 0xFFFF) }
+
+    /// Calls `body` with each four bytes in a row, and where they end.
+    private static func forEachPiece(of bytes: [UInt8], _ body: (_ end: Int, UInt32) -> Void) {
+        var piece: UInt32 = 0
+        for i in bytes.indices {
+            piece = piece << 8 | UInt32(bytes[i])
+            if i >= shortestPiece - 1 { body(i + 1, piece) }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+import StateMachine
+
+/// What the plugins require for one request. The log entry has the conditions, and this object who set them and what the
+/// client is told. Confined to the request's event loop.
+package final class RequestRequirements {
+    /// A requirement and who set it.
+    package struct Item {
+        let requirement: HookRequirement
+        let plugin: LoadedPlugin
+        let hook: PluginHook
+        let counters: HookCounters
+    }
+
+    /// The requirements as a log entry has them.
+    package let encoded: [UInt8]
+    private let items: [Item]
+
+    init(_ items: [Item]) {
+        self.items = items
+        encoded = Requirement.encode(
+            items.map { Requirement($0.requirement.alternatives, isAdvisory: $0.plugin.mode != .enforce) })
+    }
+
+    /// What follows from requirements that were not met.
+    package struct Outcome {
+        /// Why the request was refused; nil if all of them were only advisory.
+        package var denial: (code: DenyCode, text: String)?
+        package var warnings: [String] = []
+        /// For the audit record.
+        package var decisions: [DecisionRecord] = []
+    }
+
+    /// Counts and logs the requirements that were not met.
+    ///
+    /// - Parameter unmet: `ApplyResult.unmet`.
+    package func failed(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) -> Outcome {
+        var outcome = Outcome()
+        compareShadows(unmet, request, identity)
+        for position in unmet where items.indices.contains(position) {
+            let item = items[position]
+            let (plugin, text) = (item.plugin, item.requirement.text)
+            let isBinding = plugin.mode == .enforce
+            if isBinding {
+                item.counters.denied(item.hook)
+                outcome.denial = outcome.denial ?? (item.requirement.code, "plugin \(plugin.id): \(text)")
+            } else {
+                item.counters.warned(item.hook)
+                if plugin.mode == .warn {
+                    outcome.warnings.append("\(plugin.id): \(text)")
+                    plugin.shared.warned(text, now: plugin.environment.clock.monotonic())
+                }
+            }
+            if plugin.mode != .audit && plugin.mode != .shadow {
+                plugin.logBounded(
+                    .warning, isBinding ? "request refused" : "would deny",
+                    HookScope.described(request, identity, item.hook, text))
+            }
+            outcome.decisions.append(
+                DecisionRecord(
+                    plugin: plugin.label, hook: item.hook, verdict: isBinding ? .deny : .wouldDeny, microseconds: 0,
+                    detail: DecisionRecord.Detail(text: text, annotations: [])))
+        }
+        return outcome
+    }
+
+    /// Counts the shadows that disagree with their plugin about the write.
+    private func compareShadows(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) {
+        let refusing = Set(unmet.filter(items.indices.contains).map { items[$0].plugin.id })
+        var compared: Set<String> = []
+        for item in items {
+            guard let id = item.plugin.shadowOf, compared.insert(item.plugin.id).inserted,
+                refusing.contains(id) != refusing.contains(item.plugin.id)
+            else { continue }
+            item.counters.differed(item.hook)
+            let (refuses, agrees) = refusing.contains(id) ? (id, item.plugin.id) : (item.plugin.id, id)
+            item.plugin.logBounded(
+                .info, "decision differs",
+                HookScope.described(request, identity, item.hook, "\(agrees) agrees, \(refuses) refuses"))
+        }
+    }
+
+    /// Why the request is refused if a member does not know requirements.
+    package var unknownToMembers: String {
+        "plugin \(items[0].plugin.id): a member has not said yet that it can check requirements; start and upgrade all "
+            + "members"
+    }
+}

@@ -1,0 +1,162 @@
+extension LuaReader {
+    mutating func expressions() throws(Lost) -> [LuaShape] {
+        var shapes = [try expression()]
+        while take(",") { shapes.append(try expression()) }
+        return shapes
+    }
+
+    private static let operators: Set<String> = [
+        "+", "-", "*", "/", "//", "%", "^", "..", "<", "<=", ">", ">=", "==", "~=", "and", "or", "&", "|", "~", "<<",
+        ">>",
+    ]
+
+    mutating func expression() throws(Lost) -> LuaShape {
+        depth += 1
+        defer { depth -= 1 }
+        guard depth < Self.maximumDepth else { throw Lost() }
+        var shape = try unary()
+        while token.kind != .text, Self.operators.contains(token.text) {
+            let word = token
+            advance()
+            let right = try unary()
+            if word.text == "==" || word.text == "~=" {
+                note(word.line, vocabulary.comparison(shape, right))
+                shape = .unknown
+            } else {
+                // The operand on the right may still be compared: `a and b == c`.
+                shape = right
+            }
+            if !Self.operators.contains(token.text) || token.kind == .text { return .unknown }
+        }
+        return shape
+    }
+
+    private mutating func unary() throws(Lost) -> LuaShape {
+        var isPlain = true
+        while isAt("not") || isAt("-") || isAt("#") || isAt("~") {
+            advance()
+            isPlain = false
+        }
+        let shape = try operand()
+        return isPlain ? shape : .unknown
+    }
+
+    mutating func operand() throws(Lost) -> LuaShape {
+        let first = token
+        var shape = LuaShape.unknown
+        advance()
+        switch (first.kind, first.text) {
+        case (.text, _):
+            shape = first.text.isEmpty ? .string : .literal(first.text)
+            // Only a string in parentheses has methods.
+            return shape
+        case (.number, _), (.symbol, "..."), (.keyword, "true"): return .unknown
+        case (.keyword, "false"), (.keyword, "nil"): return .refusal
+        case (.keyword, "function"):
+            try function(named: nil)
+            return .unknown
+        case (.symbol, "{"):
+            try table()
+            return .unknown
+        case (.symbol, "("):
+            shape = try expression()
+            try expect(")")
+        case (.name, _):
+            if let known = local(first.text) {
+                shape = known
+            } else {
+                let locals = scopes.flatMap(\.keys)
+                let meaning = vocabulary.global(first.text, locals: locals)
+                shape = meaning.shape
+                note(first.line, meaning.problem)
+            }
+        default: throw Lost()
+        }
+        while let next = try suffix(of: shape) { shape = next }
+        return shape
+    }
+
+    private var isAtArguments: Bool { isAt("(") || isAt("{") || token.kind == .text }
+
+    /// One field, index or call after a value; nil if there is none.
+    private mutating func suffix(of owner: LuaShape) throws(Lost) -> LuaShape? {
+        if take(".") {
+            let line = token.line
+            let name = try name()
+            if source.written.contains(name), case .fields = owner { return .unknown }
+            let meaning = vocabulary.member(name, of: owner, hook: hook, isCalled: isAtArguments)
+            note(line, meaning.problem)
+            return meaning.shape
+        }
+        if take("[") {
+            _ = try expression()
+            try expect("]")
+            if case .list(let item) = owner { return item }
+            return .unknown
+        }
+        if take(":") {
+            let line = token.line
+            let name = try name()
+            let meaning = vocabulary.method(name, of: owner, hook: hook)
+            note(line, meaning.problem)
+            if name == "require", case .object("req") = owner, isAtRequirement {
+                try requirement()
+                return .unknown
+            }
+            let count = try arguments().count
+            // A call at the end can pass any number of values: `f()`, `f{}`, `f""`.
+            let last = tokens[at - 2]
+            let isCall = [")", "...", "}"].contains(last.text) || (last.kind == .text && tokens[at - 3].kind == .name)
+            if !isCall && meaning.problem == nil {
+                note(line, vocabulary.labels(of: owner, name, arguments: count))
+            }
+            return meaning.shape
+        }
+        guard isAtArguments else { return nil }
+        let line = token.line
+        let values = try arguments()
+        if case .helper(let name) = owner { found.called(name, values) }
+        if case .function("", "require") = owner, case .literal(let module) = values.first {
+            note(line, vocabulary.required(module))
+        }
+        return vocabulary.result(of: owner, values)
+    }
+
+    private mutating func arguments() throws(Lost) -> [LuaShape] {
+        if token.kind == .text { return [try operand()] }
+        if take("{") {
+            try table()
+            return [.unknown]
+        }
+        try expect("(")
+        if take(")") { return [] }
+        let values = try expressions()
+        try expect(")")
+        return values
+    }
+
+    /// The rest of a table, after the opening brace.
+    mutating func table(isHooks: Bool = false) throws(Lost) {
+        while !take("}") {
+            if take("[") {
+                _ = try expression()
+                try expect("]")
+                try expect("=")
+                _ = try expression()
+            } else if token.kind == .name, isAt("=", ahead: 1) {
+                let field = try name()
+                advance()
+                if take("function") {
+                    try function(named: isHooks ? field : nil)
+                } else if !isHooks {
+                    _ = try expression()
+                } else if try !hookReference(field) {
+                    _ = try expression()
+                }
+            } else {
+                _ = try expression()
+            }
+            if !take(",") { _ = take(";") }
+        }
+    }
+}

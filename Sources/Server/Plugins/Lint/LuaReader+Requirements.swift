@@ -1,0 +1,70 @@
+/// The table of `req:require`. It is wrong for every request or for none, so its names can be checked here.
+extension LuaReader {
+    var isAtRequirement: Bool { isAt("{") || isAt("(") && isAt("{", ahead: 1) }
+
+    mutating func requirement() throws(Lost) {
+        let isInParentheses = take("(")
+        try condition(isWhole: true)
+        if isInParentheses { try expect(")") }
+    }
+
+    /// - Parameter isWhole: false for one of several alternatives in `any`.
+    private mutating func condition(isWhole: Bool) throws(Lost) {
+        let start = token.line
+        try expect("{")
+        var names: [String] = []
+        var isKnown = true
+        while !take("}") {
+            let line = token.line
+            if token.kind == .name, isAt("=", ahead: 1) {
+                let name = try name()
+                advance()
+                names.append(name)
+                if let problem = LuaVocabulary.requirementField(name, isWhole: isWhole) {
+                    note(line, problem)
+                    isKnown = false
+                }
+                if name == "any", isWhole, take("{") {
+                    try alternatives()
+                } else {
+                    let value = try expression()
+                    if name == "code" { note(line, vocabulary.returned([.refusal, .unknown, value], isHook: true)) }
+                }
+            } else {
+                isKnown = false
+                if take("[") {
+                    _ = try expression()
+                    try expect("]")
+                    try expect("=")
+                }
+                _ = try expression()
+            }
+            if !take(",") { _ = take(";") }
+        }
+        if isKnown { note(start, LuaVocabulary.requirement(names, isWhole: isWhole)) }
+    }
+
+    private mutating func alternatives() throws(Lost) {
+        while !take("}") {
+            if isAt("{") { try condition(isWhole: false) } else { _ = try expression() }
+            if !take(",") { _ = take(";") }
+        }
+    }
+}
+
+extension LuaVocabulary {
+    /// What is wrong with the name of a field.
+    static func requirementField(_ name: String, isWhole: Bool) -> String? {
+        let known =
+            RequirementFunctions.rangeFields + RequirementFunctions.testFields
+            + (isWhole ? RequirementFunctions.ownFields : [])
+        return known.contains(name) ? nil : "req:require has no field \"\(name)\"" + suggestion(name, known)
+    }
+
+    /// What is missing among the fields of a requirement or of one of its alternatives.
+    static func requirement(_ names: [String], isWhole: Bool) -> String? {
+        if isWhole && !names.contains("text") { return RequirementFunctions.noText }
+        let tests = names.filter(RequirementFunctions.testFields.contains).count
+        return tests == (names.contains("any") ? 0 : 1) ? nil : RequirementFunctions.notOneTest
+    }
+}

@@ -1,0 +1,109 @@
+/// Reads a file of Lua code, follows what its variables hold, and collects the mistakes.
+///
+/// It only says what is certain. A value of unknown origin has no mistakes, and code that it does not understand ends
+/// the search.
+struct LuaReader {
+    let vocabulary: LuaVocabulary
+    let source: LuaSource
+    var at = 0
+    var scopes: [[String: LuaShape]] = [[:]]
+    /// The hook that runs the code, if that is certain.
+    var hook: HookSet?
+    var depth = 0
+    var mistakes: [LuaMistake] = []
+    /// The arguments of local functions, as known from the last round and as found in this one.
+    let helpers: LuaHelpers
+    var found = LuaHelpers()
+    /// The functions in the table of hooks.
+    var hookFunctions: [(name: String, line: Int)] = []
+
+    static let maximumDepth = 200
+    /// The search ends after so many.
+    static let maximumMistakes = 100
+    struct Lost: Error {}
+
+    static func mistakes(in source: LuaSource, _ vocabulary: LuaVocabulary) -> [LuaMistake] {
+        var helpers = LuaHelpers()
+        // The first rounds only learn what helpers get, and what these pass on.
+        for _ in 0..<2 {
+            var reader = LuaReader(vocabulary, source, helpers)
+            _ = reader.read()
+            helpers = reader.found
+        }
+        var reader = LuaReader(vocabulary, source, helpers)
+        let isComplete = reader.read()
+        if isComplete && !reader.hookFunctions.isEmpty {
+            for (line, problem) in vocabulary.disagreement(reader.hookFunctions, lastLine: reader.token.line) {
+                reader.note(line, problem)
+            }
+        }
+        return reader.mistakes
+    }
+
+    /// Returns false if there is code that this reader does not understand. What it has found still holds.
+    private mutating func read() -> Bool {
+        do {
+            while token.kind != .end { try statement() }
+            return true
+        } catch {
+            return false
+        }
+    }
+
+    private init(_ vocabulary: LuaVocabulary, _ source: LuaSource, _ helpers: LuaHelpers) {
+        self.vocabulary = vocabulary
+        self.source = source
+        self.helpers = helpers
+        // A module may be loaded by `init`.
+        hook = source.isEntry ? .load : nil
+    }
+
+    // MARK: - Words
+
+    var tokens: [LuaToken] { source.tokens }
+    var token: LuaToken { source.tokens[at] }
+    func isAt(_ text: String, ahead: Int = 0) -> Bool {
+        guard at + ahead < tokens.count else { return false }
+        let token = tokens[at + ahead]
+        return token.text == text && (token.kind == .symbol || token.kind == .keyword)
+    }
+
+    mutating func advance() { if at < tokens.count - 1 { at += 1 } }
+
+    mutating func take(_ text: String) -> Bool {
+        guard isAt(text) else { return false }
+        advance()
+        return true
+    }
+
+    mutating func expect(_ text: String) throws(Lost) { guard take(text) else { throw Lost() } }
+
+    mutating func name() throws(Lost) -> String {
+        guard token.kind == .name else { throw Lost() }
+        defer { advance() }
+        return token.text
+    }
+
+    mutating func note(_ line: Int, _ problem: String?) {
+        guard let problem, mistakes.last?.line != line || mistakes.last?.text != problem else { return }
+        mistakes.append(LuaMistake(file: source.path, line: line, text: problem))
+    }
+
+    // MARK: - Variables
+
+    mutating func declare(_ name: String, _ shape: LuaShape) { scopes[scopes.count - 1][name] = shape }
+
+    func local(_ name: String) -> LuaShape? {
+        for scope in scopes.reversed() { if let shape = scope[name] { return shape } }
+        return nil
+    }
+
+    /// A variable that gets a second value is followed no further, unless its first one was nil.
+    mutating func assign(_ name: String, _ shape: LuaShape) {
+        for i in scopes.indices.reversed() {
+            guard let old = scopes[i][name] else { continue }
+            if case .refusal = old { scopes[i][name] = shape } else { scopes[i][name] = .unknown }
+            return
+        }
+    }
+}

@@ -1,0 +1,288 @@
+import CLua
+
+/// The names that a plugin's code can use, and what is known about them.
+struct LuaVocabulary {
+    private let capabilities: Set<PluginCapability>
+    private let metrics: [MetricDeclaration]
+    private let modules: [String]
+    private let hooks: HookSet
+    let config: LuaShape
+
+    init(_ manifest: PluginManifest, _ package: PluginPackage) {
+        capabilities = manifest.capabilities
+        metrics = manifest.metrics
+        hooks = manifest.hooks
+        modules = package.modules.map(\.module)
+        config = .fields(manifest.config.map { ($0.name, LuaShape($0.schema)) })
+    }
+
+    // MARK: - Names
+
+    private static let globals = [
+        "_G", "_VERSION", "assert", "collectgarbage", "error", "getmetatable", "ipairs", "next", "pairs", "pcall",
+        "print", "rawequal", "rawget", "rawlen", "rawset", "require", "select", "setmetatable", "tonumber", "tostring",
+        "type",
+    ]
+    /// Lua's libraries as far as scripts have them.
+    static let libraries: [String: [String]] = [
+        "string": [
+            "byte", "char", "find", "format", "gmatch", "gsub", "len", "lower", "match", "pack", "packsize", "rep",
+            "reverse", "sub", "unpack", "upper",
+        ],
+        "table": ["concat", "insert", "move", "pack", "remove", "sort", "unpack"],
+        "math": [
+            "abs", "acos", "asin", "atan", "ceil", "cos", "deg", "exp", "floor", "fmod", "huge", "log", "max",
+            "maxinteger", "min", "mininteger", "modf", "pi", "rad", "random", "randomseed", "sin", "sqrt", "tan",
+            "tointeger", "type", "ult",
+        ],
+        "utf8": ["char", "charpattern", "codepoint", "codes", "len", "offset"],
+        "os": ["clock", "date", "time"],
+    ]
+    private static let absent: Set<String> = [
+        "io", "debug", "package", "coroutine", "load", "loadfile", "loadstring", "dofile", "xpcall",
+    ]
+    private static let functions = Dictionary(
+        grouping: HostFunction.allCases.map(\.definition).filter { !$0.isDriver }, by: \.module)
+
+    private static let eventTypes = [
+        "put", "delete", "gap", "compact", "lease_grant", "lease_revoke", "lease_expire", "leader", "member", "alarm",
+        "slow_disk", "slow_apply", "plugin",
+    ]
+    private static let pair: [(name: String, shape: LuaShape)] = [
+        ("key", .string), ("value", .string), ("create_revision", .unknown), ("mod_revision", .unknown),
+        ("version", .unknown), ("lease", .unknown),
+    ]
+    private static let event: LuaShape = .fields(
+        pair + [
+            ("type", .choice("event.type", eventTypes)), ("id", .string), ("source", .string), ("revision", .unknown),
+            ("sub", .unknown), ("time", .unknown), ("reason", .string), ("fields", .unknown),
+        ])
+
+    private static let choices: [String: [String]] = [
+        "rpc": RPCKind.allCases.map { "\($0.name)" }, "kind": PluginOp.Kind.allCases.map { "\($0.name)" },
+        "target": ["version", "create", "mod", "value", "lease"], "result": ["=", "!=", ">", "<"],
+        "stage": ["decided", "completed"],
+    ]
+    private static let types = ["nil", "boolean", "number", "string", "table", "function", "userdata"]
+    private static let strings: Set<String> = [
+        "key", "range_end", "value", "path", "user", "peer", "message", "address",
+    ]
+
+    /// The fields of an object that C knows.
+    private static func fields(_ kind: String) -> [String] {
+        var names: [String] = []
+        while let name = moonraft_object_field(kind, Int32(names.count)) { names.append(String(cString: name)) }
+        return names
+    }
+
+    /// Methods written in C, with what they return.
+    private static func methods(_ kind: String) -> [(name: String, shape: LuaShape)] {
+        let ops: [(name: String, shape: LuaShape)] = [("op", .object("op")), ("ops", .items(.object("op")))]
+        let roles: [(name: String, shape: LuaShape)] = [("has_role", .unknown), ("matches", .unknown)]
+        let native: [(name: String, shape: LuaShape)] =
+            switch kind {
+            case "req": ops
+            case "rec": ops + roles
+            case "id": roles
+            case "op": [("within", .unknown), ("touches", .unknown), ("exceeds", .unknown)]
+            default: []
+            }
+        return native + (functions[":" + kind] ?? []).map { ($0.name, .unknown) }
+    }
+
+    /// The arguments of a hook.
+    func arguments(of hook: PluginHook) -> [LuaShape] {
+        switch hook {
+        case .initialize: [config]
+        case .authn: [.object("cred"), .object("peer")]
+        case .authz, .admitMutate, .admitValidate: [.object("req"), .object("id")]
+        case .audit: [.object("rec")]
+        case .onEvent: [.list(Self.event)]
+        case .shutdown, .metricsCollect, .health: []
+        }
+    }
+
+    // MARK: - What a word means
+
+    typealias Meaning = (shape: LuaShape, problem: String?)
+
+    /// A name that is not a local variable.
+    func global(_ name: String, locals: [String]) -> Meaning {
+        if name == "metric" {
+            return (.metrics, capabilities.contains(.metrics) ? nil : Self.needs(.metrics, "metric"))
+        }
+        if name == "plugin" { return (.fields(["id", "name", "version", "vm"].map { ($0, .string) }), nil) }
+        if Self.libraries[name] != nil || Self.functions[name] != nil { return (.module(name), nil) }
+        if Self.globals.contains(name) { return (.function("", name), nil) }
+        if Self.absent.contains(name) { return (.unknown, "plugins do not have \(name)") }
+        let known =
+            Self.globals + Array(Self.libraries.keys) + Self.functions.keys.filter { !$0.hasPrefix(":") } + locals
+        return (.unknown, "\(name) is not defined" + suggestion(name, known.sorted()))
+    }
+
+    private static func needs(_ capability: PluginCapability, _ name: String) -> String {
+        "\(name) needs the capability \"\(capability.rawValue)\"; add it to capabilities in plugin.toml"
+    }
+
+    /// `owner.name`
+    ///
+    /// - Parameters:
+    ///   - hook: the hook that runs this code, if that is certain.
+    ///   - isCalled: whether arguments follow.
+    func member(_ name: String, of owner: LuaShape, hook: HookSet?, isCalled: Bool) -> Meaning {
+        switch owner {
+        case .module(let module): return function(name, of: module, hook: hook, isCalled: isCalled)
+        case .metrics:
+            if let metric = metrics.first(where: { $0.name == name }) { return (.metric(metric), nil) }
+            let near = suggestion(name, metrics.map(\.name)) { "metric.\($0)" }
+            return (.unknown, "the manifest declares no metric \"\(name)\"" + near)
+        case .fields(let fields):
+            if let field = fields.first(where: { $0.name == name }) { return (field.shape, nil) }
+            return (.unknown, "there is no field \"\(name)\"" + suggestion(name, fields.map(\.name)))
+        case .object(let kind):
+            let fields = Self.fields(kind)
+            if fields.contains(name) { return (Self.field(name, of: kind), nil) }
+            let methods = Self.methods(kind).map(\.name)
+            if methods.contains(name) {
+                return (.unknown, isCalled ? "call the method with a colon: \(kind):\(name)(…)" : nil)
+            }
+            return (.unknown, "\(kind) has no field \"\(name)\"" + suggestion(name, fields + methods))
+        default: return (.unknown, nil)
+        }
+    }
+
+    private static func field(_ name: String, of kind: String) -> LuaShape {
+        if kind == "cred" {
+            if name == "kind" { return .choice("cred.kind", ["password", "token"]) }
+            return name == "user" ? .string : .object("secret")
+        }
+        if let values = choices[name] { return .choice("\(kind).\(name)", values) }
+        return strings.contains(name) ? .string : .unknown
+    }
+
+    private func function(_ name: String, of module: String, hook: HookSet?, isCalled: Bool) -> Meaning {
+        let full = "\(module).\(name)"
+        if let library = Self.libraries[module], library.contains(name) { return (.function(module, name), nil) }
+        if full == "json.null" { return (.unknown, nil) }
+        guard let function = Self.functions[module]?.first(where: { $0.name == name }) else {
+            let known = (Self.libraries[module] ?? []) + (Self.functions[module] ?? []).map(\.name)
+            return (.unknown, "there is no \(full)" + suggestion(name, known) { "\(module).\($0)" })
+        }
+        var problem: String?
+        if let capability = function.capability, !capabilities.permits(capability) {
+            problem = Self.needs(capability, full)
+        } else if let hook, function.phases.isDisjoint(with: hook), isCalled || module != "hook" {
+            // `M.audit = hook.records` calls nothing.
+            problem = "\(full) cannot be called here; it may be called \(function.places)"
+        }
+        return (.function(module, name), problem)
+    }
+
+    /// `owner:name(…)`
+    func method(_ name: String, of owner: LuaShape, hook: HookSet?) -> Meaning {
+        switch owner {
+        case .string, .literal, .choice:
+            let known = Self.libraries["string"] ?? []
+            return (
+                .unknown, known.contains(name) ? nil : "strings have no method \"\(name)\"" + suggestion(name, known)
+            )
+        case .metric(let metric):
+            let known = (Self.functions[":metric"] ?? []).map(\.name)
+            guard known.contains(name) else {
+                return (.unknown, "a metric has no method \"\(name)\"" + suggestion(name, known))
+            }
+            let fitting: [String] =
+                switch metric.kind {
+                case .counter: ["inc", "from_records"]
+                case .gauge: ["inc", "set"]
+                case .histogram: ["observe", "from_records"]
+                }
+            if fitting.contains(name) { return (.unknown, nil) }
+            return (.unknown, "\(metric.name) is a \(metric.kind.rawValue), which has no \(name); use \(fitting[0])")
+        case .object(let kind):
+            if let function = Self.functions[":" + kind]?.first(where: { $0.name == name }) {
+                if let capability = function.capability, !capabilities.permits(capability) {
+                    return (.unknown, Self.needs(capability, "\(kind):\(name)"))
+                }
+                guard let hook, function.phases.isDisjoint(with: hook) else { return (.unknown, nil) }
+                return (.unknown, "\(kind):\(name) cannot be called here; it may be called \(function.places)")
+            }
+            let methods = Self.methods(kind)
+            if let method = methods.first(where: { $0.name == name }) { return (method.shape, nil) }
+            if Self.fields(kind).contains(name) { return (.unknown, "\(kind).\(name) is a field; write it with a dot") }
+            return (.unknown, "\(kind) has no method \"\(name)\"" + suggestion(name, methods.map(\.name)))
+        default: return (.unknown, nil)
+        }
+    }
+
+    /// A change of a metric with the wrong number of labels.
+    func labels(of owner: LuaShape, _ method: String, arguments: Int) -> String? {
+        guard case .metric(let metric) = owner, method != "from_records" else { return nil }
+        if max(0, arguments - 1) == metric.labels.count { return nil }
+        if metric.labels.isEmpty { return "\(metric.name) has no labels" }
+        return "\(metric.name) needs its labels after the value: \(metric.labels.joined(separator: ", "))"
+    }
+
+    /// The result of a call, where it matters.
+    func result(of function: LuaShape, _ arguments: [LuaShape]) -> LuaShape {
+        guard case .function(let module, let name) = function else { return .unknown }
+        if module == "kv" && name == "get" { return .fields(Self.pair) }
+        guard module.isEmpty else { return .unknown }
+        if name == "type" { return .choice("type()", Self.types) }
+        if name == "ipairs" || name == "pairs", case .list(let item) = arguments.first { return .items(item) }
+        return .unknown
+    }
+
+    /// Hooks that the code and the manifest do not agree on.
+    func disagreement(_ functions: [(name: String, line: Int)], lastLine: Int) -> [(line: Int, problem: String)] {
+        var found: [(line: Int, problem: String)] = []
+        for function in functions {
+            guard let hook = PluginHook(name: function.name) else {
+                let near = suggestion(function.name, PluginHook.allCases.map(\.name))
+                found.append((function.line, "\"\(function.name)\" is not a hook" + near))
+                continue
+            }
+            if !hooks.contains(hook) {
+                found.append(
+                    (function.line, "the manifest does not list the hook \"\(function.name)\"; add it to hooks"))
+            }
+        }
+        for hook in hooks.hooks where !functions.contains(where: { $0.name == hook.name }) {
+            found.append((lastLine, "the manifest lists the hook \"\(hook.name)\", which is not here"))
+        }
+        return found
+    }
+
+    // MARK: - Values
+
+    /// A comparison that is never true.
+    func comparison(_ left: LuaShape, _ right: LuaShape) -> String? {
+        guard case .choice(let name, let values) = left else {
+            if case .choice = right { return comparison(right, left) }
+            return nil
+        }
+        guard case .literal(let text) = right, !values.contains(text) else { return nil }
+        let near = suggestion(text, values) { "\"\($0)\"" }
+        // Only the known types of events have a name for the code that makes them.
+        if name == "event.type" && near.isEmpty { return nil }
+        return "\(name) is never \"\(text)\"" + near
+    }
+
+    /// A refusal with an unknown code.
+    ///
+    /// - Parameter isHook: whether the value certainly goes to the host.
+    func returned(_ values: [LuaShape], isHook: Bool) -> String? {
+        guard values.count == 3, case .refusal = values[0], case .literal(let code) = values[2] else { return nil }
+        let codes = DenyCode.admission.map(\.name)
+        if codes.contains(code) { return nil }
+        let near = suggestion(code, codes) { "\"\($0)\"" }
+        if near.isEmpty && !isHook { return nil }
+        let all = codes.map { "\"\($0)\"" }.joined(separator: ", ")
+        return "\"\(code)\" is not a code for a refusal" + (near.isEmpty ? "; there are \(all)" : near)
+    }
+
+    func required(_ module: String) -> String? {
+        if modules.contains(module) { return nil }
+        return "the package has no module \"\(module)\"" + suggestion(module, modules) { "\"\($0)\"" }
+    }
+}

@@ -1,0 +1,11 @@
+/// Finds mistakes in the Lua code of a package without running it: unknown names, missing capabilities, values that never
+/// occur. The package must compile.
+package enum PluginLint {
+    /// The mistakes by file and line. Test files are not checked, because tests run them.
+    package static func mistakes(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaMistake] {
+        let vocabulary = LuaVocabulary(manifest, package)
+        return package.files.filter { $0.path.hasSuffix(".lua") && !$0.path.hasPrefix("tests/") }.flatMap { file in
+            LuaReader.mistakes(in: LuaSource(file, isEntry: file.path == manifest.entry), vocabulary)
+        }
+    }
+}

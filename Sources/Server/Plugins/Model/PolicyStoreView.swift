@@ -1,0 +1,113 @@
+// Gives plugins read access to the local store.
+
+import KVCodec
+import MVCC
+
+/// Reads for the plugins of one thread.
+package class PolicyStoreView: PluginStoreView {
+    private let store: MVCCStore
+    private let reader: any RecordReader
+    private let times: (Int64) -> (after: Double?, before: Double)
+
+    /// - Parameter written: when a revision was written, as in ``written(_:)``.
+    package init(
+        store: MVCCStore, reader: any RecordReader, written: @escaping (Int64) -> (after: Double?, before: Double)
+    ) {
+        self.store = store
+        times = written
+        self.reader = reader
+    }
+
+    package var revision: Int64 { store.currentRevision }
+
+    package func get(_ key: [UInt8]) -> PluginKeyValue? {
+        range(key, [], limit: 1, maximumBytes: .max, keysOnly: false).keys.first
+    }
+
+    package func range(
+        _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool
+    ) -> (keys: [PluginKeyValue], more: Bool) {
+        var writer = ByteWriter(capacity: 1024)
+        guard
+            let result = read(
+                key, rangeEnd, into: &writer,
+                { query in
+                    query.limit = Int64(limit)
+                    query.keysOnly = keysOnly
+                })
+        else { return ([], false) }
+        let found = Self.pairs(writer.bytes, maximumBytes: maximumBytes)
+        return (found.keys, found.more || result.more)
+    }
+
+    /// Decodes pairs until they have too many bytes.
+    private static func pairs(_ encoded: [UInt8], maximumBytes: Int) -> (keys: [PluginKeyValue], more: Bool) {
+        var keys: [PluginKeyValue] = []
+        var bytes = 0
+        var more = false
+        encoded.withUnsafeBytes { raw in
+            var fields = ProtoReader(raw)
+            while let tag = try? fields.next(), let record = try? fields.slice(tag),
+                let view = try? KeyValueView(record)
+            {
+                bytes += view.key.count + view.value.count
+                if bytes > maximumBytes {
+                    more = true
+                    return
+                }
+                keys.append(
+                    PluginKeyValue(
+                        key: view.key.array, value: view.value.array,
+                        createRevision: view.createRevision, modRevision: view.modRevision,
+                        version: view.version, lease: view.lease))
+            }
+        }
+        return (keys, more)
+    }
+
+    package func count(_ key: [UInt8], _ rangeEnd: [UInt8], limit: Int) -> Int {
+        var unused = ByteWriter(reusing: [])
+        let result = read(key, rangeEnd, into: &unused) { $0.countOnly = true }
+        return min(limit, Int(clamping: result?.count ?? 0))
+    }
+
+    package func total(_ key: [UInt8], _ rangeEnd: [UInt8]) -> LiveTotal {
+        key.withUnsafeBytes { key in rangeEnd.withUnsafeBytes { store.total(key: key, rangeEnd: $0) } }
+    }
+
+    package func first(
+        _ key: [UInt8], _ rangeEnd: [UInt8], by order: PluginOrder, descending: Bool
+    ) -> PluginKeyValue? {
+        var writer = ByteWriter(capacity: 256)
+        _ = read(key, rangeEnd, into: &writer) { query in
+            query.limit = 1
+            query.keysOnly = true
+            query.sortOrder = descending ? SortOrder.descend : SortOrder.ascend
+            query.sortTarget =
+                switch order {
+                case .createRevision: SortTarget.create
+                case .modRevision: SortTarget.mod
+                case .version: SortTarget.version
+                }
+        }
+        return Self.pairs(writer.bytes, maximumBytes: .max).keys.first
+    }
+
+    package func written(_ revision: Int64) -> (after: Double?, before: Double) { times(revision) }
+
+    /// Only the leader knows the remaining time.
+    package func lease(_ id: Int64) -> PluginLease.Answer { .unknown }
+
+    private func read(
+        _ key: [UInt8], _ rangeEnd: [UInt8], into writer: inout ByteWriter,
+        _ adjust: (inout RangeQuery) -> Void
+    ) -> RangeResult? {
+        key.withUnsafeBytes { key in
+            rangeEnd.withUnsafeBytes { rangeEnd in
+                var query = RangeQuery(key: key, rangeEnd: rangeEnd)
+                adjust(&query)
+                return try? store.range(query, reader: reader, into: &writer)
+            }
+        }
+    }
+}

@@ -1,0 +1,16 @@
+/// Prefixes of keys whose values must not get into files (`plugins.secret-prefixes`).
+///
+/// Hooks that can write files never get these values. Hooks that decide about requests do, but all texts that they pass
+/// to clients, logs and records lose every piece of them.
+package struct SecretPrefixes: Sendable, Equatable {
+    private let prefixes: [[UInt8]]
+
+    package init(_ prefixes: [String] = []) { self.prefixes = prefixes.map { Array($0.utf8) } }
+
+    package var isEmpty: Bool { prefixes.isEmpty }
+
+    /// Whether the key, or a key of the range, is below one of the prefixes.
+    func cover(_ key: [UInt8], _ rangeEnd: [UInt8] = []) -> Bool {
+        prefixes.contains { KeyMatch.touches(key, rangeEnd, $0) }
+    }
+}

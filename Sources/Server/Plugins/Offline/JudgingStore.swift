@@ -1,0 +1,99 @@
+import KVCodec
+import MVCC
+import StateMachine
+
+/// A store that plugins read through `kv`, and that judges requirements as a member does.
+package class JudgingStore: PolicyStoreView {
+    let machine: StateMachine
+    let reader: any RecordReader
+
+    package override init(
+        store: MVCCStore, reader: any RecordReader, written: @escaping (Int64) -> (after: Double?, before: Double)
+    ) {
+        machine = StateMachine(store: store, reader: reader)
+        self.reader = reader
+        super.init(store: store, reader: reader, written: written)
+    }
+
+    /// A store without keys.
+    package static func empty() -> JudgingStore {
+        JudgingStore(store: MVCCStore(), reader: NoRecords(), written: { _ in (nil, PluginClock.system.now()) })
+    }
+
+    /// The requirements that the request would not meet now, as in `ApplyResult.unmet`.
+    package func unmet(_ requirements: RequestRequirements, by request: PluginRequest) -> [Int] {
+        let txn = Self.txn(request)
+        machine.store.beginBatch()
+        defer { machine.store.endBatch() }
+        for op in request.ops where op.kind == .put && op.lease != 0 { grant(op.lease) }
+        return requirements.encoded.withUnsafeBytes { requirements in
+            txn.withUnsafeBytes { txn in
+                guard let verdict = try? machine.judge(requirements, of: .txn, txn) else {
+                    preconditionFailure("requirements that a hook made are malformed")
+                }
+                return verdict.unmet
+            }
+        }
+    }
+
+    /// Makes a lease known to the state machine. History does not say how long leases were, so they count as short there.
+    private func grant(_ id: Int64) {
+        let seconds: Int64
+        switch lease(id) {
+        case .found(let lease): seconds = lease.ttl
+        case .unknown: seconds = 1
+        case .absent: return
+        }
+        _ = machine.apply(
+            index: machine.appliedIndex + 1, term: max(machine.appliedTerm, 1),
+            data: Command.leaseGrant(id: id, ttlSeconds: seconds), now: LeaseTime(milliseconds: 0))
+    }
+
+    /// All writes of a request as one transaction. The compares of a test's transaction count, nested ones do not.
+    private static func txn(_ request: PluginRequest) -> [UInt8] {
+        var txn = ByteWriter()
+        for op in request.ops {
+            switch op.kind {
+            case .put:
+                txn.nested(op.path.hasPrefix("failure") ? 3 : 2) { operation in
+                    operation.nested(2) { put in
+                        put.data(1, op.key)
+                        put.data(2, op.value)
+                        put.int64(3, op.lease)
+                        put.bool(5, op.ignoreValue)
+                        put.bool(6, op.ignoreLease)
+                    }
+                }
+            case .deleteRange:
+                txn.nested(op.path.hasPrefix("failure") ? 3 : 2) { operation in
+                    operation.nested(3) { delete in
+                        delete.data(1, op.key)
+                        delete.data(2, op.rangeEnd)
+                    }
+                }
+            case .compare:
+                txn.nested(1) { compare in
+                    compare.int64(1, Int64(op.result.rawValue))
+                    compare.int64(2, Int64(op.target.rawValue))
+                    compare.data(3, op.key)
+                    if op.target == .value {
+                        compare.message(7, op.value)
+                    } else {
+                        compare.int64(op.target == .lease ? 8 : 4 + UInt32(op.target.rawValue), op.number)
+                    }
+                    compare.data(64, op.rangeEnd)
+                }
+            case .range, .watch, .leaseKey: break
+            }
+        }
+        return txn.bytes
+    }
+}
+
+/// For a store that keeps all its records in memory, so that there are none to read.
+final class NoRecords: RecordReader {
+    func begin() {}
+    func end() {}
+    func get(_ revision: Revision) -> UnsafeRawBufferPointer? { nil }
+    func scan(from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) {}
+}

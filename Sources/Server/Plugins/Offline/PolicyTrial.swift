@@ -1,0 +1,170 @@
+import Configuration
+import Synchronization
+
+/// Asks a policy about requests of the past, without a node and without effect (`plugin replay` and `plugin scan`).
+package final class PolicyTrial {
+    /// What the policy would do to one request.
+    package struct Finding: Sendable, Equatable {
+        package enum Verdict: String, Sendable, CaseIterable { case refused, failed, changed, warned }
+
+        package var verdict: Verdict
+        package var plugin: String
+        package var hook = ""
+        package var text: String
+    }
+
+    private let set: PluginSet
+    private let chain: HookChain
+    private let clock: Clock
+    private let asksAuthz: Bool
+    private let store: JudgingStore
+    package private(set) var totals = TrialTotals()
+    /// Whether the policy has asked for a lease. Nothing tells what leases of the past were like.
+    private var waitsForLease = false
+
+    /// The time of the current request, or the real one.
+    private final class Clock: Sendable {
+        private let time = Mutex(PluginClock.system.now())
+        var now: Double { time.withLock { $0 } }
+        func set(_ now: Double) { time.withLock { $0 = now } }
+    }
+
+    /// - Parameters:
+    ///   - path: the package.
+    ///   - bindings: `[[plugin]]` tables. Those with the package's name are used, with the package at `path` instead of
+    ///     their own. Without one, the package is bound to everything.
+    ///   - folder: the folder of files that the bindings name.
+    ///   - asksAuthz: whether callers are known.
+    ///   - store: what the policy reads, and what its requirements are checked against.
+    package init(
+        path: String, bindings: [TOMLTable], folder: String, asksAuthz: Bool, store: JudgingStore
+    ) throws(PluginError) {
+        let package = try PluginPackage(directory: path)
+        let manifest = try PluginManifest(package)
+        guard !manifest.hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate]) else {
+            throw PluginError(file: path, message: "the plugin decides about no requests")
+        }
+        let clock = Clock()
+        var environment = PluginEnvironment(configurationDirectory: folder, sinkDirectory: "")
+        environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.now })
+        environment.openSink = { _ throws(SinkError) in throw SinkError("there are no sinks here") }
+        set = try PluginSet(
+            bindings: try Self.bindings(package, manifest, bindings), folder: "", environment: environment)
+        chain = HookChain(set, storeView: store)
+        self.clock = clock
+        self.asksAuthz = asksAuthz
+        self.store = store
+    }
+
+    private static func bindings(
+        _ package: PluginPackage, _ manifest: PluginManifest, _ tables: [TOMLTable]
+    ) throws(PluginError) -> [PluginBinding] {
+        do throws(ConfigurationError) {
+            let named = try PluginBinding.parse(tables).filter { $0.name == manifest.name }
+            let active = named.filter { $0.shadowOf == nil }
+            if !named.isEmpty {
+                return (active.isEmpty ? named : active).map { $0.enforced(with: package.directory) }
+            }
+            let needs = manifest.config.filter { $0.schema.isRequired }.map(\.name)
+            guard needs.isEmpty else {
+                let keys = needs.joined(separator: ", ")
+                throw ConfigurationError(
+                    message: "\(manifest.name) needs the configuration \(keys); name a file that binds it with --config"
+                )
+            }
+            let text = "[[plugin]]\nname = \(LuaText.quoted(manifest.name))\n"
+            let document = try TOMLDocument.parse(text: text, file: package.directory)
+            return try PluginBinding.parse((document["plugin"]?.array ?? []).compactMap(\.table)).map {
+                $0.enforced(with: package.directory)
+            }
+        } catch {
+            throw PluginError(error)
+        }
+    }
+
+    /// Whether a binding only applies to certain callers, who must then be known.
+    package var asksForCallers: Bool { self.set.plugins.contains { $0.match.users != nil || $0.match.roles != nil } }
+    package var readsStore: Bool { self.set.plugins.contains(where: \.readsStore) }
+
+    /// Runs the request hooks in their order. Returns nil if the request would pass unchanged.
+    package func ask(_ recorded: RecordedRequest) -> Finding? {
+        if let time = recorded.time { clock.set(time) }
+        totals.requests += 1
+        guard !recorded.hidesKeys else {
+            totals.unknown += 1
+            return nil
+        }
+        chain.scope.hidesValues = recorded.hidesValues
+        chain.scope.hasReadHiddenValue = false
+        waitsForLease = false
+        let finding = judge(recorded.request, recorded.identity)
+        if chain.scope.hasReadHiddenValue || waitsForLease {
+            totals.unknown += 1
+            return nil
+        }
+        totals.count(finding, wasRefused: recorded.wasRefused)
+        return finding
+    }
+
+    private func judge(_ original: PluginRequest, _ identity: PluginIdentity) -> Finding? {
+        chain.beginRequest()
+        var request = original
+        var decision = asksAuthz ? chain.authorize(request, identity) : .allow
+        request.dropLeaseKeys()
+        let before = request.ops
+        var warnings = Self.warnings(decision)
+        if decision.isAllowed {
+            decision = chain.mutate(&request, identity).decision
+            warnings += Self.warnings(decision)
+        }
+        if decision.isAllowed {
+            decision = chain.validate(request, identity)
+            warnings += Self.warnings(decision)
+        }
+        if case .needsReadPoint = decision {
+            waitsForLease = true
+            return nil
+        }
+        if decision.isAllowed, request.isWrite, let requirements = chain.requestRequirements {
+            let outcome = requirements.failed(store.unmet(requirements, by: request), request, identity)
+            if outcome.denial != nil, let record = outcome.decisions.first {
+                return Finding(
+                    verdict: .refused, plugin: record.plugin.id, hook: record.hook.name,
+                    text: record.detail?.text ?? "")
+            }
+        }
+        if !decision.isAllowed, let record = chain.records.last {
+            return Finding(
+                verdict: record.verdict == .error ? .failed : .refused, plugin: record.plugin.id,
+                hook: record.hook.name, text: record.detail?.text ?? "")
+        }
+        if request.ops != before {
+            let change = chain.records.last { $0.verdict == .changed }
+            return Finding(
+                verdict: .changed, plugin: change?.plugin.id ?? "", hook: PluginHook.admitMutate.name,
+                text: TrialText.changes(from: before, to: request.ops))
+        }
+        guard let first = warnings.first else { return nil }
+        let parts = first.split(separator: ":", maxSplits: 1).map(String.init)
+        return Finding(
+            verdict: .warned, plugin: parts[0], text: parts.count > 1 ? String(parts[1].drop { $0 == " " }) : "")
+    }
+
+    private static func warnings(_ decision: Decision) -> [String] {
+        if case .allow(let warnings) = decision { return warnings }
+        return []
+    }
+}
+
+extension PluginBinding {
+    /// The binding with another package, and with decisions that count: a trial wants to know about each of them.
+    fileprivate func enforced(with path: String) -> PluginBinding {
+        var binding = self
+        binding.path = path
+        binding.digest = nil
+        binding.mode = .enforce
+        binding.shadowOf = nil
+        for hook in PluginHook.mayOpen { binding.failure[hook] = .closed }
+        return binding
+    }
+}

@@ -1,0 +1,103 @@
+import Text
+
+/// A request of the past, or one that could be made.
+package struct RecordedRequest: Sendable {
+    package var request: PluginRequest
+    package var identity = PluginIdentity()
+    /// Seconds since 1970; nil if unknown.
+    package var time: Double?
+    /// Where it comes from, for messages.
+    package var place: String
+    /// Where the write was applied; 0 if unknown.
+    package var revision: Int64 = 0
+    package var wasRefused = false
+    /// The values are zeros, because only their sizes are known.
+    package var hidesValues = false
+    /// Keys are unknown, so no policy can be asked.
+    package var hidesKeys = false
+
+    package init(_ request: PluginRequest, identity: PluginIdentity = PluginIdentity(), place: String) {
+        self.request = request
+        self.identity = identity
+        self.place = place
+    }
+}
+
+extension RecordedRequest {
+    /// Reads a line of an audit file. Returns nil for records without a request, and for logins.
+    init?(audit record: JSONValue, place: String) {
+        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), rpc != .authenticate else { return nil }
+        var request = PluginRequest(rpc: rpc)
+        request.name = record["name"]?.string ?? ""
+        request.lease = record["lease"]?.integer ?? 0
+        request.ttl = record["ttl"]?.integer ?? 0
+        request.revision = record["at_revision"]?.integer ?? 0
+        let user = record["user"]?.string ?? ""
+        let identity = PluginIdentity(
+            user: user, roles: (record["roles"]?.items ?? []).compactMap(\.string), peer: record["peer"]?.string ?? "",
+            source: record["source"]?.string.flatMap { PluginIdentity.Source(rawValue: $0) } ?? .none)
+        self.init(request, identity: identity, place: place)
+        time = record["time"]?.string.flatMap(Timestamp.parse)
+        revision = record["revision"]?.integer ?? 0
+        wasRefused = record["allowed"]?.boolean == false
+        let ops = record["ops"]?.items ?? []
+        hidesKeys = ops.isEmpty && [.put, .range, .deleteRange, .txn, .watch].contains(rpc)
+        for op in ops { add(op) }
+    }
+
+    private mutating func add(_ record: JSONValue) {
+        let kind = record["kind"]?.string
+        guard let kind = PluginOp.Kind.allCases.first(where: { "\($0.name)" == kind }),
+            let key = record.bytes("key", "key_b64")
+        else {
+            hidesKeys = true
+            return
+        }
+        var op = PluginOp(kind: kind, key: key, rangeEnd: record.bytes("range_end", "range_end_b64") ?? [])
+        if record["range_end_hash"] != nil { hidesKeys = true }
+        op.path = record["path"]?.string ?? ""
+        op.lease = record["lease"]?.integer ?? 0
+        op.limit = record["limit"]?.integer ?? 0
+        op.revision = record["revision"]?.integer ?? 0
+        op.number = record["number"]?.integer ?? 0
+        op.previousKV = record["prev_kv"]?.boolean ?? false
+        op.ignoreValue = record["ignore_value"]?.boolean ?? false
+        op.ignoreLease = record["ignore_lease"]?.boolean ?? false
+        op.keysOnly = record["keys_only"]?.boolean ?? false
+        op.countOnly = record["count_only"]?.boolean ?? false
+        op.serializable = record["serializable"]?.boolean ?? false
+        let target = record["target"]?.string
+        op.target = PluginOp.Target.allCases.first { "\($0.name)" == target } ?? .version
+        let result = record["result"]?.string
+        op.result = PluginOp.Result.allCases.first { "\($0.name)" == result } ?? .equal
+        if let value = record.bytes("value", "value_b64") {
+            op.value = value
+        } else if let size = record["value_size"]?.integer, size > 0 {
+            // The size stays right, so a policy that only looks at sizes can be asked.
+            op.value = [UInt8](repeating: 0, count: Int(clamping: min(size, Int64(Self.largestValue))))
+            hidesValues = true
+        }
+        request.ops.append(op)
+    }
+
+    /// More than any request can carry. A damaged record could claim any size.
+    private static let largestValue = 16 << 20
+}
+
+extension JSONValue {
+    fileprivate var integer: Int64? {
+        if case .integer(let value) = self { return value }
+        return nil
+    }
+
+    fileprivate var boolean: Bool? {
+        if case .boolean(let value) = self { return value }
+        return nil
+    }
+
+    fileprivate func bytes(_ plain: String, _ encoded: String) -> [UInt8]? {
+        if let text = self[plain]?.string { return Array(text.utf8) }
+        guard let text = self[encoded]?.string else { return nil }
+        return Array(text.utf8).withUnsafeBytes { Base64.decode($0) }
+    }
+}

@@ -1,0 +1,31 @@
+import Text
+
+/// The times that an audit query takes: `1h30m` ago, `10:30` today, `2026-01-31`, `2026-01-31 10:30`, or RFC 3339.
+/// Without an offset they are in UTC.
+package enum AuditTime {
+    /// The time as audit records have it; nil if the text is none.
+    package static func parse(_ text: String, now: Double) -> String? {
+        if let age = age(text) { return Timestamp.rfc3339(now - age) }
+        let today = String((Timestamp.rfc3339(now) ?? "").prefix(10))
+        let forms = [text, text + "Z", text + ":00Z", text + "T00:00:00Z", "\(today)T\(text):00Z", "\(today)T\(text)Z"]
+        return forms.lazy.compactMap(Timestamp.parse).first.flatMap { Timestamp.rfc3339($0) }
+    }
+
+    /// Seconds in a text such as `90s`, `1h30m` or `2d`.
+    private static func age(_ text: String) -> Double? {
+        let units: [Character: Double] = ["s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800]
+        var seconds = 0.0
+        var digits = ""
+        for character in text {
+            if let unit = units[character], let number = Double(digits) {
+                seconds += number * unit
+                digits = ""
+            } else if character.isASCII && character.isNumber && digits.count < 9 {
+                digits.append(character)
+            } else {
+                return nil
+            }
+        }
+        return digits.isEmpty && !text.isEmpty ? seconds : nil
+    }
+}

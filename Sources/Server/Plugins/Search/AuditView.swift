@@ -1,0 +1,147 @@
+import Text
+
+/// Shows audit records to people: a line for each request, or everything about one.
+package struct AuditView {
+    /// The record of one request: that of its result, or that of the decision if there is no other.
+    package struct Row {
+        fileprivate let record: JSONValue
+        package let time: String
+        package let id: String
+    }
+
+    /// The records by time, one for each request.
+    package static func rows(_ lines: [[UInt8]]) -> [Row] {
+        var rows: [Row] = []
+        var places: [String: Int] = [:]
+        for line in lines {
+            guard let record = try? JSONValue.parse(line), let id = record["id"]?.string,
+                let time = record["time"]?.string
+            else { continue }
+            let row = Row(record: record, time: time, id: id)
+            if let place = places[id] {
+                if record["stage"]?.string == "completed" { rows[place] = row }
+            } else {
+                places[id] = rows.count
+                rows.append(row)
+            }
+        }
+        return rows.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }.map(\.element)
+    }
+
+    // MARK: - One line
+
+    package static func line(_ row: Row) -> String {
+        let record = row.record
+        let time = String(row.time.prefix(23)).replacing("T", with: " ") + "Z"
+        let result = outcome(record)
+        let outcome = result + String(repeating: " ", count: 7 - result.count)
+        var parts: [String] = [time, outcome, who(record), call(record)]
+        if let message = record["message"]?.string { parts.append(shown(message)) }
+        return parts.joined(separator: "  ") + "  [id \(shown(row.id))]"
+    }
+
+    private static func outcome(_ record: JSONValue) -> String {
+        if case .boolean(false)? = record["allowed"] { return "refused" }
+        // The node stopped before it could write how the request ended, or nobody wants that record.
+        if record["stage"]?.string == "decided" { return "allowed" }
+        return integer(record["code"]) == 0 ? "done" : "failed"
+    }
+
+    private static func who(_ record: JSONValue) -> String {
+        let user = record["user"]?.string.map(shown) ?? "-"
+        guard let peer = record["peer"]?.string else { return user }
+        return "\(user)@\(peer)"
+    }
+
+    private static func integer(_ value: JSONValue?) -> Int64? {
+        if case .integer(let number)? = value { return number }
+        return nil
+    }
+
+    private static let operationsInLine = 3
+
+    private static func call(_ record: JSONValue) -> String {
+        let ops = record["ops"]?.items ?? []
+        let isAlone = ops.count == 1 && ops[0]["kind"]?.string == record["rpc"]?.string
+        var text = ops.prefix(operationsInLine).map { operation($0, isAlone: isAlone) }.joined(separator: ", ")
+        if ops.count > operationsInLine { text += " and \(ops.count - operationsInLine) more" }
+        return text.isEmpty ? subject(record) : "\(subject(record)) \(text)"
+    }
+
+    /// The call with what it names besides keys.
+    private static func subject(_ record: JSONValue) -> String {
+        var text = record["rpc"]?.string ?? ""
+        if let name = record["name"]?.string { text += " " + shown(name) }
+        if let lease = integer(record["lease"]) { text += " lease " + String(lease, radix: 16) }
+        return text
+    }
+
+    /// - Parameter isAlone: whether the call has already named the operation.
+    private static func operation(_ op: JSONValue, isAlone: Bool = false) -> String {
+        var parts: [String] = isAlone ? [] : [op["kind"]?.string ?? ""]
+        func key(_ name: String) -> String? {
+            if let text = op[name]?.string { return shown(text) }
+            if let text = op[name + "_b64"]?.string { return "base64:" + text }
+            return op[name + "_hash"]?.string.map { "hash:" + $0 }
+        }
+        if let start = key("key") { parts.append(key("range_end").map { "\(start)..\($0)" } ?? start) }
+        if let size = integer(op["value_size"]) { parts.append(size == 1 ? "(1 byte)" : "(\(size) bytes)") }
+        return parts.joined(separator: " ")
+    }
+
+    /// A text from a client. Control characters could change what the terminal shows, so it is quoted then.
+    private static func shown(_ text: String) -> String {
+        let isPlain = text.unicodeScalars.allSatisfy { scalar in
+            switch scalar.properties.generalCategory {
+            case .control, .format, .lineSeparator, .paragraphSeparator, .surrogate, .unassigned: false
+            default: true
+            }
+        }
+        if isPlain { return text.isEmpty ? "\"\"" : text }
+        return "\"" + text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() + "\""
+    }
+
+    // MARK: - Everything about one request
+
+    package static func details(_ row: Row) -> String {
+        let record = row.record
+        var lines: [(String, String)] = [("id", shown(row.id)), ("time", shown(row.time))]
+        if let member = record["member"]?.string { lines.append(("member", member)) }
+        lines.append(("user", who(record) + roles(record)))
+        lines.append(("call", subject(record)))
+        for op in record["ops"]?.items ?? [] {
+            var text = operation(op)
+            if let path = op["path"]?.string { text = "\(path): \(text)" }
+            if let value = op["value"]?.string { text += " = " + shown(value) }
+            lines.append(("", text))
+        }
+        var result = outcome(record)
+        if let code = integer(record["code"]), code != 0 { result += ", " + name(ofCode: Int(clamping: code)) }
+        if let message = record["message"]?.string { result += ": " + shown(message) }
+        lines.append(("result", result))
+        for decision in record["plugins"]?.items ?? [] {
+            let parts = ["id", "hook", "verdict", "text"].compactMap { decision[$0]?.string }
+            lines.append(("plugin", parts.map(shown).joined(separator: "  ")))
+        }
+        if let revision = integer(record["revision"]) { lines.append(("revision", "\(revision)")) }
+        if let total = record["us"]?["total"]?.number { lines.append(("took", "\(total / 1000) ms")) }
+        return lines.map { name, text in
+            name + String(repeating: " ", count: max(1, 10 - name.count)) + text + "\n"
+        }.joined()
+    }
+
+    private static let codes = [
+        "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists",
+        "PermissionDenied", "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented",
+        "Internal", "Unavailable", "DataLoss", "Unauthenticated",
+    ]
+
+    private static func name(ofCode code: Int) -> String {
+        codes.indices.contains(code) ? codes[code] : "code \(code)"
+    }
+
+    private static func roles(_ record: JSONValue) -> String {
+        let roles = record["roles"]?.items?.compactMap(\.string) ?? []
+        return roles.isEmpty ? "" : " (\(roles.map(shown).joined(separator: ", ")))"
+    }
+}

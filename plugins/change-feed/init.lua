@@ -1,0 +1,19 @@
+-- Sends each change of a key to a webhook, a syslog server, or both.
+--
+-- `init` says where to. The node then describes and sends the changes itself, so that no Lua runs for a change.
+local M = { on_event = hook.changes }
+
+function M.init(conf)
+  if not conf.url and not conf.syslog then return false, "set url, syslog or both" end
+  local common = { timeout = conf.timeout, give_up = conf.give_up, ca = conf.ca, certificate = conf.certificate, key = conf.key }
+  local function open(options)
+    for name, value in pairs(common) do options[name] = value end
+    sink.open(options):changes{ values = conf.values }
+  end
+  if conf.url then
+    open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
+  end
+  if conf.syslog then open{ syslog = conf.syslog } end
+end
+
+return M
