@@ -54,7 +54,8 @@ private func put(_ served: ServedNode, _ key: String, _ value: String = "v") thr
         var alarm = Etcdserverpb_AlarmRequest()
         alarm.action = .UNRECOGNIZED(9)
         #expect(served.call(.alarm, bytes(alarm)).code == .invalidArgument, "an unknown action")
-        #expect(served.call(.userAdd).code == .unimplemented)
+        #expect(served.call(.userAdd).code == .invalidArgument, "no name")
+        #expect(served.call(.downgrade).code == .unimplemented)
     }
 }
 

@@ -117,6 +117,16 @@ final class ServedNode {
         }
     }
 
+    /// Requests that users and roles refused, as the log has them.
+    var refusals: [RefusedRequest] {
+        facts.all.withLock { facts in
+            facts.compactMap { fact in
+                if case .requestRefused(let request) = fact { return request }
+                return nil
+            }
+        }
+    }
+
     /// Lines that the plugin wrote to a file.
     func lines(_ file: String) -> [String] {
         let text = (try? String(contentsOfFile: directory + "/sinks/" + file, encoding: .utf8)) ?? ""

@@ -121,9 +121,8 @@ import Testing
                 "m.toml:7:13: cluster.member.peer-urls: http://a:1 is also that of \"a\""
             ),
             (
-                good.replacing("http://a:1", with: "https://a:1"),
-                "m.toml:3:13: cluster.member.peer-urls: TLS is not in this version, use http:// instead of https://: "
-                    + "https://a:1"
+                good.replacing("http://a:1", with: "ftp://a:1"),
+                "m.toml:3:13: cluster.member.peer-urls: URL scheme must be http, https, unix, or unixs: ftp://a:1"
             ),
         ]
         for (text, expected) in cases {

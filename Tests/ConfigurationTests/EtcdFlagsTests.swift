@@ -21,17 +21,20 @@ import Testing
         (
             "silent",
             [
-                "auth-token=simple", "auth-token-ttl=300", "auto-tls=false", "backend-bbolt-freelist-type=map",
+                "auth-token=simple", "auth-token=jwt,pub-key=a,sign-method=RS256", "auth-token-ttl=60",
+                "auth-token-ttl=300", "bcrypt-cost=4", "auto-tls=false", "backend-bbolt-freelist-type=map",
                 "backend-batch-interval=0", "backend-batch-limit=0", "bcrypt-cost=10",
                 "bootstrap-defrag-threshold-megabytes=0", "cert-file=", "cipher-suites=", "client-cert-auth=false",
-                "compact-hash-check-time=1m", "corrupt-check-time=0s", "cors=*", "discovery=",
+                "compact-hash-check-time=1m", "corrupt-check-time=0s", "cors=*", "cors=", "cors=http://a,http://b",
+                "discovery=",
                 "discovery-fallback=proxy",
-                "discovery-srv=", "downgrade-check-time=5s", "enable-grpc-gateway=false", "enable-log-rotation=false",
+                "discovery-srv=", "downgrade-check-time=5s", "enable-grpc-gateway=false", "enable-grpc-gateway",
+                "enable-log-rotation=false",
                 "enable-pprof=false", "enable-v2=false", "experimental-compaction-batch-limit=1000",
                 "experimental-initial-corrupt-check=false", "experimental-max-learners=2",
                 "experimental-snapshot-catchup-entries=5000", "experimental-txn-mode-write-with-shared-buffer",
                 "experimental-warning-apply-duration=100ms", "experimental-watch-progress-notify-interval=5s",
-                "feature-gates=", "feature-gates=LeaseCheckpoint=false", "host-whitelist=*",
+                "feature-gates=", "feature-gates=LeaseCheckpoint=false", "host-whitelist=*", "host-whitelist=localhost",
                 "initial-cluster-token=", "initial-election-tick-advance=false", "key-file=",
                 "listen-client-http-urls=http://127.0.0.1:2382", "log-level=INFO", "log-output=stderr",
                 "log-outputs=systemd/journal", "log-rotation-config-json={\"maxsize\": 100}", "max-snapshots=5",
@@ -41,13 +44,15 @@ import Testing
                 "proxy=off",
                 "proxy-read-timeout=0", "quota-backend-bytes=8589934592", "raft-read-timeout=5s",
                 "self-signed-cert-validity=1", "snapshot-count=0", "snapshot-count=100000", "socket-reuse-port=false",
-                "tls-min-version=TLS1.2", "unsafe-no-fsync=false", "v2-deprecation=not-yet", "wal-dir=",
+                "cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "experimental-peer-skip-client-san-verification",
+                "tls-max-version=", "tls-max-version=TLS1.3", "tls-min-version=TLS1.2", "unsafe-no-fsync=false",
+                "v2-deprecation=not-yet", "wal-dir=",
             ]
         ),
         (
             "noted",
             [
-                "bcrypt-cost=4", "compact-hash-check-time=10s", "corrupt-check-time=1h", "cors=http://example.org",
+                "compact-hash-check-time=10s", "corrupt-check-time=1h",
                 "enable-pprof", "enable-pprof=true", "experimental-backend-bbolt-freelist-type=array",
                 "experimental-bootstrap-defrag-threshold-megabytes=100", "experimental-compact-hash-check-enabled=true",
                 "experimental-corrupt-check-time=4h", "experimental-enable-lease-checkpoint",
@@ -55,29 +60,30 @@ import Testing
                 "experimental-stop-grpc-service-on-defrag=true", "feature-gates=InitialCorruptCheck=true",
                 "feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true,CompactHashCheck=true", "logger=capnslog",
                 "logger=zap", "max-snapshots=10", "max-wals=0", "proxy-failure-wait=1", "snapshot",
-                "socket-reuse-address", "tls-min-version=TLS1.1",
+                "socket-reuse-address",
             ]
         ),
         (
             "warned",
             [
-                "debug", "enable-distributed-tracing", "enable-grpc-gateway=true", "enable-log-rotation", "enable-v2",
+                // Without an https:// URL the files of TLS are not used.
+                "auto-tls", "auto-tls=true", "cert-file=/a.crt", "client-cert-auth", "client-crl-file=/a",
+                "key-file=/a.key", "peer-auto-tls", "peer-cert-allowed-cn=a", "peer-cert-file=/a.crt",
+                "peer-client-cert-auth=true", "trusted-ca-file=/ca.crt",
+                "debug", "enable-distributed-tracing", "enable-log-rotation", "enable-v2",
                 "enable-v2=true", "experimental-enable-v2v3=/v2", "experimental-memory-mlock=true",
-                "feature-gates=SomethingNew=true", "host-whitelist=localhost", "log-package-levels=etcdserver=DEBUG",
+                "feature-gates=SomethingNew=true", "log-package-levels=etcdserver=DEBUG",
                 "set-member-localaddr", "socket-reuse-port=true", "wal-dir=/wal",
             ]
         ),
         (
             "refused",
             [
-                "auth-token=jwt,pub-key=a,sign-method=RS256", "auth-token-ttl=60", "auto-tls", "auto-tls=true",
-                "cert-file=/a.crt", "client-cert-auth", "client-crl-file=/a",
                 "discovery=https://discovery.example.org/1",
                 "discovery-srv=example.org", "discovery-token=1", "enable-v2=maybe",
                 "feature-gates=InitialCorruptCheck",
-                "key-file=/a.key", "peer-auto-tls", "peer-cert-allowed-cn=a", "peer-cert-file=/a.crt",
-                "peer-client-cert-auth=true", "proxy=on", "proxy=readonly", "trusted-ca-file=/ca.crt",
-                "unsafe-no-fsync",
+                "proxy=on", "proxy=readonly", "self-signed-cert-validity=0", "tls-max-version=TLS1.1",
+                "tls-min-version=SSL3", "unsafe-no-fsync",
             ]
         ),
     ]
@@ -153,13 +159,6 @@ import Testing
             try load(nil, ["--feature-gates=InitialCorruptCheck=true"]).notes == [
                 "--feature-gates: InitialCorruptCheck: log and database are checked at every start in any case"
             ])
-        #expect(
-            failure(nil, ["--cert-file=x"])
-                == """
-                --cert-file: TLS is not in this version. Leave it out, use http:// URLs, and put a TLS proxy in front of the \
-                node
-                """)
-        #expect(failure(nil, [], environment: ["ETCD_TRUSTED_CA_FILE": "f"]).hasPrefix("ETCD_TRUSTED_CA_FILE: TLS is"))
         #expect(failure(nil, [], environment: ["ETCD_FORCE_NEW_CLUSTER": "1"]).contains("on the command line"))
     }
 
@@ -215,11 +214,8 @@ import Testing
         #expect(c.clients.listen.count == 2 && c.clients.advertise.map(\.host) == ["10.0.0.1"])
         #expect(c.keepalive.minimumTime == .seconds(7) && c.compaction.automatic == .periodic(.seconds(3600)))
         #expect(c.log.outputs == ["stderr", "/tmp/x"])
-        #expect(
-            loaded.notes == [
-                "e.yml:15:1: cipher-suites: without TLS it has no effect",
-                "e.yml:25:1: logger: records are always structured",
-            ])
+        #expect(c.tls.cipherSuites == ["TLS_A", "TLS_B"])
+        #expect(loaded.notes == ["e.yml:25:1: logger: records are always structured"])
         #expect(loaded.warnings.isEmpty)
     }
 
@@ -248,8 +244,8 @@ import Testing
         }
         #expect(problem("a: 1\n") == "e.yml:1:1: unknown key \"a\" has no effect")
         #expect(problem("name: x\nmax-txn-ops: many").hasPrefix("e.yml:2:1: max-txn-ops: expected an integer"))
-        #expect(problem("client-transport-security:\n  cert-file: /a").hasPrefix("e.yml:2:3: cert-file: TLS is not in"))
-        #expect(problem("peer-transport-security:\n  allowed-cn: a").hasPrefix("e.yml:2:3: peer-cert-allowed-cn: TLS"))
+        #expect(problem("client-transport-security:\n  auto-tls: x").hasPrefix("e.yml:2:3: auto-tls: expected true or"))
+        #expect(problem("peer-transport-security:\n  what: a") == "e.yml:2:3: unknown key \"peer-what\" has no effect")
         for text in ["name", "- a", "name: |\n  x", "name: &a x", "{\"name\": \"x\"}", "name: x\n  more: y"] {
             #expect(problem(text).contains("other YAML is not read"), "\(text)")
         }

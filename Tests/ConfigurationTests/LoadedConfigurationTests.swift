@@ -93,7 +93,7 @@ func failure(
         #expect(c.limits.maximumTransactionOperations == 256 && c.limits.maximumRequestBytes == 2 << 20)
         #expect(c.log.level == .warn && c.log.format == .console && c.log.outputs == ["stderr", "/tmp/x"])
         #expect(c.storage.backendBatchInterval == .milliseconds(50) && c.storage.backendBatchLimit == 5)
-        #expect(c.transport.maximumConcurrentStreams == 4_294_967_295)
+        #expect(c.transport.connection.maximumConcurrentStreams == 4_294_967_295)
         #expect(c.keepalive.timeout == .seconds(90) && c.keepalive.interval == .seconds(7200))
         #expect(c.log.slowRequest == .seconds(1) && c.metrics.listen.map(\.port) == [9])
         #expect(c.watch.progressNotifyInterval == .seconds(60) && c.compaction.sleepInterval == .zero)
@@ -125,8 +125,6 @@ func failure(
                 "expected one of \"debug\", \"info\", \"warn\", \"error\", \"panic\", \"fatal\", found \"loud\""))
         #expect(
             failure("[clients]\nlisten = \"http://a:1\"").hasPrefix("m.toml:2:10: clients.listen: expected an array"))
-        #expect(
-            failure("[clients]\nlisten = [\"https://127.0.0.1:1\"]").contains("TLS is not in this version"))
         #expect(
             failure("[clients]\nlisten = [\"http://example.org:1\"]")
                 == "m.toml:2:10: clients.listen: expected IP in URL for binding (http://example.org:1)")

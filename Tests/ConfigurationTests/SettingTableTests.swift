@@ -5,6 +5,8 @@
 import Foundation
 import Testing
 
+import Limits
+
 @testable import Configuration
 
 @Suite struct SettingTableTests {
@@ -32,7 +34,10 @@ import Testing
         let filledByLoading = 3  // plugins.bindings, cluster.initialMembers, compaction.automatic
         var properties = 0
         for section in Mirror(reflecting: NodeConfiguration()).children {
-            properties += Mirror(reflecting: section.value).children.count
+            for property in Mirror(reflecting: section.value).children {
+                let isGroup = property.value is ConnectionLimits
+                properties += isGroup ? Mirror(reflecting: property.value).children.count : 1
+            }
         }
         #expect(properties == Setting.all.count + filledByLoading)
     }

@@ -39,6 +39,12 @@ import Testing
         }
     }
 
+    @Test func zerosAfterThePointCount() {
+        #expect(duration("1.05s") == .milliseconds(1050))
+        #expect(duration("0.007s") == .milliseconds(7))
+        #expect(size("1.005MB") == 1_005_000)
+    }
+
     @Test func printedFormsReadBack() {
         var random = SplitMix(state: 3)
         for _ in 0..<2000 {
@@ -67,8 +73,11 @@ import Testing
         #expect(url("http://:2379") == "http://:2379")
         #expect(url("127.0.0.1:2379") == "URL scheme must be http, https, unix, or unixs: 127.0.0.1:2379")
         #expect(url("ftp://a:1") == "URL scheme must be http, https, unix, or unixs: ftp://a:1")
-        #expect(url("https://a:1").hasPrefix("TLS is not in this version"))
-        #expect(url("unix:///x").hasPrefix("Unix sockets are not in this version"))
+        #expect(url("https://a:1") == "https://a:1")
+        // As in etcd, what looks like a host is the first part of the path.
+        #expect(url("unix:///x/y.sock") == "unix:///x/y.sock" && url("unix://localhost:1") == "unix://localhost:1")
+        #expect(url("unixs:/x") == "unixs:///x" && url("unix://").hasPrefix("expected a path"))
+        #expect(url("unix:///" + String(repeating: "x", count: 107)).hasPrefix("expected a path"))
         #expect(url("http://a") == "URL address does not have the form \"host:port\": http://a")
         #expect(url("http://a:1/") == "URL must not contain a path: http://a:1/")
         for wrong in ["http://a:x", "http://a:70000", "http://::1:5", "http://[::1:5", "http://u@h:1", "http://[x]:1"] {

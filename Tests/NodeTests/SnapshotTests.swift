@@ -87,7 +87,7 @@ private func save(_ node: Node, to path: String) throws {
         ).isEmpty)
 }
 
-/// A node with keys, deleted keys, a lease and an alarm, saved.
+/// A node with keys, deleted keys, a lease, an alarm, a user and a role, saved.
 private func makeSnapshot(_ scratch: Scratch) throws -> (path: String, report: SnapshotReport) {
     let node = try start(options(scratch.path + "/data"))
     for number in 0..<200 { put(node, "k\(number)", String(repeating: "v", count: number % 100)) }
@@ -96,6 +96,9 @@ private func makeSnapshot(_ scratch: Scratch) throws -> (path: String, report: S
     // LeaseGrantRequest {1 TTL, 2 ID}, AlarmRequest {1 action, 2 memberID, 3 alarm}
     #expect(propose(node, .leaseGrant, [0x08, 60, 0x10, 7])?.error == nil)
     #expect(propose(node, .alarm, [0x08, 1, 0x10, 9, 0x18, 1])?.error == nil)
+    // AuthRoleAddRequest {1 name}, AuthUserAddRequest {1 name, 3 options {1 no_password}}
+    #expect(propose(node, .roleAdd, [0x0A, 1, 0x72])?.error == nil)
+    #expect(propose(node, .userAdd, [0x0A, 1, 0x75, 0x1A, 2, 0x08, 1])?.error == nil)
     let path = scratch.path + "/backup.db"
     try save(node, to: path)
     let revision = node.store.currentRevision
@@ -173,6 +176,9 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
             (.meta, Array("consistent_index".utf8), [1], "bucket meta, key 0x"),
             (.meta, Array("moonraftFormat".utf8), [0, 0, 0, 200], "format version 200"),
             (.lease, [0, 0, 0, 0, 0, 0, 0, 8], [0x08, 7], "bucket lease"),
+            (.auth, Array("authRevision".utf8), [1], "bucket auth,"),
+            (.authUsers, Array("u".utf8), [0x0A, 1, 0x76], "bucket authUsers"),
+            (.authRoles, Array("r".utf8), [0x0A, 1, 0x72, 0x12, 1], "bucket authRoles"),
             (.members, Array("7".utf8), [0x08, 8], "bucket members"),
             (.cluster, Array("clusterVersion".utf8), Array("three".utf8), "bucket cluster"),
         ]
@@ -250,6 +256,7 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
             #expect(machine.members.map(\.id) == ids.sorted())
             #expect(machine.members.map(\.name).sorted() == ["a", "b", "c"])
             #expect(machine.alarms.isEmpty)
+            #expect(machine.auth.users.keys.sorted() == ["u"] && machine.auth.roles.keys.sorted() == ["r"])
             #expect(store.currentRevision == report.revision + 1_000_000_000)
             #expect(store.compactRevision == store.currentRevision)
             let (wal, replay) = try WAL.open(

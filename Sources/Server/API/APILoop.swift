@@ -1,8 +1,8 @@
-// The services of one event loop, and which method goes to which.
+// The services of one event loop, and the routes to them.
 
 import RPC
 
-/// Everything that serves the clients of one event loop. Confined to that loop.
+/// All services for the clients of one event loop. Confined to that loop.
 final class APILoop {
     let context: LoopContext
     let path: RequestPath
@@ -14,26 +14,37 @@ final class APILoop {
     private let cluster: ClusterService
     private let auth: AuthService
     private let election: ElectionService
+    private let plugins: PluginService
+    private let console: ConsoleFeed?
 
-    init(_ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread) {
+    /// - Parameter console: nil while the console is switched off.
+    init(
+        _ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread, _ passwords: PasswordThread,
+        _ console: ConsoleFeed?
+    ) {
         self.context = context
+        self.console = console
         path = RequestPath(context, gate)
-        hub = WatchHub(context)
+        hub = WatchHub(context, path.access)
         queues = QueueSupport(path, rangeThread)
         kv = KVService(path, LongReads(context, rangeThread))
         lease = LeaseService(context)
-        maintenance = MaintenanceService(context)
+        maintenance = MaintenanceService(context, gate)
         cluster = ClusterService(context)
-        auth = AuthService(path)
+        auth = AuthService(path, passwords)
         election = ElectionService(queues)
+        plugins = PluginService(context)
         hub.subscribe()
         queues.followers.subscribe()
     }
 
     func services(_ collector: MetricsCollector) -> LoopServices {
-        let http = HTTPEndpoints(path, admin: collector.admin) { collector.collect(on: $0) }
-        let routes = Method.allCases.map { Route($0.path, $0.id, kind($0)) }
-        return LoopServices(routes: RouteTable(routes)) { request, loop, responder in
+        path.handlers = Method.allCases.map(kind)
+        let routes = RouteTable(zip(Method.allCases, path.handlers).map { Route($0.path, $0.id, $1) })
+        let http = HTTPEndpoints(path, admin: collector.admin, gateway: Gateway(path, routes)) {
+            collector.collect(on: $0)
+        }
+        return LoopServices(routes: routes) { request, loop, responder in
             http.handle(request, loop, responder)
         }
     }
@@ -66,6 +77,21 @@ final class APILoop {
         case .memberList: path.unary(cluster.memberList)
         case .authStatus: path.unary(auth.status)
         case .authenticate: path.unary(auth.authenticate)
+        case .authEnable: path.unary(auth.enable)
+        case .authDisable: path.unary(auth.disable)
+        case .userAdd: path.unary(auth.userAdd)
+        case .userGet: path.unary(auth.userGet)
+        case .userList: path.unary(auth.userList)
+        case .userDelete: path.unary(auth.userDelete)
+        case .userChangePassword: path.unary(auth.userChangePassword)
+        case .userGrantRole: path.unary(auth.userGrantRole)
+        case .userRevokeRole: path.unary(auth.userRevokeRole)
+        case .roleAdd: path.unary(auth.roleAdd)
+        case .roleGet: path.unary(auth.roleGet)
+        case .roleList: path.unary(auth.roleList)
+        case .roleDelete: path.unary(auth.roleDelete)
+        case .roleGrantPermission: path.unary(auth.roleGrantPermission)
+        case .roleRevokePermission: path.unary(auth.roleRevokePermission)
         case .healthCheck: path.unary(HealthService.check)
         case .healthWatch: path.handled { _ in HealthService.Watch() }
         case .lock: path.handled { [queues] in CandidacyCall(.lock, queues, $0) }
@@ -75,15 +101,25 @@ final class APILoop {
         case .leader: path.unary(election.leader)
         case .observe: path.handled { [queues] in ObserveCall(queues, $0) }
         case .resign: path.unary(election.resign)
-        // What this version does not have says so.
-        case .downgrade, .authEnable, .authDisable, .userAdd, .userGet, .userList, .userDelete, .userChangePassword,
-            .userGrantRole, .userRevokeRole, .roleAdd, .roleGet, .roleList, .roleDelete, .roleGrantPermission,
-            .roleRevokePermission:
+        case .pluginPutPiece: path.unary(plugins.putPiece)
+        case .pluginPutSet: path.unary(plugins.putSet)
+        case .pluginActivate: path.unary(plugins.activate)
+        case .pluginList: path.unary(plugins.list)
+        case .pluginGetPiece: path.unary(plugins.getPiece)
+        case .importData: path.unary(Migration.step)
+        case .consoleFigures, .consoleActivity:
+            path.handled { [path, console] _ in ConsoleCall(path, console, method) }
+        case .downgrade:
             path.unary { _, _ in
                 throw RPCStatus(.unimplemented, "moonraft: \(method.name) is not implemented in this version")
             }
         }
     }
+}
+
+extension APILoop {
+    /// The watchers of this loop that are furthest behind.
+    func slowestWatchers(_ limit: Int) -> [SlowWatcher] { hub.slowest(limit) }
 }
 
 extension APILoop: LoopReporter {

@@ -1,36 +1,55 @@
-// What the API takes from the configuration.
+// Settings of the API.
 
-/// Bounds and options of the API that come from the configuration.
+import Metrics
+import NIOCore
+
+/// Limits and options of the API. Names in brackets are the settings that replace a value in a running server; their
+/// defaults are in `NodeConfiguration`.
 package struct APIOptions: Sendable {
-    /// Longest request in bytes (`max-request-bytes`).
+    /// Longest request in bytes (`limits.max-request-bytes`).
     package var maxRequestBytes = 1_572_864
+    /// Operations of one transaction (`limits.max-txn-ops`).
     package var maxTxnOps = 128
-    /// Shorter leases are granted for this long (etcd: 1.5 election timeouts, rounded up).
+    /// The shortest TTL of a lease. A request for less gets this TTL (etcd: 1.5 election timeouts, rounded up).
     package var minimumLeaseTTLSeconds: Int64 = 2
-    /// Nil: no quota.
+    /// Nil: no quota (`storage.quota`).
     package var quotaBytes: Int64?
-    /// Idle time after which a watcher that asked for it gets a progress notification.
+    /// Idle time after which a watcher gets a progress notification, if its client asked for them
+    /// (`watch.progress-notify-interval`).
     package var progressNotifyNanoseconds: UInt64 = 600_000_000_000
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
     package var eventQueueLength = 8_192
     package var eventQueueBytes = 64 << 20
-    /// Longest reply in bytes; a longer one is refused.
+    /// Longest reply in bytes; a longer one is refused (`limits.max-response-bytes`).
     package var maxResponseBytes = Int(Int32.max)
-    /// Watchers on one stream; one more is answered with a cancel.
+    /// The most watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
-    /// Applied entries may lag this far behind committed ones before requests are refused. When a leader is found, all
-    /// that waited for it is committed at once.
+    /// Requests are refused while more than this many committed entries wait to be applied. The limit is high because a
+    /// new leader commits all waiting entries at once.
     package var maxApplyLag: UInt64 = 50_000
-    /// Bytes of writes that may wait in one event loop, for a slow disk or the next leader; more are refused.
+    /// The most bytes of writes that may wait in one event loop, for a slow disk or a new leader. Further writes are
+    /// refused.
     package var maxWaitingWriteBytes = 256 << 20
-    /// A unary request slower than this is logged; `.max`: none.
+    /// Unary requests slower than this are logged; `.max` turns the log off (`log.slow-request`).
     package var slowRequestNanoseconds: UInt64 = 300_000_000
     /// Whether `/metrics` has `grpc_server_handling_seconds` (`metrics.level`).
     package var servesCallDurations = false
-    /// Lines that the log's outputs did not take.
+    /// Returns the number of dropped log lines.
     package var droppedLogLines: @Sendable () -> Int = { 0 }
-    /// Keys of a range that are read on the event loop; larger ranges go to the range thread.
+    /// Writes the metrics of parts that this module does not know, such as TLS and backups.
+    package var otherMetrics: @Sendable (inout Exposition) -> Void = { _ in }
+    /// The most keys that a range may examine on the event loop. Larger ranges go to the range thread.
     package var maxLoopRangeKeys: Int64 = 2_000
+
+    /// How long a request that is served without a leader waits for one, to learn whether its user still has the right
+    /// to it.
+    package var leaderWait = TimeAmount.seconds(1)
+    /// Makes and checks signed tokens (`auth.token`). Nil for simple tokens.
+    package var signedTokens: SignedTokens?
+    /// How expensive new password hashes are (`auth.bcrypt-cost`).
+    package var passwordCost = 10
+    /// Rules for requests over HTTP (`clients.json-gateway`, `clients.cors`, `clients.hosts`).
+    package var http = HTTPAccess()
 
     package init() {}
 }

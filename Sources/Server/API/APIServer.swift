@@ -1,11 +1,13 @@
-// Puts the services of every event loop together and runs the server around them.
+// Builds the services of all event loops and runs the server.
 
+import Glibc
 import Logging
 import NIOCore
 import NIOPosix
 import Node
 import Peering
 import RPC
+import Replica
 import Synchronization
 
 /// The gRPC and HTTP server of a node.
@@ -17,13 +19,15 @@ package final class APIServer: Sendable {
     private let loops: Loops
     private let rangeThread: RangeThread
     private let rangeThreadHandle: OwnedThread
+    private let passwords: PasswordThread
     private let policy: PolicyEngine?
     private let collector: MetricsCollector
+    private let console: ConsoleFeed?
     private let metricsServer = Mutex<RPCServer?>(nil)
 
-    /// The loops by their index. Each is used on its own loop only.
+    /// The services by loop index. Each is used only on its own event loop.
     private final class Loops: @unchecked Sendable {
-        // Unchecked: filled while the loops are set up, and only read afterwards.
+        // Unchecked: written only during setup.
         var all: [APILoop] = []
         var problem: (any Error)?
     }
@@ -44,12 +48,18 @@ package final class APIServer: Sendable {
         let rangeThread = RangeThread(node: node, fatal: fatal)
         self.rangeThread = rangeThread
         rangeThreadHandle = rangeThread.start()
+        let passwords = PasswordThread(cost: options.passwordCost)
+        self.passwords = passwords
         let slow = options.slowRequestNanoseconds
         let monitoring = Monitoring(agreement)
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, admin: admin, monitoring: monitoring,
             peers: peers)
         self.collector = collector
+        let console =
+            options.http.hasConsole
+            ? ConsoleFeed(node: node, options: options, policy: policy, peers: peers) : nil
+        self.console = console
         let refusals = ConnectionRefusals(logger)
         var configuration = configuration
         configuration.connectionRefused = { refusals.note($0) }
@@ -58,7 +68,8 @@ package final class APIServer: Sendable {
                 let context = LoopContext(
                     node: node, loop: loop, options: options, reader: try node.makeReader(),
                     observer: RequestObserver(report: node.report, slowNanoseconds: slow), monitoring: monitoring)
-                let served = APILoop(context, try policy.map { try PolicyGate($0, context) }, rangeThread)
+                let served = APILoop(
+                    context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console)
                 loops.all.append(served)
                 loop.userState = served
                 return served.services(collector)
@@ -69,13 +80,29 @@ package final class APIServer: Sendable {
         }
         if let problem = loops.problem { throw problem }
         collector.loops = rpc.loops
+        console?.loops = rpc.loops
     }
 
-    /// Answers of the replica, one sink for each loop.
+    /// Receivers of the replica's answers, one for each event loop.
     package var sinks: [any AnswerSink] { rpc.loops.map { LoopAnswers($0) } }
 
-    /// A second server on the same loops for `/metrics` and the health pages alone, for scrapers
-    /// that must not reach the data.
+    /// Waits until this member has applied everything that the cluster has acknowledged by now. Returns false when that
+    /// takes longer than `seconds`. Call it before the server listens.
+    package func waitUntilCaughtUp(seconds: Int) -> Bool {
+        let deadline = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
+        while monotonicNanoseconds() < deadline {
+            let read = ReadBeforeStart()
+            if node.status.hasLeader, node.confirmRead(read) {
+                while read.isConfirmed == nil, monotonicNanoseconds() < deadline { usleep(500) }
+                if read.isConfirmed == true { return true }
+            }
+            usleep(5_000)
+        }
+        return false
+    }
+
+    /// A second server on the same loops that serves only `/metrics` and the health pages. It is for scrapers that must
+    /// not have access to the data.
     package func makeMetricsServer() throws -> RPCServer {
         let loops = loops
         let collector = collector
@@ -83,7 +110,7 @@ package final class APIServer: Sendable {
             guard let served = loops.all.first(where: { $0.context.loop.index == loop.index }) else {
                 preconditionFailure("no services on loop \(loop.index)")
             }
-            let http = HTTPEndpoints(served.path, admin: nil) { collector.collect(on: $0) }
+            let http = HTTPEndpoints(served.path, admin: nil, gateway: nil) { collector.collect(on: $0) }
             return LoopServices(routes: RouteTable([])) { request, loop, responder in
                 http.handleMonitoring(request, loop, responder)
             }
@@ -92,18 +119,33 @@ package final class APIServer: Sendable {
         return server
     }
 
-    /// Ends all connections gracefully and stops the range thread. The loops still run, so that
-    /// answers and audit records on their way arrive.
+    /// Closes all connections gracefully and stops the range thread. The loops keep running so that pending answers and
+    /// audit records still arrive.
     package func drain() throws {
         try metricsServer.withLock { $0 }?.close()
         try rpc.drainAndClose()
+        console?.stop()
         rangeThread.stop()
         rangeThreadHandle.join()
+        passwords.stop()
     }
 
-    /// Stops the loops, after what was posted to them; nothing may post to them any more.
+    /// Stops the loops after they have done all work posted to them. Nothing may post to them after this call.
     package func stop() throws {
         for loop in rpc.loops { try loop.eventLoop.submit {}.wait() }
         try group.syncShutdownGracefully()
+    }
+}
+
+/// Asks for a read index while no client is served yet.
+private final class ReadBeforeStart: ReplyWaiter {
+    let loopIndex = 0
+    private let outcome = Mutex<Bool?>(nil)
+
+    /// Nil before the answer.
+    var isConfirmed: Bool? { outcome.withLock { $0 } }
+
+    func replicaAnswered(_ answer: ReplicaAnswer) {
+        if case .readReady = answer { outcome.withLock { $0 = true } } else { outcome.withLock { $0 = false } }
     }
 }

@@ -2,51 +2,69 @@
     import Glibc
 #endif
 
-/// An address in URL form, `http://HOST:PORT`, as listeners and advertised addresses are written.
+/// An address in URL form, `http://HOST:PORT` or `unix:///PATH`, as listeners and advertised addresses are written.
 ///
-/// Rules and error texts follow etcd's `client/pkg/types/urls.go`. TLS and Unix sockets are refused by name.
+/// Rules and error texts follow etcd's `client/pkg/types/urls.go`.
 package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// A name or an address; an IPv6 address stands without its brackets; empty means every address.
-    package let host: String
-    package let port: Int
+    package enum Scheme: String, Sendable { case http, https, unix, unixs }
 
-    package init(host: String, port: Int) {
+    package let scheme: Scheme
+    /// A name or an address; an IPv6 address stands without its brackets; empty means every address, or a Unix socket.
+    package let host: String
+    /// 0 for a Unix socket.
+    package let port: Int
+    /// The file of a Unix socket; else empty.
+    package let path: String
+
+    package init(_ scheme: Scheme = .http, host: String, port: Int) {
+        self.scheme = scheme
         self.host = host
         self.port = port
+        path = ""
     }
 
     /// Reads one URL.
     package init(_ text: String) throws(SettingText.Problem) {
         let text = SettingText.trimmed(text)
-        guard let separator = text.firstRange(of: "://") else {
+        guard let colon = text.firstIndex(of: ":"), let scheme = Scheme(rawValue: String(text[..<colon])) else {
             throw .init(message: "URL scheme must be http, https, unix, or unixs: \(text)")
         }
-        switch text[..<separator.lowerBound] {
-        case "http": break
-        case "https":
-            throw .init(message: "TLS is not in this version, use http:// instead of https://: \(text)")
-        case "unix", "unixs":
-            throw .init(message: "Unix sockets are not in this version, use http://: \(text)")
-        default: throw .init(message: "URL scheme must be http, https, unix, or unixs: \(text)")
+        self.scheme = scheme
+        var rest = text[text.index(after: colon)...]
+        let hasSlashes = rest.hasPrefix("//")
+        if hasSlashes { rest = rest.dropFirst(2) }
+        if scheme == .unix || scheme == .unixs {
+            // Longer paths do not fit into the address of a socket (unix(7)).
+            guard !rest.isEmpty, rest.utf8.count <= 107, !rest.utf8.contains(0) else {
+                throw .init(message: "expected a path of 1 to 107 bytes, as in unix:///path/to/socket: \(text)")
+            }
+            (host, port, path) = ("", 0, String(rest))
+            return
         }
-        let authority = text[separator.upperBound...]
-        let address = authority.prefix { $0 != "/" && $0 != "?" && $0 != "#" }
         let shape = SettingText.Problem(message: "URL address does not have the form \"host:port\": \(text)")
+        guard hasSlashes else { throw shape }
+        (host, port) = try Self.hostAndPort(rest, text, shape)
+        path = ""
+    }
+
+    private static func hostAndPort(
+        _ authority: Substring, _ text: String, _ shape: SettingText.Problem
+    ) throws(SettingText.Problem) -> (String, Int) {
+        let address = authority.prefix { $0 != "/" && $0 != "?" && $0 != "#" }
         guard let colon = address.lastIndex(of: ":") else { throw shape }
         guard let port = UInt16(address[address.index(after: colon)...]) else { throw shape }
         var host = address[..<colon]
         if host.hasPrefix("[") {
             guard host.hasSuffix("]"), host.count > 2 else { throw shape }
             host = host.dropFirst().dropLast()
-            guard Self.isAddress(String(host)) else { throw shape }
+            guard isAddress(String(host)) else { throw shape }
         } else if host.contains(":") || host.contains("@") || host.contains(where: \.isWhitespace) {
             throw shape
         }
         guard address.count == authority.count else {
             throw .init(message: "URL must not contain a path: \(text)")
         }
-        self.host = String(host)
-        self.port = Int(port)
+        return (String(host), Int(port))
     }
 
     /// Reads a comma-separated list, as flags carry it.
@@ -59,8 +77,14 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     }
 
     package var description: String {
-        host.contains(":") ? "http://[\(host)]:\(port)" : "http://\(host):\(port)"
+        if isUnixSocket { return "\(scheme.rawValue)://\(path)" }
+        return host.contains(":") ? "\(scheme.rawValue)://[\(host)]:\(port)" : "\(scheme.rawValue)://\(host):\(port)"
     }
+
+    package var isUnixSocket: Bool { scheme == .unix || scheme == .unixs }
+
+    /// Whether connections use TLS.
+    package var isSecure: Bool { scheme == .https || scheme == .unixs }
 
     /// The address to bind a listener to. `localhost` becomes the IPv4 loopback address, as in etcd, whatever the
     /// machine's name service says first. All addresses of the machine are `::`, which takes IPv4 as well, also when they
@@ -71,21 +95,29 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     }
 
     /// Whether a listener can be bound to this: an address or `localhost`, not a name.
-    package var canBeBound: Bool { host.isEmpty || host == "localhost" || Self.isAddress(host) }
+    package var canBeBound: Bool { isUnixSocket || host.isEmpty || host == "localhost" || Self.isAddress(host) }
 
     /// The URLs to bind, each address and port once: a listener on all addresses covers the others of its port.
     package static func listeners(_ urls: [EndpointURL]) -> [EndpointURL] {
         var kept: [EndpointURL] = []
         for url in urls.filter(\.isUnspecified) + urls.filter({ !$0.isUnspecified }) {
-            let isCovered = kept.contains { $0.port == url.port && ($0.isUnspecified || $0.bindHost == url.bindHost) }
-            // Port 0 asks the system for any free port, each time another.
-            if url.port == 0 || !isCovered { kept.append(url) }
+            let isCovered = kept.contains { $0.covers(url) }
+            if !isCovered { kept.append(url) }
         }
         return kept
     }
 
+    /// Whether a listener on this URL also accepts the connections to the other.
+    func covers(_ other: EndpointURL) -> Bool {
+        if isUnixSocket || other.isUnixSocket { return isUnixSocket && path == other.path }
+        // Port 0 asks the system for any free port, each time another.
+        return port != 0 && port == other.port && (isUnspecified || bindHost == other.bindHost)
+    }
+
     /// Whether this stands for all addresses of the machine, which others cannot connect to.
-    package var isUnspecified: Bool { host.isEmpty || host == "0.0.0.0" || host == "::" }
+    package var isUnspecified: Bool { !isUnixSocket && isAnyHost }
+
+    private var isAnyHost: Bool { host.isEmpty || host == "0.0.0.0" || host == "::" }
 
     /// Order of the printed form, which is the order in which etcd lists URLs.
     package static func < (left: EndpointURL, right: EndpointURL) -> Bool {

@@ -1,9 +1,6 @@
 // What becomes of each flag of etcd that is no setting. docs/configuration.md shows this table; a test compares the two.
 
 extension EtcdFlags {
-    private static let tls: Verdict = .refused(
-        "TLS is not in this version. Leave it out, use http:// URLs, and put a TLS proxy in front of the node")
-    private static let withoutTLS: Verdict = .noted("without TLS it has no effect")
     private static let withoutDiscovery: Verdict = .noted("without discovery it has no effect")
     private static let withoutProxy: Verdict = .noted("without a proxy it has no effect")
     private static let hashes: Verdict = .noted(
@@ -15,38 +12,6 @@ extension EtcdFlags {
     private static let version2: Verdict = .missing("the v2 API is not served; its paths answer 501 and say so")
 
     static let rules: [Rule] = [
-        // TLS.
-        Rule(
-            names: [
-                "cert-file", "key-file", "trusted-ca-file", "client-cert-file", "client-key-file", "client-crl-file",
-                "client-cert-allowed-hostname", "peer-cert-file", "peer-key-file", "peer-trusted-ca-file",
-                "peer-client-cert-file", "peer-client-key-file", "peer-crl-file", "peer-cert-allowed-cn",
-                "peer-cert-allowed-hostname",
-            ],
-            otherwise: tls),
-        Rule(
-            names: ["client-cert-auth", "auto-tls", "peer-client-cert-auth", "peer-auto-tls"], isBoolean: true,
-            otherwise: tls),
-        Rule(
-            names: ["cipher-suites", "tls-min-version", "tls-max-version", "self-signed-cert-validity"],
-            accepted: ["1", "TLS1.2", "TLS1.3"], otherwise: withoutTLS),
-        Rule(
-            names: ["peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"],
-            isBoolean: true, otherwise: withoutTLS),
-
-        // Users.
-        Rule(
-            names: ["auth-token"], accepted: ["simple"],
-            otherwise: .refused(
-                "users and roles are not in this version. Leave it out, and let the plugin \"auth\" decide who may do what"
-            )),
-        Rule(
-            names: ["auth-token-ttl"], accepted: ["300"],
-            otherwise: .refused("a token lives 300 s from its last use. Leave it out")),
-        Rule(
-            names: ["bcrypt-cost"], accepted: ["10"],
-            otherwise: .noted("each password hash of the plugin \"auth\" carries its own cost")),
-
         // Finding the other members.
         Rule(
             names: ["discovery", "discovery-token", "discovery-endpoints", "discovery-srv"],
@@ -77,16 +42,6 @@ extension EtcdFlags {
         Rule(names: ["enable-v2"], isBoolean: true, otherwise: version2),
         Rule(names: ["experimental-enable-v2v3"], otherwise: version2),
         Rule(names: ["v2-deprecation"], otherwise: .accepted),
-        Rule(
-            names: ["enable-grpc-gateway"], isBoolean: true,
-            otherwise: .missing("the JSON gateway is not in this version; its paths answer 501 and say so")),
-        Rule(
-            names: ["cors"], accepted: ["*"],
-            otherwise: .noted("answers carry no CORS headers, so a browser lets no other site read them")),
-        Rule(
-            names: ["host-whitelist"], accepted: ["*"],
-            otherwise: .missing("the host of HTTP requests is not checked; they reach no keys, only health and metrics")
-        ),
         Rule(names: ["enable-pprof"], isBoolean: true, otherwise: .noted("Go's profiler has no counterpart here")),
         Rule(
             names: ["enable-distributed-tracing", "experimental-enable-distributed-tracing"], isBoolean: true,

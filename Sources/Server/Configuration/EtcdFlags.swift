@@ -36,6 +36,7 @@ package enum EtcdFlags {
         "experimental-compaction-batch-limit": "compaction-batch-limit",
         "experimental-compaction-sleep-interval": "compaction-sleep-interval",
         "experimental-max-learners": "max-learners",
+        "experimental-peer-skip-client-san-verification": "peer-skip-client-san-verification",
         "experimental-snapshot-catchup-entries": "snapshot-catchup-entries",
         "experimental-warning-apply-duration": "warning-apply-duration",
         "experimental-warning-unary-request-duration": "warning-unary-request-duration",

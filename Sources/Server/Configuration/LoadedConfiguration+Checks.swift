@@ -1,6 +1,10 @@
 // What no setting can say alone: defaults that depend on other settings, and rules between settings.
 // Texts follow etcd's `server/embed/config.go` and `server/config/config.go` where etcd has the rule.
 
+#if canImport(Glibc)
+    import Glibc
+#endif
+
 extension LoadedConfiguration {
     /// Fills dependent defaults and checks rules between settings.
     mutating func resolve() throws(ConfigurationError) {
@@ -12,6 +16,7 @@ extension LoadedConfiguration {
         try resolveCompaction()
         try checkSizes()
         try checkOutputs()
+        try checkTLS()
     }
 
     private mutating func resolveMember() throws(ConfigurationError) {
@@ -32,15 +37,21 @@ extension LoadedConfiguration {
             ("clients.listen", configuration.clients.listen), ("peers.listen", configuration.peers.listen),
             ("clients.listen-http", configuration.clients.listenHTTP), ("metrics.listen", configuration.metrics.listen),
         ]
+        if configuration.clients.hasConsole && !configuration.clients.hasGateway {
+            throw failure("clients.console", "needs clients.json-gateway")
+        }
         var taken: [EndpointURL: String] = [:]
         for (key, urls) in groups {
             if urls.isEmpty && (key == "clients.listen" || key == "peers.listen") {
                 throw failure(key, "needs at least one URL")
             }
             for url in urls {
+                if let other = urls.first(where: { $0.covers(url) && $0.isSecure != url.isSecure }) {
+                    throw failure(key, "\(url) and \(other) cannot share a port: it is either with TLS or without")
+                }
                 guard url.canBeBound else { throw failure(key, "expected IP in URL for binding (\(url))") }
                 // Port 0 asks the system for any free port.
-                if url.port != 0, let other = taken.updateValue(key, forKey: url) {
+                if url.port != 0 || url.isUnixSocket, let other = taken.updateValue(key, forKey: url) {
                     throw failure(key, "\(url) is also in \(other)")
                 }
             }
@@ -62,7 +73,8 @@ extension LoadedConfiguration {
         if configuration.peers.advertise.isEmpty {
             // Enough for a member that stays alone, which is how many start etcd.
             let urls = configuration.peers.listen.map {
-                EndpointURL(host: $0.isUnspecified ? "localhost" : $0.host, port: $0.port == 0 ? 2380 : $0.port)
+                EndpointURL(
+                    $0.scheme, host: $0.isUnspecified ? "localhost" : $0.host, port: $0.port == 0 ? 2380 : $0.port)
             }
             configuration.peers.advertise = Set(urls).sorted()
             if configuration.peers.listen.contains(where: \.isUnspecified) {
@@ -76,7 +88,9 @@ extension LoadedConfiguration {
         for (key, urls) in [
             ("clients.advertise", configuration.clients.advertise), ("peers.advertise", configuration.peers.advertise),
         ] {
-            for url in urls where url.host.isEmpty { throw failure(key, "unexpected empty host (\(url))") }
+            for url in urls where url.host.isEmpty && !url.isUnixSocket {
+                throw failure(key, "unexpected empty host (\(url))")
+            }
         }
     }
 
@@ -101,7 +115,9 @@ extension LoadedConfiguration {
         guard let own = members.first(where: { $0.name == name }) else {
             throw failure(key, "couldn't find local name \"\(name)\" in the initial cluster configuration")
         }
-        if configuration.cluster.initialState == .new { try checkAdvertised(own, advertised) }
+        // As in etcd, a member that has data already ignores its old URL here.
+        let hasData = access(configuration.member.dataDirectory + "/member", F_OK) == 0
+        if configuration.cluster.initialState == .new && !hasData { try checkAdvertised(own, advertised) }
         var seen: Set<EndpointURL> = []
         for url in members.flatMap(\.peerURLs) where !seen.insert(url).inserted {
             throw failure(key, "initial cluster \(InitialMember.text(members)) has duplicate url")
@@ -208,7 +224,8 @@ extension LoadedConfiguration {
                 (\(SettingText.text(size: configuration.storage.mapBytes))), which the database cannot outgrow
                 """)
         }
-        guard configuration.transport.connectionWindowBytes >= configuration.transport.streamWindowBytes else {
+        let limits = configuration.transport.connection
+        guard limits.connectionWindowBytes >= limits.streamWindowBytes else {
             throw failure("transport.connection-window", "must be at least transport.stream-window")
         }
         if configuration.peers.pluginMismatch == .refuse {

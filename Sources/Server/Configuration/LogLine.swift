@@ -1,4 +1,5 @@
 import Logging
+import Text
 
 /// One log record as it is being written.
 ///
@@ -6,7 +7,7 @@ import Logging
 /// make a field.
 struct LogLine {
     private let isJSON: Bool
-    private var bytes: [UInt8] = []
+    private let out = TextBuffer(capacity: 256)
     private var isFirst = true
 
     /// How deep nested fields are followed; what lies deeper is written as text.
@@ -17,8 +18,7 @@ struct LogLine {
 
     private init(isJSON: Bool) {
         self.isJSON = isJSON
-        bytes.reserveCapacity(256)
-        if isJSON { bytes.append(UInt8(ascii: "{")) }
+        if isJSON { out.add("{") }
     }
 
     mutating func field(_ name: String, _ value: String) {
@@ -34,63 +34,61 @@ struct LogLine {
     /// The line with its end, cut to `limit` bytes. A JSON line that is too long stays valid JSON: what was
     /// written of it becomes the text of one field.
     consuming func finish(limit: Int) -> [UInt8] {
-        if isJSON { bytes.append(UInt8(ascii: "}")) }
-        bytes.append(UInt8(ascii: "\n"))
-        guard bytes.count > limit else { return bytes }
+        out.add(isJSON ? "}\n" : "\n")
+        guard out.count > limit else { return out.copy }
         // Escaping can double a byte; an eighth more is room for the rest of the line.
-        var kept = bytes[..<(limit * 3 / 8)]
+        var kept = out.copy[..<(limit * 3 / 8)]
         while let last = kept.last, last & 0x80 != 0 { kept = kept.dropLast() }
-        let dropped = bytes.count - kept.count
+        let dropped = out.count - kept.count
         var line = isJSON ? LogLine.json : LogLine.console
         line.field("level", "warn")
         line.field("msg", "record too long, \(dropped) bytes left out")
         line.field("start", String(decoding: kept, as: UTF8.self))
-        if isJSON { line.bytes.append(UInt8(ascii: "}")) }
-        line.bytes.append(UInt8(ascii: "\n"))
-        return line.bytes
+        line.out.add(isJSON ? "}\n" : "\n")
+        return line.out.copy
     }
 
     private mutating func start(_ name: String) {
-        if !isFirst { bytes.append(UInt8(ascii: isJSON ? "," : " ")) }
+        if !isFirst { out.add(isJSON ? "," : " ") }
         isFirst = false
         if isJSON {
-            quoted(name)
-            bytes.append(UInt8(ascii: ":"))
+            out.add(json: name)
+            out.add(":")
         } else {
             text(name)
-            bytes.append(UInt8(ascii: "="))
+            out.add("=")
         }
     }
 
     private mutating func json(_ value: Logger.MetadataValue, depth: Int) {
         switch value {
-        case .string(let value): quoted(value)
+        case .string(let value): out.add(json: value)
         case .stringConvertible(let value):
             // Numbers and truth values stay what they are.
             switch value {
-            case let number as any BinaryInteger: bytes.append(contentsOf: number.description.utf8)
-            case let number as Double where number.isFinite: bytes.append(contentsOf: number.description.utf8)
-            case let truth as Bool: bytes.append(contentsOf: truth.description.utf8)
-            default: quoted(value.description)
+            case let number as any BinaryInteger: out.add(number.description)
+            case let number as Double where number.isFinite: out.add(number.description)
+            case let truth as Bool: out.add(truth.description)
+            default: out.add(json: value.description)
             }
         case .dictionary(let fields) where depth < Self.maximumDepth:
-            bytes.append(UInt8(ascii: "{"))
+            out.add("{")
             let sorted = fields.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
             for (offset, field) in sorted.enumerated() {
-                if offset > 0 { bytes.append(UInt8(ascii: ",")) }
-                quoted(field.key)
-                bytes.append(UInt8(ascii: ":"))
+                if offset > 0 { out.add(",") }
+                out.add(json: field.key)
+                out.add(":")
                 json(field.value, depth: depth + 1)
             }
-            bytes.append(UInt8(ascii: "}"))
+            out.add("}")
         case .array(let values) where depth < Self.maximumDepth:
-            bytes.append(UInt8(ascii: "["))
+            out.add("[")
             for (offset, value) in values.enumerated() {
-                if offset > 0 { bytes.append(UInt8(ascii: ",")) }
+                if offset > 0 { out.add(",") }
                 json(value, depth: depth + 1)
             }
-            bytes.append(UInt8(ascii: "]"))
-        case .dictionary, .array: quoted(value.description)
+            out.add("]")
+        case .dictionary, .array: out.add(json: value.description)
         }
     }
 
@@ -110,27 +108,6 @@ struct LogLine {
                 byte > 0x20 && byte != 0x7F && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "=")
                     && byte != UInt8(ascii: "\\")
             }
-        if isPlain && !isJSON { bytes.append(contentsOf: text.utf8) } else { quoted(text) }
-    }
-
-    private mutating func quoted(_ text: String) {
-        bytes.append(UInt8(ascii: "\""))
-        for byte in text.utf8 {
-            switch byte {
-            case UInt8(ascii: "\""), UInt8(ascii: "\\"):
-                bytes.append(UInt8(ascii: "\\"))
-                bytes.append(byte)
-            case UInt8(ascii: "\n"): bytes.append(contentsOf: "\\n".utf8)
-            case UInt8(ascii: "\r"): bytes.append(contentsOf: "\\r".utf8)
-            case UInt8(ascii: "\t"): bytes.append(contentsOf: "\\t".utf8)
-            case 0..<0x20, 0x7F:
-                let digits = Array("0123456789abcdef".utf8)
-                bytes.append(contentsOf: "\\u00".utf8)
-                bytes.append(digits[Int(byte >> 4)])
-                bytes.append(digits[Int(byte & 15)])
-            default: bytes.append(byte)
-            }
-        }
-        bytes.append(UInt8(ascii: "\""))
+        if isPlain && !isJSON { out.add(text) } else { out.add(json: text) }
     }
 }

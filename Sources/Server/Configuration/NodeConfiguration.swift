@@ -1,3 +1,5 @@
+import Limits
+
 /// Everything a node can be told, typed and grouped as the sections of the TOML file.
 ///
 /// The initial values are the defaults. What each setting is for, its unit, its bounds and its flag stand in
@@ -7,15 +9,20 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var member = Member()
     package var clients = Clients()
     package var peers = Peers()
+    package var tls = TLS()
+    package var clientTLS = TLSFiles()
+    package var peerTLS = TLSFiles()
     package var cluster = Cluster()
     package var raft = Raft()
     package var storage = Storage()
     package var compaction = Compaction()
+    package var backup = Backup()
     package var lease = Lease()
     package var watch = Watch()
+    package var auth = Auth()
     package var limits = Limits()
     package var transport = Transport()
-    package var keepalive = Keepalive()
+    package var keepalive = KeepaliveLimits()
     package var log = Log()
     package var metrics = Metrics()
     package var plugins = Plugins()
@@ -35,6 +42,12 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var listenHTTP: [EndpointURL] = []
         /// Never empty after loading; sorted.
         package var advertise: [EndpointURL] = []
+        package var hasGateway = true
+        package var hasConsole = false
+        /// Origins of web pages; `*` stands for all.
+        package var origins = ["*"]
+        /// Names of this server in HTTP requests without TLS; `*` stands for all.
+        package var hosts = ["*"]
     }
 
     /// Where other members connect.
@@ -47,6 +60,8 @@ package struct NodeConfiguration: Equatable, Sendable {
             case warn, refuse
         }
 
+        /// Whether a member's certificate may name other addresses than the one it connects from.
+        package var skipsAddressCheck = false
         package var pluginMismatch = PluginMismatch.warn
         package var dialTimeout = Duration.seconds(3)
         /// Messages waiting for one member.
@@ -127,6 +142,15 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var quotaRetention = 10_000
     }
 
+    /// Backups on a schedule.
+    package struct Backup: Equatable, Sendable {
+        /// Empty: this member makes none.
+        package var folder = ""
+        package var interval = Duration.seconds(3600)
+        package var keep = 24
+        package var everyMember = false
+    }
+
     /// Leases.
     package struct Lease: Equatable, Sendable {
         package var checkpointInterval = Duration.seconds(300)
@@ -136,12 +160,20 @@ package struct NodeConfiguration: Equatable, Sendable {
     package struct Watch: Equatable, Sendable {
         package var progressNotifyInterval = Duration.seconds(600)
         /// Bytes of responses that wait for one stream's client.
-        package var streamBufferBytes = 1 << 20
+        package var streamBufferBytes = MessageLimits.streamBufferBytes
+    }
+
+    /// Logins of users.
+    package struct Auth: Equatable, Sendable {
+        /// `simple`, or `jwt` with its options, in etcd's form.
+        package var token = "simple"
+        package var tokenSeconds = 300
+        package var bcryptCost = 10
     }
 
     /// Bounds of requests and of the node's queues.
     package struct Limits: Equatable, Sendable {
-        package var maximumRequestBytes = 1_572_864
+        package var maximumRequestBytes = MessageLimits.requestBytes
         package var maximumTransactionOperations = 128
         package var maximumResponseBytes = Int(Int32.max)
         package var rangeChunkKeys = 1_000
@@ -152,32 +184,11 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var connections = 0
     }
 
-    /// HTTP/2 and sockets: what one connection may cost.
+    /// HTTP/2 and sockets.
     package struct Transport: Equatable, Sendable {
         /// Zero means one for each core, at most four.
         package var eventLoops = 0
-        package var maximumConcurrentStreams = 65_536
-        package var streamWindowBytes = 1 << 20
-        package var connectionWindowBytes = 4 << 20
-        package var unreadBytes = 64 << 20
-        package var headerListBytes = 64 << 10
-        package var streamResetBurst = 3_000
-        package var streamResetsPerSecond = 1_000
-        package var controlFrameBurst = 10_000
-        package var controlFramesPerSecond = 5_000
-        package var handshakeTimeout = Duration.seconds(10)
-        package var requestTimeout = Duration.seconds(120)
-        /// Zero means never.
-        package var idleTimeout = Duration.zero
-        package var drainTimeout = Duration.seconds(5)
-    }
-
-    /// Liveness probes on client connections.
-    package struct Keepalive: Equatable, Sendable {
-        package var minimumTime = Duration.seconds(5)
-        /// Zero means no pings from the server.
-        package var interval = Duration.seconds(7200)
-        package var timeout = Duration.seconds(20)
+        package var connection = ConnectionLimits()
     }
 
     /// What is logged, how, and where to.
@@ -212,7 +223,13 @@ package struct NodeConfiguration: Equatable, Sendable {
 
     /// Where plugins come from, and which are bound.
     package struct Plugins: Equatable, Sendable {
+        /// Which of the required audit plugins must have written a record before its request continues.
+        package enum AuditRule: String, CaseIterable, Sendable { case each, any }
+
         package var folder = "plugins"
+        package var auditRule = AuditRule.each
+        /// Values below these prefixes stay out of all files but those of the database.
+        package var secretPrefixes: [String] = []
         /// The `[[plugin]]` tables in file order; the plugin host reads and checks them.
         package var bindings: [TOMLTable] = []
     }

@@ -14,14 +14,21 @@ extension Setting {
         Section(
             name: "clients", summary: "Where clients connect: gRPC and HTTP/1.1 on the same port.", settings: clients),
         Section(name: "peers", summary: "Where other members connect.", settings: peers),
+        Section(name: "client-tls", summary: "Certificates for https:// URLs of clients.", settings: clientTLS),
+        Section(name: "peer-tls", summary: "Certificates for https:// URLs of members.", settings: peerTLS),
+        Section(name: "tls", summary: "Rules for all TLS connections.", settings: tls),
         Section(
             name: "cluster", summary: "What the cluster is at its first start, and the rules of membership changes.",
             settings: cluster),
         Section(name: "raft", summary: "Timing and log keeping of consensus.", settings: raft),
         Section(name: "storage", summary: "The write-ahead log and the backend.", settings: storage),
         Section(name: "compaction", summary: "Compaction of old revisions.", settings: compaction),
+        Section(name: "backup", summary: "Backups that the cluster makes by itself.", settings: backup),
         Section(name: "lease", summary: "Leases.", settings: lease),
         Section(name: "watch", summary: "Watches.", settings: watch),
+        Section(
+            name: "auth", summary: "Logins of the users that \"etcdctl user add\" creates, once authentication is on.",
+            settings: auth),
         Section(name: "limits", summary: "Bounds of requests and of the node's queues.", settings: limits),
         Section(name: "transport", summary: "HTTP/2 and sockets: what one connection may cost.", settings: transport),
         Section(name: "keepalive", summary: "Liveness probes on client connections.", settings: keepalive),
@@ -72,6 +79,28 @@ extension Setting {
             Addresses that member lists tell clients to use. Empty means those of clients.listen; must be given when \
             clients.listen opens all interfaces, since clients cannot connect to 0.0.0.0.
             """),
+        .boolean(
+            "clients.json-gateway", \.clients.hasGateway, flag: "enable-grpc-gateway",
+            """
+            Serves the API as JSON over HTTP, under /v3/ on the same addresses.
+            """),
+        .boolean(
+            "clients.console", \.clients.hasConsole,
+            """
+            Serves a page for operators under /console on the same addresses. It needs the JSON gateway.
+            """),
+        .strings(
+            "clients.cors", \.clients.origins, flag: "cors",
+            """
+            Web sites whose pages may use the JSON gateway, such as https://admin.example.org. An asterisk or an empty \
+            list allows all.
+            """),
+        .strings(
+            "clients.hosts", \.clients.hosts, flag: "host-whitelist",
+            """
+            Host names that HTTP requests without TLS may ask for; others get status 421. This protects browsers on this \
+            machine against web pages that let their own name point here. An asterisk or an empty list allows all.
+            """),
     ]
 
     private static let peers: [Setting] = [
@@ -85,6 +114,11 @@ extension Setting {
             """
             Addresses that other members use, part of the member's identity at the first start. Empty means those of \
             peers.listen.
+            """),
+        .boolean(
+            "peers.skip-client-san-verification", \.peers.skipsAddressCheck, flag: "peer-skip-client-san-verification",
+            """
+            Lets a member connect from an address that its certificate does not name, as behind address translation.
             """),
         .choice(
             "peers.plugin-mismatch", \.peers.pluginMismatch,
@@ -265,6 +299,31 @@ extension Setting {
             """),
     ]
 
+    private static let backup: [Setting] = [
+        .string(
+            "backup.folder", \.backup.folder,
+            """
+            Where backups go. Empty makes none. One member makes them for all, and another takes over when it is away or \
+            fails, so set this on every member. A folder that all members share, on another machine, is best.
+            """),
+        .duration(
+            "backup.interval", \.backup.interval, in: .seconds(1)...(.seconds(31_536_000)),
+            """
+            Time between two backups, which is how much you can lose.
+            """),
+        .integer(
+            "backup.keep", \.backup.keep, in: 1...100_000, unit: "backups",
+            """
+            Backups to keep in the folder. The oldest are deleted once a new one is written and checked. Backups of other \
+            data, such as those from before a restore, always stay.
+            """),
+        .boolean(
+            "backup.every-member", \.backup.everyMember,
+            """
+            Lets every member make backups of its own.
+            """),
+    ]
+
     private static let lease: [Setting] = [
         .duration(
             "lease.checkpoint-interval", \.lease.checkpointInterval, in: .seconds(1)...(.seconds(86_400)),
@@ -287,6 +346,26 @@ extension Setting {
             """
             Responses kept for one stream whose client does not read. Beyond it its watchers fall behind and catch up \
             from history, which costs no memory.
+            """),
+    ]
+
+    private static let auth: [Setting] = [
+        .string(
+            "auth.token", \.auth.token, flag: "auth-token",
+            """
+            What a user gets at login. "simple" is a random text that all members learn. "jwt,sign-method=ES256,\
+            priv-key=FILE,pub-key=FILE,ttl=10m" is a signed token: it survives a restart, and ends with any change of \
+            users or roles. Must be the same on all members.
+            """),
+        .integer(
+            "auth.token-ttl", \.auth.tokenSeconds, in: 1...31_536_000, unit: "seconds", flag: "auth-token-ttl",
+            """
+            How long a simple token lives after its last use.
+            """),
+        .integer(
+            "auth.bcrypt-cost", \.auth.bcryptCost, in: 4...31, unit: "doublings", flag: "bcrypt-cost",
+            """
+            How expensive the hash of a new password is. One more doubles the time of each login; 10 takes about 60 ms.
             """),
     ]
 
@@ -345,72 +424,76 @@ extension Setting {
             Threads that serve connections. 0 means one for each core, at most four.
             """),
         .integer(
-            "transport.max-concurrent-streams", \.transport.maximumConcurrentStreams, in: 1...Int(UInt32.max),
+            "transport.max-concurrent-streams", \.transport.connection.maximumConcurrentStreams,
+            in: 1...Int(UInt32.max),
             unit: "streams", flag: "max-concurrent-streams",
             """
             Calls that may be open on one connection. etcd allows any number; this bounds the memory one client can take.
             """),
         .size(
-            "transport.stream-window", \.transport.streamWindowBytes, in: 65_535...(1 << 30),
+            "transport.stream-window", \.transport.connection.streamWindowBytes, in: 65_535...(1 << 30),
             """
             Request bytes a client may send on one call ahead of the node's reading.
             """),
         .size(
-            "transport.connection-window", \.transport.connectionWindowBytes, in: 65_535...(1 << 30),
+            "transport.connection-window", \.transport.connection.connectionWindowBytes, in: 65_535...(1 << 30),
             """
             Request bytes a client may send on one connection ahead of the node's reading; at least transport.stream-window.
             """),
         .size(
-            "transport.unread-bytes", \.transport.unreadBytes, in: (1 << 20)...(16 << 30),
+            "transport.unread-bytes", \.transport.connection.unreadBytes, in: (1 << 20)...(16 << 30),
             """
             Reply bytes that one connection may leave unread. Large reads wait while half of it is used; beyond it, other \
             replies of 4 KiB and more are refused until the client reads.
             """),
         .size(
-            "transport.header-list-size", \.transport.headerListBytes, in: (4 << 10)...(16 << 20),
+            "transport.header-list-size", \.transport.connection.headerListBytes, in: (4 << 10)...(16 << 20),
             """
             Headers of one request, decoded. Room for large tokens, none for a compression bomb.
             """),
         .integer(
-            "transport.stream-reset-burst", \.transport.streamResetBurst, in: 1...1_000_000, unit: "resets",
+            "transport.stream-reset-burst", \.transport.connection.streamResetBurst, in: 1...1_000_000, unit: "resets",
             """
             Calls that a client may cancel at once, within 100 ms and before any answer. Calls that were answered or had \
             to wait do not count. A connection that goes beyond is closed (HTTP/2 rapid reset).
             """),
         .integer(
-            "transport.stream-reset-rate", \.transport.streamResetsPerSecond, in: 1...1_000_000,
+            "transport.stream-reset-rate", \.transport.connection.streamResetsPerSecond, in: 1...1_000_000,
             unit: "resets per second",
             """
             Rate at which such cancellations are allowed again. A connection saves up to a minute of it.
             """),
         .integer(
-            "transport.control-frame-burst", \.transport.controlFrameBurst, in: 16...1_000_000, unit: "frames",
+            "transport.control-frame-burst", \.transport.connection.controlFrameBurst, in: 16...1_000_000,
+            unit: "frames",
             """
             PING, SETTINGS, PRIORITY, WINDOW_UPDATE and empty or tiny DATA frames taken at once. A connection that goes beyond is closed (floods).
             """),
         .integer(
-            "transport.control-frame-rate", \.transport.controlFramesPerSecond, in: 1...1_000_000,
+            "transport.control-frame-rate", \.transport.connection.controlFramesPerSecond, in: 1...1_000_000,
             unit: "frames per second",
             """
             Rate at which the burst of transport.control-frame-burst becomes available again.
             """),
         .duration(
-            "transport.handshake-timeout", \.transport.handshakeTimeout, in: .milliseconds(100)...(.seconds(600)),
+            "transport.handshake-timeout", \.transport.connection.handshakeTimeout,
+            in: .milliseconds(100)...(.seconds(600)),
             """
             Time in which a new connection must say whether it speaks HTTP/2 or HTTP/1.1.
             """),
         .duration(
-            "transport.request-timeout", \.transport.requestTimeout, in: .milliseconds(100)...(.seconds(3600)),
+            "transport.request-timeout", \.transport.connection.requestTimeout,
+            in: .milliseconds(100)...(.seconds(3600)),
             """
             Time in which the whole of a request must arrive once it has begun.
             """),
         .duration(
-            "transport.idle-timeout", \.transport.idleTimeout, in: .zero...(.seconds(86_400)),
+            "transport.idle-timeout", \.transport.connection.idleTimeout, in: .zero...(.seconds(86_400)),
             """
             Time without any call after which a connection is asked to go away. 0s means never, as in etcd.
             """),
         .duration(
-            "transport.drain-timeout", \.transport.drainTimeout, in: .zero...(.seconds(600)),
+            "transport.drain-timeout", \.transport.connection.drainTimeout, in: .zero...(.seconds(600)),
             """
             Time that open calls have to end when the node stops.
             """),
@@ -490,6 +573,18 @@ extension Setting {
             """
             Folder with one subfolder for each plugin. A relative path is looked for beside this file, then in the folder \
             above it, then in the working directory.
-            """)
+            """),
+        .choice(
+            "plugins.audit-rule", \.plugins.auditRule,
+            """
+            each: a request waits for the record of every required audit plugin (failure.audit = "closed"). any: one \
+            of them is enough, but a write that none of them records is refused.
+            """),
+        .strings(
+            "plugins.secret-prefixes", \.plugins.secretPrefixes,
+            """
+            Values of keys below these prefixes get into no file that a plugin writes, nor into the log. Plugins that \
+            decide about requests still see them.
+            """),
     ]
 }

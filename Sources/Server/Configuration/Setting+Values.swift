@@ -20,7 +20,8 @@ extension Setting {
         if flag?.zeroIsDefault == true, text == "0" || text == "0s" { return defaultValue }
         switch kind {
         case .string, .retention: return try checked(.string(text))
-        case .choice: return try checked(.string(text.lowercased()))
+        case .choice(let choices):
+            return try checked(.string(choices.first { $0.lowercased() == text.lowercased() } ?? text))
         case .boolean: return .boolean(try SettingText.boolean(text))
         case .integer: return try checked(.integer(try SettingText.integer(text)))
         case .duration:

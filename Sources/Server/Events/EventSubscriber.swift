@@ -117,7 +117,15 @@ package final class EventSubscriber: Sendable {
         guard case .revision(let change) = event else {
             // Without a gap, events and revisions stay in order. After a gap, an event may arrive before its
             // revision.
-            if isFull { state.droppedFacts += 1 } else { state.events.append(event) }
+            if case .auth = event {
+                // Watchers without a right must end, however slow their hub is.
+                if isFull, case .auth? = state.events.last { state.events.removeLast() }
+                state.events.append(event)
+            } else if isFull {
+                state.droppedFacts += 1
+            } else {
+                state.events.append(event)
+            }
             return
         }
         if let gap = state.gap {

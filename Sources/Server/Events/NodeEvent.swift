@@ -17,6 +17,9 @@ package enum NodeEvent: Sendable {
     /// The new leader; 0 when there is none.
     case leader(memberID: UInt64, term: UInt64)
     case membership(MembershipEvent)
+    /// Users or roles have changed, or whether they are checked. `Node.auth` is at least as new. Never dropped: when
+    /// the queue is full, the last one stands for all.
+    case auth(revision: UInt64)
     case plugin(PluginEvent)
     /// A sync or commit took longer than the configured limit.
     case slowDisk(operation: DiskOperation, microseconds: UInt64)
@@ -39,6 +42,7 @@ package enum NodeEvent: Sendable {
         case .alarm(let alarm): alarm.raised ? "alarm_raised" : "alarm_cleared"
         case .leader: "leader_changed"
         case .membership(let change): "member_\(change.kind)"
+        case .auth: "auth_changed"
         case .plugin(let plugin): "plugin_\(plugin.kind)"
         case .slowDisk: "slow_disk"
         case .slowApply: "slow_apply"

@@ -5,7 +5,7 @@ import StateMachine
 /// How long log entries took to apply, by kind and by success (`etcd_server_apply_duration_seconds`). Only the
 /// thread that runs the replica's turn writes here.
 package final class ApplyDurations: Sendable {
-    private let histograms = (0..<Command.Kind.allCases.count * 2).map { _ in
+    private let histograms = (0...(Int(Command.Kind.newest) * 2 + 1)).map { _ in
         // The same buckets as etcd (server/etcdserver/metrics.go).
         DurationHistogram(HistogramBuckets(start: 0.0001, factor: 2, count: 20))
     }
@@ -20,7 +20,6 @@ package final class ApplyDurations: Sendable {
     }
 
     package subscript(kind: Command.Kind, succeeded succeeded: Bool) -> DurationHistogram {
-        // Raw values are contiguous and start at 1.
-        histograms[(Int(kind.rawValue) - 1) * 2 + (succeeded ? 1 : 0)]
+        histograms[Int(kind.rawValue) * 2 + (succeeded ? 1 : 0)]
     }
 }

@@ -40,6 +40,7 @@ extension BackendThread {
                 let rebuild = try BackendRebuild(of: backend)
                 rebuildNotes.withLock { $0 = RebuildNotes() }
                 let start = monotonicNanoseconds()
+                status.defragmentedBytes.store(0, ordering: .relaxed)
                 status.isDefragmenting.store(true, ordering: .relaxed)
                 let thread = OwnedThread(name: "defragment", nice: OwnedThread.bulkNice) { [self] in
                     let failure = copyRecords(rebuild, directory)
@@ -91,6 +92,7 @@ extension BackendThread {
                 }
                 try DiskSpace.check(directory, for: 0)
                 let bytes = try rebuild.copyRecords(maxBytes: Self.rebuildStepBytes)
+                status.defragmentedBytes.wrappingAdd(UInt64(bytes), ordering: .relaxed)
                 if bytes < Self.rebuildStepBytes { return nil }
                 // Leave half of the disk's time to others.
                 usleep(UInt32(clamping: (monotonicNanoseconds() &- start) / 1000))

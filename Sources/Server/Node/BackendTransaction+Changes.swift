@@ -45,9 +45,13 @@ extension StateBucket {
         case .meta: .meta
         case .lease: .lease
         case .alarm: .alarm
+        case .auth: .auth
+        case .authRoles: .authRoles
+        case .authUsers: .authUsers
         case .members: .members
         case .membersRemoved: .membersRemoved
         case .cluster: .cluster
+        case .plugins: .plugins
         }
     }
 }

@@ -6,11 +6,12 @@ package enum DiskSpace {
     static let reserveBytes: UInt64 = 128 << 20
 
     package struct Missing: Error, CustomStringConvertible {
+        let directory: String
         let free: UInt64
         let needed: UInt64
 
         package var description: String {
-            "a copy needs \(needed) free bytes on the disk of the data folder, but only \(free) are free"
+            "a copy needs \(needed) free bytes on the disk of \(directory), but only \(free) are free"
         }
     }
 
@@ -18,7 +19,7 @@ package enum DiskSpace {
     static func check(_ directory: String, for bytes: UInt64) throws(Missing) {
         let free = freeBytes(directory)
         let needed = bytes + reserveBytes
-        if free < needed { throw Missing(free: free, needed: needed) }
+        if free < needed { throw Missing(directory: directory, free: free, needed: needed) }
     }
 
     private static func freeBytes(_ directory: String) -> UInt64 {

@@ -1,7 +1,7 @@
 // Cluster and member ids, computed as in etcd: the same flags give the same ids (etcd
 // server/etcdserver/api/membership: computeMemberID, genID).
 
-import Crypto
+import Cryptography
 
 /// The ids of a cluster's founding members.
 package enum Identity {
@@ -29,6 +29,6 @@ package enum Identity {
     }
 
     private static func firstEightBytes(_ bytes: [UInt8]) -> UInt64 {
-        Insecure.SHA1.hash(data: bytes).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+        HashFunction.sha1.hash(bytes).bytes.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 }

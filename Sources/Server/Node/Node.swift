@@ -15,6 +15,8 @@ package final class Node: Sendable {
     package let store: MVCCStore
     package let status: NodeStatus
     package let bus = EventBus()
+    /// The sessions of users who have logged in.
+    package let tokens: SessionTokens
     package let clusterID: UInt64
     package let memberID: UInt64
     package let options: NodeOptions
@@ -28,6 +30,9 @@ package final class Node: Sendable {
     package let isSoleVoter: Bool
     /// How this member introduces itself to its peers until the replica says otherwise.
     package let standing: Standing
+
+    /// The members at start. The transport needs them before it listens, or it would refuse them.
+    package let members: [Member]
 
     private let turns: ReplicaTurns
     private let mailbox: Mailbox<ReplicaInput>
@@ -74,6 +79,9 @@ package final class Node: Sendable {
         do {
             let opened = try OpenedData(options: options, fatal: fatal)
             let status = NodeStatus()
+            status.publish(opened.machine.auth)
+            status.plugins.withLock { $0 = opened.machine.plugins }
+            tokens = SessionTokens(lifetimeNanoseconds: options.tokenLifetimeNanoseconds)
             let mailbox = Mailbox<ReplicaInput>(capacity: options.mailboxCapacity)
             let bus = bus
             self.status = status
@@ -86,6 +94,7 @@ package final class Node: Sendable {
             replayedEntries = opened.recovered.replayedEntries
             isSoleVoter = opened.recovered.replica.isSoleVoter
             standing = opened.recovered.replica.standing
+            members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             disk = DirectoryLock(opened.directory)
             files = opened.files
             let slow = options.slowDiskNanoseconds
@@ -137,9 +146,11 @@ package final class Node: Sendable {
     /// - Parameters:
     ///   - sinks: take the answers, one sink for each event loop, in the loops' order.
     ///   - peers: carries messages to the other members.
+    ///   - pluginsChanged: gets the cluster's plugins whenever they change.
     ///   - expelled: called once with the reason when this member no longer belongs to the cluster.
     package func start(
         sinks: [any AnswerSink], peers: any PeerLinks = NoPeers(),
+        pluginsChanged: @escaping PluginsHandler = { _ in },
         expelled: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         guard
@@ -160,9 +171,9 @@ package final class Node: Sendable {
             let parts = ReplicaParts(
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes,
                 files: files,
-                peers: peers, status: status, bus: bus, sinks: sinks,
+                peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
                 slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
-                roster: opened.roster, expelled: expelled)
+                roster: opened.roster, expelled: expelled, pluginsChanged: pluginsChanged)
             turns.run(ReplicaDriver(replica: opened.replica, parts: parts))
         }
         self.thread.withLock { $0 = thread }
@@ -285,7 +296,26 @@ package final class Node: Sendable {
         turns.offer(.leaseKeys(id, atMost: limit, waiter), scheduler)
     }
 
-    package func leases(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.leases(waiter)) }
+    /// Whether a user may renew, revoke or extend a lease and list its keys, according to the entries applied on this
+    /// member.
+    package func leaseAccess(
+        _ id: Int64, user: AuthName, _ waiter: any ReplyWaiter, _ scheduler: (any TurnScheduler)? = nil
+    ) -> Bool {
+        turns.offer(.leaseAccess(id, user: user, waiter), scheduler)
+    }
+
+    /// Users and roles. `status.authRevision` tells without a lock whether they have changed.
+    package var auth: AuthState { status.auth }
+
+    package func leases(for user: AuthName?, _ waiter: any ReplyWaiter) -> Bool {
+        mailbox.offer(.leases(for: user, waiter))
+    }
+
+    /// The leases that end next unless they are renewed. Only the leader knows them.
+    package func nextLeases(_ limit: Int, _ waiter: any ReplyWaiter) -> Bool {
+        mailbox.offer(.nextLeases(limit, waiter))
+    }
+
     package func members(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.members(waiter)) }
     package func alarms(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.alarms(waiter)) }
 
@@ -319,6 +349,9 @@ package final class Node: Sendable {
         backend.perform(body)
     }
 }
+
+/// Takes the cluster's plugins in the turn that changed them, before the turn's answers. Must not block.
+package typealias PluginsHandler = @Sendable (PluginState) -> Void
 
 /// The lock on the data directory, held while the node lives.
 private final class DirectoryLock: @unchecked Sendable {

@@ -30,6 +30,8 @@ package struct NodeOptions: Sendable {
     /// Applying a batch for longer than this is reported, in nanoseconds; `.max` means never (`log.slow-apply`).
     package var slowApplyNanoseconds: UInt64 = 100_000_000
     package var maxEntryBytes = 16 << 20
+    /// How long a session that makes no requests lasts, in nanoseconds (etcd's `auth-token-ttl`).
+    package var tokenLifetimeNanoseconds: UInt64 = 300_000_000_000
 
     package init() { replica.clusterVersion = ProductVersion.cluster }
 }

@@ -20,6 +20,9 @@ package final class NodeStatus: Sendable {
     package let alarms = Atomic<UInt8>(0)
     /// The active alarms with their members, for `/metrics`.
     package let standingAlarms = Mutex<[Alarm]>([])
+    /// `AuthState.activeRevision` of the users and roles in `auth`; 0 while authentication is off.
+    package let authRevision = Atomic<UInt64>(0)
+    private let authState = Mutex<AuthState>(AuthState())
     /// Size of the backend's file in bytes; never 0 once it is open.
     package let backendBytes = Atomic<UInt64>(0)
     package let backendBytesInUse = Atomic<UInt64>(0)
@@ -66,10 +69,14 @@ package final class NodeStatus: Sendable {
     package let followerLag = Mutex<[FollowerLag]>([])
     /// True while a received snapshot is being installed.
     package let isInstalling = Atomic<Bool>(false)
+    /// Bytes of records that the present defragmentation has copied, or the last one.
+    package let defragmentedBytes = Atomic<UInt64>(0)
     package let isDefragmenting = Atomic<Bool>(false)
     package let defragmentations = DurationHistogram(HistogramBuckets(start: 0.1, factor: 2, count: 13))
     /// Whether the cluster's state lists its version and this member's name and client URLs.
     package let isPublished = Atomic<Bool>(false)
+    /// The plugins that all members share, at least as new as every answer that this member has given.
+    package let plugins = Mutex(PluginState())
 
     package init() {}
 
@@ -105,10 +112,19 @@ package final class NodeStatus: Sendable {
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
     }
 
+    /// Users and roles. They are at least as new as every answer that this member has given. Read them again when
+    /// `authRevision` differs from their `activeRevision`.
+    package var auth: AuthState { authState.withLock { $0 } }
+
+    func publish(_ auth: AuthState) {
+        authState.withLock { $0 = auth }
+        authRevision.store(auth.activeRevision, ordering: .releasing)
+    }
+
     package static let noSpaceBit: UInt8 = 1 << 1
     package static let corruptBit: UInt8 = 1 << 2
 
-    package var hasLeader: Bool { leader.load(ordering: .relaxed) != 0 }
+    @inlinable package var hasLeader: Bool { leader.load(ordering: .relaxed) != 0 }
     package var hasNoSpaceAlarm: Bool { alarms.load(ordering: .relaxed) & Self.noSpaceBit != 0 }
     package var hasCorruptAlarm: Bool { alarms.load(ordering: .relaxed) & Self.corruptBit != 0 }
 }

@@ -20,7 +20,7 @@ struct OpenedData {
 
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         let disk = PosixDisk()
-        directory = try DataDirectory(root: options.dataDirectory, disk: disk)
+        directory = try Self.open(options, disk)
         backend = try Backend(path: directory.database, configuration: options.backend)
         files = ReceivedSnapshots(directory: directory.snapshots)
         machine = StateMachine(
@@ -41,6 +41,15 @@ struct OpenedData {
                     member \(String(recovered.wal.metadata.memberID, radix: 16)) has been removed from the cluster and \
                     cannot return with this id; remove "\(options.dataDirectory)" and add the member again
                     """)
+        }
+    }
+
+    private static func open(_ options: NodeOptions, _ disk: PosixDisk) throws -> DataDirectory {
+        do throws(DiskError) {
+            return try DataDirectory(root: options.dataDirectory, disk: disk)
+        } catch {
+            guard error.reason == .etcd, let folder = EtcdDataFolder(options.dataDirectory) else { throw error }
+            throw NodeStartError(description: folder.advice(options))
         }
     }
 

@@ -23,6 +23,7 @@ struct ReplicaParts {
     let peers: any PeerLinks
     let status: NodeStatus
     let bus: EventBus
+    let tokens: SessionTokens
     let sinks: [any AnswerSink]
     let slowApplyNanoseconds: UInt64
     let report: FactHandler
@@ -30,6 +31,7 @@ struct ReplicaParts {
     let roster: RosterStore
     /// Called once with the reason when this member no longer belongs to the cluster.
     let expelled: @Sendable (String) -> Void
+    let pluginsChanged: PluginsHandler
 }
 
 /// The replica and what its turns need. `ReplicaTurns` lets one thread at a time use it.
@@ -44,6 +46,10 @@ final class ReplicaDriver {
     /// True after the last turn. Only `finish` may follow.
     private(set) var isStopping = false
     private var isExpulsionTold = false
+    /// Whether users and roles have changed since they were published.
+    private var isAuthOutdated = false
+    /// The same for the cluster's plugins.
+    private var arePluginsOutdated = false
 
     init(replica: Replica, parts: ReplicaParts) {
         self.replica = replica
@@ -68,13 +74,10 @@ final class ReplicaDriver {
     func turn() {
         parts.mailbox.takeAll(into: &inputs)
         let now = monotonicNanoseconds()
-        for input in inputs {
-            if case .propose(let proposal) = input {
-                parts.status.queuedBytes.subtract(
-                    UInt64(proposal.entry.count), ordering: .relaxed)
-            }
-            replica.handle(input, now: now)
-        }
+        let proposedBefore = replica.statistics.proposedBytes
+        for input in inputs { replica.handle(input, now: now) }
+        parts.status.queuedBytes.subtract(
+            replica.statistics.proposedBytes &- proposedBefore, ordering: .relaxed)
         inputs.removeAll(keepingCapacity: true)
         settle(now)
         replica.tick(now: now)
@@ -129,11 +132,13 @@ final class ReplicaDriver {
         // take the snapshot's events for already seen.
         if let revision = effects.restoredRevision { restored(revision) }
         for applied in effects.applied { publish(applied) }
+        if isAuthOutdated { publishAuth() }
+        if arePluginsOutdated { publishPlugins() }
         // A member that has not received the membership yet keeps the peers it was started with.
         if let members = effects.peers, !members.isEmpty {
             parts.peers.setMembers(members, removed: effects.removedPeers)
         }
-        for pending in effects.answers { queue(pending) }
+        queue(effects.answers)
         if let commit = effects.commit { parts.backend.commit(commit) }
         if effects.defragment { defragment() }
         if effects.interruptDefragmentation { parts.backend.interruptDefragmentation() }
@@ -210,6 +215,11 @@ final class ReplicaDriver {
         parts.status.isInstalling.store(false, ordering: .relaxed)
         events.append(.restored(revision: revision))
         publishAlarms()
+        // The snapshot may stand for changes that ended sessions.
+        parts.tokens.removeAll()
+        publishAuth()
+        publishPlugins()
+        events.append(.auth(revision: replica.machine.auth.revision))
     }
 
     // MARK: Events
@@ -218,7 +228,7 @@ final class ReplicaDriver {
         let result = applied.result
         if let batch = result.events { events.append(.revision(batch)) }
         switch result.effect {
-        case .none, .leasesCheckpointed, .clusterVersionChanged: break
+        case .none, .leasesCheckpointed, .clusterVersionChanged, .imported, .importEnded: break
         case .compactionStarted(let revision, _):
             events.append(.compaction(revision: revision))
         case .leaseGranted(let id, let seconds):
@@ -232,6 +242,18 @@ final class ReplicaDriver {
             publishAlarms()
             events.append(
                 .alarm(AlarmEvent(raised: active, memberID: member, type: type.rawValue)))
+        case .authChanged(let change):
+            if change.endsSessions { parts.tokens.signOut(change.name) }
+            if change.kind == .authDisable { parts.tokens.removeAll() }
+            events.append(.auth(revision: replica.machine.auth.revision))
+            isAuthOutdated = true
+        case .usersImported:
+            // The passwords may be others.
+            parts.tokens.removeAll()
+            events.append(.auth(revision: replica.machine.auth.revision))
+            isAuthOutdated = true
+        case .pluginsStored, .pluginsProposed, .pluginsDecided: arePluginsOutdated = true
+        case .authenticated(let user, let token): parts.tokens.add(token, user: user)
         case .memberUpdated(let id):
             events.append(.membership(MembershipEvent(kind: .updated, memberID: id)))
         case .membershipChanged(let changes):
@@ -245,6 +267,21 @@ final class ReplicaDriver {
                 events.append(.membership(MembershipEvent(kind: kind, memberID: change.memberID)))
             }
         }
+    }
+
+    /// Runs before the answers and events of the turn go out, so whoever sees one of them sees these users and roles.
+    /// It runs after sessions have ended: an event loop that sees the new revision looks its tokens up again.
+    private func publishAuth() {
+        parts.status.publish(replica.machine.auth)
+        isAuthOutdated = false
+    }
+
+    /// Also before the answers: whoever sees one of them is judged by the new plugins.
+    private func publishPlugins() {
+        let plugins = replica.machine.plugins
+        parts.pluginsChanged(plugins)
+        parts.status.plugins.withLock { $0 = plugins }
+        arePluginsOutdated = false
     }
 
     private func publishAlarms() {
@@ -262,11 +299,13 @@ final class ReplicaDriver {
 
     // MARK: Outputs
 
-    private func queue(_ pending: PendingAnswer) {
-        let loop = pending.waiter.loopIndex
-        precondition(
-            answers.indices.contains(loop), "answer for loop \(loop) of \(answers.count)")
-        answers[loop].append(pending)
+    private func queue(_ batch: [PendingAnswer]) {
+        for pending in batch {
+            let loop = pending.waiter.loopIndex
+            precondition(answers.indices.contains(loop), "answer for loop \(loop) of \(answers.count)")
+            if answers[loop].isEmpty { answers[loop].reserveCapacity(batch.count) }
+            answers[loop].append(pending)
+        }
     }
 
     private func flushOutputs() {
@@ -275,8 +314,9 @@ final class ReplicaDriver {
             events.removeAll(keepingCapacity: true)
         }
         for loop in answers.indices where !answers[loop].isEmpty {
-            parts.sinks[loop].deliver(answers[loop])
-            answers[loop].removeAll(keepingCapacity: true)
+            var batch: [PendingAnswer] = []
+            swap(&batch, &answers[loop])
+            parts.sinks[loop].deliver(batch)
         }
     }
 
@@ -290,7 +330,7 @@ final class ReplicaDriver {
         for input in rest { replica.handle(input, now: now) }
         replica.refuseAll(.stopped)
         let effects = replica.takeEffects(now: now)
-        for pending in effects.answers { queue(pending) }
+        queue(effects.answers)
         flushOutputs()
         // Frozen changes exist only in this commit. Without it they would be missing from the backend, although the
         // last commit's applied index covers them.

@@ -1,6 +1,7 @@
 import Configuration
 import FoundationEssentials
 import NIOCore
+import RPC
 
 #if canImport(Glibc)
     import Glibc
@@ -23,6 +24,27 @@ enum Listening {
                 }
             } catch {
                 throw loaded.failure(key, "cannot listen on \(url): \(reason(error))")
+            }
+        }
+    }
+
+    /// Opens the listeners of a server for clients, on TCP and Unix sockets, with TLS and without.
+    static func serve(
+        on key: String, _ urls: [EndpointURL], of loaded: LoadedConfiguration, _ server: RPCServer, _ tls: ClientTLS?
+    ) throws {
+        for url in EndpointURL.listeners(urls) {
+            precondition(!url.isSecure || tls != nil, "no certificates for \(url)")
+            let transport = url.isSecure ? tls?.transport : nil
+            if url.isUnixSocket {
+                do {
+                    try server.bind(unixPath: url.path, transport: transport)
+                } catch {
+                    throw loaded.failure(key, "cannot listen on \(url): \(error)")
+                }
+            } else {
+                try start(on: key, [url], of: loaded) { host, port in
+                    try server.bind(host: host, port: port, transport: transport)
+                }
             }
         }
     }

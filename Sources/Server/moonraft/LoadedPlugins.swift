@@ -2,6 +2,7 @@
 
 import Configuration
 import FoundationEssentials
+import Outbound
 import Plugins
 
 #if canImport(Glibc)
@@ -23,16 +24,25 @@ struct LoadedPlugins {
             configurationDirectory: base,
             sinkDirectory: settings.member.dataDirectory + "/sinks")
         environment.log = log
+        environment.keepsState = true
+        environment.auditRule = settings.plugins.auditRule
+        environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)
+        environment.idPrefix = PluginEnvironment.idPrefix(ofMember: settings.member.name)
+        let sinks = OutboundSinks(directory: environment.sinkDirectory, log: log)
+        environment.openSink = { options throws(SinkError) in try sinks.open(options) }
         folder = Self.folder(settings.plugins.folder, base: base)
         self.environment = environment
         let bindings = try PluginBinding.parse(settings.plugins.bindings)
+        if bindings.isEmpty && environment.auditRule == .any {
+            throw PluginError(message: PluginEnvironment.noRequiredAudit)
+        }
         set =
             bindings.isEmpty
             ? PluginSet(environment: environment)
             : try PluginSet(bindings: bindings, folder: folder, environment: environment)
     }
 
-    private static func folder(of file: String) -> String {
+    static func folder(of file: String) -> String {
         guard let slash = file.lastIndex(of: "/") else { return "." }
         return slash == file.startIndex ? "/" : String(file[..<slash])
     }

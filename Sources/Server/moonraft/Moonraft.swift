@@ -20,10 +20,12 @@ enum Moonraft {
             case nil, "serve": try ServeVerb.run(rest)
             case "check": try CheckVerb.run(rest)
             case "config": try ConfigVerb.run(rest)
+            case "plugin" where PolicyTrialVerb.names.contains(rest.first ?? ""):
+                try PolicyTrialVerb.run(rest, warn: warn) { fail($0) }
             case "plugin": try PluginVerb.run(rest)
             case "audit": try AuditVerb.run(rest)
             case "snapshot": try SnapshotVerb.run(rest)
-            case "version": print("moonraft \(ProductVersion.moonraft), etcd API \(ProductVersion.server)")
+            case "version": print(VersionVerb.text)
             case "help": print(Usage.text)
             case "gateway", "grpc-proxy":
                 throw ConfigurationError(
@@ -63,12 +65,16 @@ enum Usage {
                moonraft config --effective [...]          print the settings that would be in force
                moonraft config --members --config FILE    list the members of a file with their client URLs
                moonraft plugin test|check|digest DIR...   work on plugins
+               moonraft plugin replay DIR [FILE...]       show what a policy would have refused
+               moonraft plugin scan DIR [FILE]            show which keys a policy would refuse now
                moonraft plugin types                      print the plugin API's types for editors
-               moonraft audit verify FILE                 check an audit log's hash chain
+               moonraft audit verify FILE                 check an audit log's hash chain and signatures
+               moonraft audit query [flags] [FILE...]     find audit records: --id, --user, --prefix, --since, --refused
                moonraft snapshot status|verify FILE       show the contents of a backup, or check it
-               moonraft snapshot restore FILE [flags]     make a data folder for a new cluster from a backup
+               moonraft snapshot restore FILE [flags]     make a data folder for a new cluster from a backup, a
+                                                          snapshot of etcd or a data folder of etcd
                moonraft snapshot save FILE [flags]        back up the data folder of a stopped node
-               moonraft version
+               moonraft version                           print the version, the commit and the formats
         """
 }
 
@@ -115,7 +121,13 @@ enum CheckVerb {
         for loaded in configurations {
             for warning in loaded.warnings { print("warning: \(warning)") }
             for note in loaded.notes { print("note: \(note)") }
-            let plugins = try LoadedPlugins(loaded, log: { _ in })
+            let plugins = try LoadedPlugins(loaded) { line in
+                guard line.level == .warning || line.level == .error else { return }
+                let fields = line.fields.map { " \($0.name)=\($0.value)" }.joined()
+                Moonraft.warn("plugin \(line.plugin): \(line.message)\(fields)")
+            }
+            try ClientTLS.check(loaded)
+            _ = try PeerTLS(loaded, logger: nil)
             let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")
         }

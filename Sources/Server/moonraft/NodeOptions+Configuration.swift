@@ -7,6 +7,7 @@ import NIOCore
 import Node
 import RPC
 import Replica
+import StateMachine
 
 extension NodeOptions {
     init(_ settings: NodeConfiguration) {
@@ -59,7 +60,18 @@ extension NodeOptions {
         // then, too.
         let slow = settings.log.slowRequest.limit
         replica.lateNanoseconds = slow < 5_000_000 ? 0 : slow / 2
-        maxEntryBytes = settings.limits.maximumRequestBytes + 1024
+        maxEntryBytes = settings.limits.maximumRequestBytes + Requirement.maximumBytes + 1024
+        tokenLifetimeNanoseconds = UInt64(settings.auth.tokenSeconds) * 1_000_000_000
+    }
+}
+
+extension BackupOptions {
+    init(_ settings: NodeConfiguration) {
+        self.init()
+        folder = settings.backup.folder
+        intervalSeconds = Int64(settings.backup.interval.milliseconds / 1000)
+        keep = settings.backup.keep
+        everyMember = settings.backup.everyMember
     }
 }
 
@@ -77,36 +89,20 @@ extension APIOptions {
         maxResponseBytes = settings.limits.maximumResponseBytes
         slowRequestNanoseconds = settings.log.slowRequest.limit
         servesCallDurations = settings.metrics.level == .extensive
+        passwordCost = settings.auth.bcryptCost
+        http.hasGateway = settings.clients.hasGateway
+        http.hasConsole = settings.clients.hasConsole
+        http.origins = Set(settings.clients.origins)
+        http.hosts = Set(settings.clients.hosts)
+        leaderWait = .nanoseconds(Int64(clamping: settings.raft.electionTimeout.nanoseconds))
     }
 }
 
 extension RPCServerConfiguration {
     init(_ settings: NodeConfiguration) {
-        self.init()
-        let transport = settings.transport
-        maxReceiveMessageBytes = settings.limits.maximumRequestBytes + 512 * 1024
-        maxConcurrentStreams = transport.maximumConcurrentStreams
-        initialWindowBytes = transport.streamWindowBytes
-        connectionWindowBytes = transport.connectionWindowBytes
-        maxHeaderListBytes = transport.headerListBytes
-        writeBufferHighWaterBytes = settings.watch.streamBufferBytes
-        writeBufferLowWaterBytes = settings.watch.streamBufferBytes / 4
-        maxBufferedBytesPerConnection = transport.unreadBytes
-        maxResetBurst = transport.streamResetBurst
-        resetsPerSecond = transport.streamResetsPerSecond
-        maxControlFrameBurst = transport.controlFrameBurst
-        controlFramesPerSecond = transport.controlFramesPerSecond
-        handshakeTimeout = TimeAmount(transport.handshakeTimeout)
-        requestReceiveTimeout = TimeAmount(transport.requestTimeout)
-        idleTimeout =
-            transport.idleTimeout == .zero
-            ? .hours(24 * 365) : TimeAmount(transport.idleTimeout)
-        drainTimeout = TimeAmount(transport.drainTimeout)
-        keepaliveMinInterval = TimeAmount(settings.keepalive.minimumTime)
-        keepaliveInterval =
-            settings.keepalive.interval == .zero
-            ? .hours(24 * 365) : TimeAmount(settings.keepalive.interval)
-        keepaliveTimeout = TimeAmount(settings.keepalive.timeout)
+        self.init(
+            settings.transport.connection, settings.keepalive, requestBytes: settings.limits.maximumRequestBytes,
+            streamBufferBytes: settings.watch.streamBufferBytes)
         maxConnections = settings.limits.connections == 0 ? nil : settings.limits.connections
     }
 }
@@ -125,10 +121,4 @@ extension Duration {
 
     /// Whole milliseconds; 0 when negative.
     var milliseconds: UInt64 { nanoseconds / 1_000_000 }
-}
-
-extension TimeAmount {
-    init(_ duration: Duration) {
-        self = .nanoseconds(Int64(clamping: duration.nanoseconds))
-    }
 }

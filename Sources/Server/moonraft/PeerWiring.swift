@@ -2,6 +2,7 @@
 
 import API
 import Configuration
+import Glibc
 import Logging
 import NIOCore
 import NIOPosix
@@ -21,33 +22,51 @@ final class PeerWiring: PeerLinks, PeerInbox {
     private let turns: LoopTurns
     private let transport = Mutex<PeerTransport?>(nil)
     /// All members, for the lookups of joining members.
-    private let members = Mutex<[Member]>([])
+    private let members: Mutex<[Member]>
     private let removedHere: @Sendable (String) -> Void
     /// Whether the peers run the same plugins as this member.
     let agreement: PluginAgreement
+    /// How far the leader has delivered events.
+    let feeds = SharedFeeds()
+    /// What plugins let pass in each second.
+    private let rates: PluginRates
+    /// The newest backups of all members.
+    let backups = SharedBackups()
+    /// How this member introduces itself.
+    private let standing: Mutex<Standing>
 
     /// - Parameter removed: called when a peer says that this member has been removed from the cluster.
     init(
-        node: Node, loaded: LoadedConfiguration, plugins: PluginSet, logger: Logger,
+        node: Node, loaded: LoadedConfiguration, plugins: PluginSet, tls: PeerTLS, logger: Logger,
         removed: @escaping @Sendable (String) -> Void
     ) throws {
         let settings = loaded.configuration
         self.node = node
+        members = Mutex(node.members)
+        standing = Mutex(node.standing)
         turns = LoopTurns(group.next(), node: node)
         removedHere = removed
         agreement = PluginAgreement(plugins, logger: logger)
+        rates = plugins.environment.rates
+        rates.setMembers(node.members.count)
         var identity = Self.identity(settings, plugins: plugins)
         identity.clusterID = node.clusterID
         identity.memberID = node.memberID
         identity.standing = node.standing
         identity.run = .random(in: 1 ... .max)
         let transport = try PeerTransport(
-            identity: identity, configuration: PeerConfiguration(settings),
+            identity: identity, members: node.members, configuration: PeerConfiguration(settings, tls),
             snapshotDirectory: node.snapshotDirectory, inbox: self, group: group)
         self.transport.withLock { $0 = transport }
-        try Listening.start(on: "peers.listen", settings.peers.listen, of: loaded) { host, port in
-            try transport.listen(on: [(host: host, port: port)])
+        for url in EndpointURL.listeners(settings.peers.listen) {
+            try Listening.start(on: "peers.listen", [url], of: loaded) { host, port in
+                try transport.listen(on: [(host: host, port: port, isSecure: url.isSecure)])
+            }
         }
+        feeds.send { [weak self] in self?.current?.setFeeds($0) }
+        rates.send { [weak self] in self?.current?.setRates($0) }
+        backups.send { [weak self] in self?.current?.setBackups($0) }
+        tls.watchFiles(on: group.next())
     }
 
     static func identity(_ settings: NodeConfiguration, plugins: PluginSet) -> PeerIdentity {
@@ -61,7 +80,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     /// The ids of the plugins, each with the start of its package's digest. Only members before 0.3.0 use this.
     private static func digest(of plugins: PluginSet) -> String {
-        plugins.plugins
+        plugins.own
             .map { "\($0.id)=\($0.package.digest.dropFirst("sha256:".count).prefix(16))" }
             .sorted().joined(separator: ",")
     }
@@ -73,13 +92,25 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     var counters: [PeerCounters] { current?.counters ?? [] }
 
+    /// What this member knows about its cluster now.
+    var backupView: BackupView {
+        BackupView(
+            member: node.memberID, leader: node.status.leader.load(ordering: .relaxed),
+            voters: members.withLock { $0.filter { !$0.isLearner }.map(\.id) },
+            reachable: Set(counters.filter { $0[.isActive] != 0 }.map(\.id)),
+            standing: standing.withLock { $0 }, told: backups.news)
+    }
+
     private var current: PeerTransport? { transport.withLock { $0 } }
 
     // MARK: PeerLinks
 
     func send(_ messages: [PeerMessage]) { current?.send(messages) }
 
-    func greet(as standing: Standing) { current?.greet(as: standing) }
+    func greet(as standing: Standing) {
+        self.standing.withLock { $0 = standing }
+        current?.greet(as: standing)
+    }
 
     func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) {
         current?.answer(handshake: handshake, refusal)
@@ -87,7 +118,9 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     func setMembers(_ members: [Member], removed: [NodeID]) {
         self.members.withLock { $0 = members }
+        rates.setMembers(members.count)
         agreement.keep(members.lazy.map(\.id))
+        backups.keep(members.map(\.id))
         current?.setMembers(members, removed: Set(removed))
     }
 
@@ -131,6 +164,9 @@ final class PeerWiring: PeerLinks, PeerInbox {
             plugins = peer.pluginDigest.split(separator: ",").map { String($0).replacing("=", with: " files=") }
         }
         agreement.told(by: peer.memberID, name: peer.shownName, plugins)
+        feeds.received(peer.feeds, from: peer.memberID)
+        rates.received(peer.rates, from: peer.memberID)
+        backups.received(peer.backups, from: peer.memberID, at: Int64(time(nil)))
     }
 
     func removedFromCluster(_ text: String) { removedHere(text) }
@@ -154,9 +190,9 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
 extension NodeOptions {
     /// Lets a joining member ask the other members of its initial cluster.
-    mutating func askOthers(_ settings: NodeConfiguration, plugins: PluginSet) {
+    mutating func askOthers(_ settings: NodeConfiguration, plugins: PluginSet, tls: PeerTLS) {
         let identity = PeerWiring.identity(settings, plugins: plugins)
-        let configuration = PeerConfiguration(settings)
+        let configuration = PeerConfiguration(settings, tls)
         let urls = initialMembers.filter { $0.name != name }.flatMap(\.peerURLs)
         lookup = {
             let found = try lookupCluster(
@@ -167,8 +203,9 @@ extension NodeOptions {
 }
 
 extension PeerConfiguration {
-    init(_ settings: NodeConfiguration) {
+    init(_ settings: NodeConfiguration, _ tls: PeerTLS) {
         self.init()
+        makeSecurity = tls.secure
         let peers = settings.peers
         connectTimeout = TimeAmount(peers.dialTimeout)
         maxQueuedMessages = peers.queueMessages

@@ -40,31 +40,3 @@ enum PluginVerb {
         if failed > 0 { exit(1) }
     }
 }
-
-/// `moonraft audit verify FILE...`: checks the hash chain of audit files. Name the oldest file first.
-enum AuditVerb {
-    static func run(_ arguments: [String]) throws {
-        guard arguments.first == "verify" else {
-            throw ConfigurationError(message: "unknown audit verb\n\(Usage.text)")
-        }
-        var files: [String] = []
-        var key: [UInt8]?
-        var rest = arguments.dropFirst()
-        while let argument = rest.popFirst() {
-            guard argument == "--key-file" else {
-                files.append(argument)
-                continue
-            }
-            guard let path = rest.popFirst() else {
-                throw ConfigurationError(message: "--key-file needs a path")
-            }
-            guard let data = FileManager.default.contents(atPath: path) else {
-                throw ConfigurationError(message: "cannot read \(path)")
-            }
-            key = Array(data)
-            while key?.last == 0x0A || key?.last == 0x0D { key?.removeLast() }
-        }
-        guard !files.isEmpty else { throw ConfigurationError(message: "name an audit file") }
-        print(try PluginReports.verifyChain(files, key: key), terminator: "")
-    }
-}

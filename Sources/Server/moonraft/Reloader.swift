@@ -34,6 +34,13 @@ final class Reloader: Sendable {
         self.bus = bus
     }
 
+    /// Whether this member binds plugins itself, or its file now does.
+    var hasBindings: Bool {
+        if engine.hasOwnBindings { return true }
+        guard let file, let text = try? ConfigurationFile.read(file) else { return false }
+        return (try? TOMLDocument.parse(text: text, file: file))?["plugin"] != nil
+    }
+
     /// Nil when the new set is in use; otherwise the reason why the old set stays.
     func reload() -> String? {
         turn.withLock { _ in
@@ -45,9 +52,10 @@ final class Reloader: Sendable {
                 let root = try TOMLDocument.parse(text: text, file: file)
                 let tables = (root["plugin"]?.array ?? []).compactMap(\.table)
                 let bindings = try PluginBinding.parse(tables)
-                // An editor may have just truncated the file. Running without any policy therefore needs a restart.
-                guard !bindings.isEmpty else {
-                    throw ConfigurationError(message: "\(file) binds no plugin")
+                // An editor may have just truncated the file, so only an explicit `plugin = []` removes the last policy.
+                guard !bindings.isEmpty || root["plugin"]?.array != nil else {
+                    throw ConfigurationError(
+                        message: "\(file) binds no plugin; to run without plugins, write plugin = []")
                 }
                 reloaded(try engine.reload(bindings))
                 bus.publish([.plugin(PluginEvent(kind: .loaded, id: ""))])

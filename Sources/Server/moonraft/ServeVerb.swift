@@ -23,7 +23,7 @@ enum ServeVerb {
         if flags.wantsHelp { return print(Usage.text + "\n\n" + CommandLineFlags.help) }
         if flags.wantsVersion {
             // Scripts look for the line that etcd prints.
-            print("moonraft \(ProductVersion.moonraft), etcd API \(ProductVersion.server)")
+            print(VersionVerb.line)
             return print("etcd Version: \(ProductVersion.server)")
         }
         let loaded = try LoadedConfiguration(
@@ -165,11 +165,15 @@ final class RunningNode {
     private let logger: Logger
     private let facts: FactLog
     private let loaded: LoadedConfiguration
-    private let policy: PolicyEngine?
+    private let policy: PolicyEngine
     private let plugins: LoadedPlugins
-    private let reloader: Reloader?
+    private let sharedPlugins: SharedPlugins
+    private let reloader: Reloader
     private let peers: PeerWiring
+    private let tls: ClientTLS?
+    private let peerTLS: PeerTLS
     private let expelled: Expulsion
+    private let backups: ScheduledBackups?
 
     init(
         _ loaded: LoadedConfiguration, logger: Logger, output: LogOutput, facts: FactLog,
@@ -181,39 +185,46 @@ final class RunningNode {
         expelled = Expulsion()
         let settings = loaded.configuration
         plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
-        var options = NodeOptions(settings)
-        options.askOthers(settings, plugins: plugins.set)
-        node = try Node(options: options, report: facts.report, fatal: fatal)
         let cores = settings.transport.eventLoops
         let loops = cores > 0 ? cores : min(4, max(1, ProcessInfo.processInfo.activeProcessorCount))
+        // The other half of the processors is for the clients that are connected.
+        tls = try ClientTLS(loaded, threadCount: max(1, loops / 2), logger: logger)
+        peerTLS = try PeerTLS(loaded, logger: logger)
+        var options = NodeOptions(settings)
+        options.askOthers(settings, plugins: plugins.set, tls: peerTLS)
+        node = try Node(options: options, report: facts.report, fatal: fatal)
         peers = try PeerWiring(
-            node: node, loaded: loaded, plugins: plugins.set, logger: logger
+            node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger
         ) { [expelled] text in
             expelled.leave("this member has been removed from the cluster: \(text)", logger)
         }
         let wiring = peers
-        if plugins.set.isEmpty {
-            policy = nil
-            reloader = nil
-        } else {
-            let engine = PolicyEngine(
-                set: plugins.set, folder: plugins.folder, environment: plugins.environment,
-                node: node, logger: logger, fatal: fatal)
-            try engine.start()
-            policy = engine
-            reloader = Reloader(engine, file: loaded.file, logger: logger, bus: node.bus) { set in
-                wiring.setPlugins(set)
-            }
+        policy = PolicyEngine(
+            set: plugins.set, folder: plugins.folder, environment: plugins.environment,
+            node: node, sharedFeeds: wiring.feeds, logger: logger, fatal: fatal)
+        try policy.start()
+        reloader = Reloader(policy, file: loaded.file, logger: logger, bus: node.bus) { set in
+            wiring.setPlugins(set)
         }
+        sharedPlugins = SharedPlugins(policy, node, logger: logger) { wiring.setPlugins($0) }
+        sharedPlugins.start()
         var serving = APIOptions(settings)
         serving.droppedLogLines = { output.droppedRecords }
+        serving.signedTokens = try SignedTokens(loaded)
+        let backups = ScheduledBackups(settings, node, peers)
+        self.backups = backups
+        serving.otherMetrics = { [tls, peerTLS] out in
+            backups?.writeMetrics(to: &out)
+            TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
+            tls?.writeMetrics(to: &out)
+        }
         server = try APIServer(
             node: node, options: serving,
             configuration: RPCServerConfiguration(settings), loopCount: loops, policy: policy,
-            admin: reloader?.administration, peers: { wiring.counters },
+            admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
         node.start(
-            sinks: server.sinks, peers: peers,
+            sinks: server.sinks, peers: peers, pluginsChanged: sharedPlugins.follow,
             expelled: { [expelled] reason in expelled.leave(reason, logger) })
         if node.isSoleVoter, !node.waitUntilReady(seconds: 60) {
             logger.warning("still applying the log; requests will wait")
@@ -224,19 +235,22 @@ final class RunningNode {
         if !node.waitUntilPublished(seconds: 5, unless: { expelled.reason != nil }), expelled.reason == nil {
             logger.warning("this member is not published yet; without a quorum it only serves serializable reads")
         }
+        // A member that was away learns first which plugins the cluster has now.
+        if !node.isSoleVoter, !server.waitUntilCaughtUp(seconds: 3), expelled.reason == nil {
+            logger.warning("no leader yet; serializable reads are judged by the plugins that this member knows")
+        }
+        if !sharedPlugins.waitUntilLoaded(seconds: 30) {
+            logger.warning("the plugins of the cluster are not loaded yet; requests will wait")
+        }
         let clients = server.rpc
-        try Listening.start(on: "clients.listen", settings.clients.listen, of: loaded) { host, port in
-            try clients.bind(host: host, port: port)
-        }
-        try Listening.start(on: "clients.listen-http", settings.clients.listenHTTP, of: loaded) { host, port in
-            try clients.bind(host: host, port: port)
-        }
+        tls?.watchFiles(on: clients.loops[0].eventLoop)
+        try Listening.serve(on: "clients.listen", settings.clients.listen, of: loaded, clients, tls)
+        try Listening.serve(on: "clients.listen-http", settings.clients.listenHTTP, of: loaded, clients, tls)
         if !settings.metrics.listen.isEmpty {
             let metrics = try server.makeMetricsServer()
-            try Listening.start(on: "metrics.listen", settings.metrics.listen, of: loaded) { host, port in
-                try metrics.bind(host: host, port: port)
-            }
+            try Listening.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
         }
+        backups?.start()
     }
 
     /// Why this member no longer belongs to its cluster; nil when it does.
@@ -266,9 +280,7 @@ final class RunningNode {
 
     /// Loads the plugins from the file again. If anything is wrong, the old set stays.
     func reload() {
-        guard let reloader else {
-            return logger.warning("nothing to reload: no plugin was bound at start")
-        }
+        if !reloader.hasBindings { return logger.warning("nothing to reload: no plugin is bound") }
         _ = reloader.reload()
     }
 
@@ -287,10 +299,14 @@ final class RunningNode {
 
     /// Closes connections gracefully, then stops the node. Afterwards everything applied is durable.
     func stop() throws {
+        backups?.stop()
         try server.drain()
+        tls?.stop()
         node.stop()
         peers.close()
-        policy?.stop()
+        peerTLS.stop()
+        sharedPlugins.stop()
+        policy.stop()
         try server.stop()
     }
 }

@@ -9,7 +9,7 @@ enum SnapshotStatus: String {
     func text(_ report: SnapshotReport) -> String {
         let cells = [
             String(report.hash, radix: 16), "\(report.revision)", "\(report.totalKeys)",
-            Self.size(report.totalBytes), ProductVersion.storage,
+            Self.size(report.totalBytes), report.version,
         ]
         switch self {
         case .simple: return cells.joined(separator: ", ") + "\n"
@@ -19,13 +19,13 @@ enum SnapshotStatus: String {
                 "Revision" : \(report.revision)
                 "Keys" : \(report.totalKeys)
                 "Size" : \(report.totalBytes)
-                "Version" : \(ProductVersion.storage)
+                "Version" : \(report.version)
 
                 """
         case .json:
             return """
                 {"hash":\(report.hash),"revision":\(report.revision),"totalKey":\(report.totalKeys),\
-                "totalSize":\(report.totalBytes),"version":"\(ProductVersion.storage)"}
+                "totalSize":\(report.totalBytes),"version":"\(report.version)"}
 
                 """
         case .table: return Self.table(["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"], cells)

@@ -4,6 +4,7 @@
 import Configuration
 import FoundationEssentials
 import Node
+import Progress
 
 #if canImport(Glibc)
     import Glibc
@@ -31,7 +32,7 @@ enum SnapshotVerb {
         guard let report = SnapshotStatus(rawValue: format) else {
             Moonraft.fail("unsupported output format", code: 4)
         }
-        let snapshot = try BackupFile(file)
+        let snapshot = try BackupFile(EtcdDataFolder(file)?.database ?? file)
         try snapshot.checkDigest(isRequired: false)
         print(report.text(try snapshot.inspect()), terminator: "")
     }
@@ -40,9 +41,12 @@ enum SnapshotVerb {
         var own = OwnFlags(arguments)
         let skipsDigest = try own.truth("skip-hash-check") ?? false
         let file = try own.onlyOperand("snapshot verify requires exactly one argument")
-        let snapshot = try BackupFile(file)
-        if !skipsDigest { try snapshot.checkDigest() }
-        let found = try snapshot.inspect()
+        let steps = ProgressSteps()
+        let snapshot = try BackupFile(EtcdDataFolder(file)?.database ?? file, progress: steps.move)
+        let found = try steps.run {
+            if !skipsDigest { try snapshot.checkDigest() }
+            return try snapshot.inspect()
+        }
         let digest = skipsDigest ? "sha256 not checked" : "sha256 matches"
         print(
             "\(file): ok, \(digest), \(found.pages) pages, \(found.records) records, \(found.totalKeys) keys, "
@@ -59,17 +63,18 @@ enum SnapshotVerb {
         let loaded = try own.configuration("snapshot restore requires exactly one argument")
         let settings = loaded.configuration
 
-        var bump = SnapshotRestore.defaultRevisionBump
+        var bump: UInt64?
         if let bumpText {
             guard let number = UInt64(bumpText) else {
                 throw ConfigurationError(message: "--bump-revision: expected a number, found \"\(bumpText)\"")
             }
             bump = number
         }
-        guard marks ?? (bump > 0) == (bump > 0) else {
+        guard marks ?? (bump != 0) == (bump != 0) else {
             // With only one of the two, a watcher could miss events without an error.
             throw ConfigurationError(message: "--mark-compacted required if --bump-revision > 0")
         }
+        if marks == true, bump == nil { bump = SnapshotRestore.defaultRevisionBump }
         let options = NodeOptions(settings)
         var restore = SnapshotRestore(
             snapshot: own.operand, dataDirectory: options.dataDirectory, name: options.name,
@@ -78,8 +83,10 @@ enum SnapshotVerb {
         restore.skipsDigest = skipsDigest
         restore.wal = options.wal
         restore.backend = options.backend
-        let outcome = try restore.run()
-        let revision = bump > 0 ? "\(outcome.revision), compacted" : "\(outcome.revision)"
+        let steps = ProgressSteps()
+        restore.progress = steps.move
+        let outcome = try steps.run(restore.run)
+        let revision = outcome.revisionBump > 0 ? "\(outcome.revision), compacted" : "\(outcome.revision)"
         print(
             """
             restored \(own.operand) to \(options.dataDirectory)
@@ -87,12 +94,25 @@ enum SnapshotVerb {
             cluster  \(String(outcome.clusterID, radix: 16)), \(options.initialMembers.count) members
             revision \(revision), \(outcome.totalKeys) keys
             """)
+        if outcome.laterEntries > 0 {
+            print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
+        } else if outcome.isFromEtcd, bump == nil {
+            print(
+                """
+                Revisions continue as in etcd. If it accepted writes after the snapshot, clients may know revisions that \
+                are not in the file: restore with --bump-revision \(SnapshotRestore.defaultRevisionBump) then
+                """)
+        }
     }
 
     private static func save(_ arguments: [String]) throws {
         var own = OwnFlags(arguments)
+        let name = try own.text("format") ?? BackendCopyFormat.moonraft.rawValue
+        guard let format = BackendCopyFormat(rawValue: name) else {
+            throw ConfigurationError(message: "--format: expected moonraft or etcd, found \"\(name)\"")
+        }
         let loaded = try own.configuration("snapshot save expects one argument")
-        let outcome = try SnapshotSave.run(NodeOptions(loaded.configuration), to: own.operand)
+        let outcome = try SnapshotSave.run(NodeOptions(loaded.configuration), to: own.operand, format: format)
         print("Snapshot saved at \(own.operand)")
         if outcome.missingEntries > 0 {
             Moonraft.warn(
@@ -101,80 +121,5 @@ enum SnapshotVerb {
                 not in the backup. Start and stop it once, then save again
                 """)
         }
-    }
-}
-
-/// Takes a command's own flags out of the arguments. The rest are settings and the file.
-private struct OwnFlags {
-    private var arguments: [String]
-    /// Set by `onlyOperand` and `configuration`.
-    private(set) var operand = ""
-
-    init(_ arguments: [String]) { self.arguments = arguments }
-
-    /// The value of a flag. If the flag is given several times, the last value counts.
-    mutating func text(_ names: String...) throws -> String? {
-        var found: String?
-        var position = 0
-        while position < arguments.count {
-            let (name, inline) = Self.parts(arguments[position])
-            guard let name, names.contains(name) else {
-                position += 1
-                continue
-            }
-            let spelling = arguments.remove(at: position)
-            if let inline {
-                found = inline
-            } else if position < arguments.count {
-                found = arguments.remove(at: position)
-            } else {
-                throw ConfigurationError(message: "flag needs an argument: \(spelling)")
-            }
-        }
-        return found
-    }
-
-    /// The value of a Boolean flag. A flag without a value means true.
-    mutating func truth(_ name: String) throws -> Bool? {
-        var found: Bool?
-        for (position, argument) in arguments.enumerated().reversed() {
-            let (given, inline) = Self.parts(argument)
-            guard given == name else { continue }
-            arguments.remove(at: position)
-            if found != nil { continue }
-            switch inline {
-            case nil, "true"?, "1"?, "t"?: found = true
-            case "false"?, "0"?, "f"?: found = false
-            case let other?:
-                throw ConfigurationError(
-                    message: "--\(name): expected true or false, found \"\(other)\"")
-            }
-        }
-        return found
-    }
-
-    private static func parts(_ argument: String) -> (name: String?, inline: String?) {
-        guard argument.hasPrefix("-"), argument != "-", argument != "--" else { return (nil, nil) }
-        let body = argument.drop { $0 == "-" }
-        let name = body.prefix { $0 != "=" }
-        return (String(name), body.count > name.count ? String(body.dropFirst(name.count + 1)) : nil)
-    }
-
-    mutating func onlyOperand(_ refusal: String) throws -> String {
-        if let flag = arguments.first(where: { $0.hasPrefix("-") && $0 != "-" }) {
-            throw ConfigurationError(message: "flag provided but not defined: \(flag)")
-        }
-        guard arguments.count == 1 else { throw ConfigurationError(message: refusal) }
-        operand = arguments[0]
-        return operand
-    }
-
-    /// Loads the settings from the remaining arguments, the environment variables and the file.
-    mutating func configuration(_ refusal: String) throws -> LoadedConfiguration {
-        let flags = try CommandLineFlags(arguments, takesOperands: true)
-        guard flags.operands.count == 1 else { throw ConfigurationError(message: refusal) }
-        operand = flags.operands[0]
-        return try LoadedConfiguration(
-            flags: flags, environment: ProcessInfo.processInfo.environment)
     }
 }

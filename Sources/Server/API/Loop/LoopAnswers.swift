@@ -1,10 +1,10 @@
-// The way back from other threads to an event loop.
+// Returns answers from other threads to an event loop.
 
 import Node
 import RPC
 import Replica
 
-/// Hands the replica's answers to one event loop.
+/// Delivers the replica's answers to one event loop.
 final class LoopAnswers: AnswerSink {
     private let outbox: LoopOutbox<PendingAnswer>
 
@@ -19,11 +19,11 @@ final class LoopAnswers: AnswerSink {
     func deliver(_ answers: [PendingAnswer]) { outbox.push(contentsOf: answers) }
 }
 
-/// Anything that waits for the replica. The body hears the answer on the loop.
+/// Waits for an answer from the replica. `body` gets it on the event loop.
 final class PendingQuery: ReplyWaiter, @unchecked Sendable {
-    // Unchecked: it travels to the replica and back, and is used on the loop only.
+    // Unchecked: it travels to the replica and back, but only the event loop uses it.
     let loopIndex: Int
-    /// Who asked, for a change that is logged with its author.
+    /// The client, for changes that are logged with their author.
     let asker: String?
     private let body: (ReplicaAnswer) -> Void
 
@@ -36,7 +36,7 @@ final class PendingQuery: ReplyWaiter, @unchecked Sendable {
     func replicaAnswered(_ answer: ReplicaAnswer) { body(answer) }
 }
 
-/// A continuation that runs on its loop. Another thread may carry it, and never calls it.
+/// A continuation for an event loop. Other threads may pass it on but must not call it.
 final class LoopReturn<Value>: @unchecked Sendable {
     let body: (Value) -> Void
 

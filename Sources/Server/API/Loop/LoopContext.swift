@@ -1,15 +1,17 @@
-// The node as one event loop reaches it: the store, proposals, questions to the replica, and the frame of every reply.
+// An event loop's access to the node: the store, proposals, queries to the replica, and reply headers.
 
 import KVCodec
 import MVCC
+import NIOCore
 import Node
 import RPC
 import Replica
 import StateMachine
 
-/// What everything on one event loop shares. Confined to that loop, and knows none of the services.
+/// State that all services of one event loop share. Confined to that loop. It does not depend on any service.
 final class LoopContext {
     let node: Node
+    let status: NodeStatus
     let loop: ServerLoop
     let options: APIOptions
     let header: ResponseHeader
@@ -17,17 +19,22 @@ final class LoopContext {
     let observer: RequestObserver
     let monitoring: Monitoring
     let turns: LoopTurns
-    /// Memory for building replies. It is kept between requests up to ``scratchLimit``.
+    /// Buffer for building replies. It is reused unless it has grown beyond ``scratchLimit``.
     private var scratch = ByteWriter(capacity: 4096)
+    /// Room for the header in front of the reply.
+    private static let headerRoom = [UInt8](repeating: 0, count: ResponseHeader.maximumSize)
     private static let scratchLimit = 1 << 20
-    /// Bytes of the writes that wait for their outcome (``PendingWrite``).
+    /// Bytes of writes that wait for their result (``PendingWrite``).
     var waitingWriteBytes = 0
+    /// Bytes of the messages that wait for a read index.
+    var heldBytes = 0
 
     init(
         node: Node, loop: ServerLoop, options: APIOptions, reader: LMDBRecordReader, observer: RequestObserver,
         monitoring: Monitoring
     ) {
         self.node = node
+        status = node.status
         self.loop = loop
         self.options = options
         self.reader = reader
@@ -37,13 +44,13 @@ final class LoopContext {
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
 
-    var term: UInt64 { node.status.term.load(ordering: .relaxed) }
+    var term: UInt64 { status.term.load(ordering: .relaxed) }
 
-    /// Whether this member has no vote. Clients then get only what ``Method/isServedByLearner`` names.
+    /// Whether this member is a learner. A learner serves only the methods with ``Method/isServedByLearner``.
     @inline(__always)
-    var isLearner: Bool { node.status.isLearner.load(ordering: .relaxed) }
+    var isLearner: Bool { status.isLearner.load(ordering: .relaxed) }
 
-    /// Whether the client wants no answer from a member that knows no leader.
+    /// Whether the client accepts answers only from a member that knows a leader.
     func requiresLeader(_ call: ServerCall) -> Bool {
         !call.metadata.isEmpty
             && call.metadata.withValue("hasleader") { $0.elementsEqual("true".utf8) } == true
@@ -51,7 +58,7 @@ final class LoopContext {
 
     // MARK: Answers
 
-    /// Answers with header and the fields that follow it.
+    /// Replies with a header and the fields in `body`.
     func respond(_ call: ServerCall, revision: Int64, term: UInt64, body: [UInt8] = []) {
         if body.count > options.maxResponseBytes - ResponseHeader.maximumSize {
             return call.finish(.tooLarge(body.count, options.maxResponseBytes))
@@ -83,24 +90,26 @@ final class LoopContext {
         }
     }
 
-    /// Builds a reply in the loop's scratch: `body` appends the fields after the header and returns
-    /// the revision for it. The header is then put in front without moving the body.
+    /// Builds a reply in the loop's buffer. `body` appends the fields after the header and returns the revision for the
+    /// header. The header is then written in front of these fields without moving them.
+    @inline(__always)
     func respond<Failure: Error>(
         _ call: ServerCall,
         build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {
-        var writer = scratch
-        scratch = ByteWriter(reusing: [])
+        var writer = ByteWriter(reusing: [])
+        swap(&writer, &scratch)
         defer {
-            if writer.bytes.capacity <= Self.scratchLimit { scratch = writer }
+            if writer.bytes.capacity <= Self.scratchLimit { swap(&writer, &scratch) }
         }
-        writer.bytes.removeAll(keepingCapacity: true)
-        for _ in 0..<ResponseHeader.maximumSize { writer.bytes.append(0) }
+        // The room of the last reply serves again.
+        if writer.count < ResponseHeader.maximumSize { writer.raw(Self.headerRoom) }
+        writer.bytes.removeLast(writer.count - ResponseHeader.maximumSize)
         let revision = try body(&writer)
         let term = self.term
         writer.bytes.withUnsafeMutableBytes { all in
             guard let base = all.baseAddress else { return }
-            // The header's length is known only now: write it aside, then flush against the body.
+            // The header's length is known only now. Write it elsewhere, then copy it directly in front of the body.
             withUnsafeTemporaryAllocation(byteCount: ResponseHeader.maximumSize, alignment: 8) {
                 head in
                 guard let headBase = head.baseAddress else { return }
@@ -120,10 +129,13 @@ final class LoopContext {
 
     /// Proposes a command.
     ///
-    /// - Returns: the bound that it is over; the waiter then hears nothing. Nil when it is on its way.
+    /// - Returns: nil if the command was accepted. Otherwise an error, and the waiter is not called.
     func offer(_ entry: [UInt8], _ waiter: some ReplyWaiter) -> NodeError? {
-        if entry.count > options.maxRequestBytes + Command.headerSize { return .requestTooLarge }
-        let status = node.status
+        if entry.count > options.maxRequestBytes {
+            // The longest record of another cluster is a little longer than the request that wrote it.
+            let overhead = Command.kind(of: entry) == .importData ? ImportStep.overheadBytes : 0
+            if Command.bodySize(of: entry) > options.maxRequestBytes + overhead { return .requestTooLarge }
+        }
         if status.commitIndex.load(ordering: .relaxed)
             > status.appliedIndex.load(ordering: .relaxed) &+ options.maxApplyLag
         {
@@ -132,14 +144,14 @@ final class LoopContext {
         return node.propose(entry, waiter: waiter, turns) ? nil : .tooManyRequests
     }
 
-    /// Whether a write of this cost may be proposed. Raises the NOSPACE alarm when it may not
-    /// (etcd api/v3rpc/quota.go).
+    /// Whether the quota allows a write that adds `cost` bytes. If not, raises the NOSPACE alarm (etcd
+    /// api/v3rpc/quota.go).
     func hasSpace(cost: Int64) -> Bool {
         guard let quota = options.quotaBytes else { return true }
-        if node.status.hasNoSpaceAlarm { return false }
+        if status.hasNoSpaceAlarm { return false }
         let used =
-            Int64(clamping: node.status.backendBytesInUse.load(ordering: .relaxed))
-            &+ Int64(clamping: node.status.pendingBytes.load(ordering: .relaxed))
+            Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
+            &+ Int64(clamping: status.pendingBytes.load(ordering: .relaxed))
         if used &+ cost <= quota { return true }
         _ = node.propose(
             Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core),
@@ -149,14 +161,14 @@ final class LoopContext {
 
     // MARK: Reads
 
-    /// Whether a read can be served at once, without a round to the leader.
+    /// Whether a read can be served at once, without asking the leader.
     @inline(__always)
     func isReadable(serializable: Bool) -> Bool {
-        serializable || node.status.readsNeedNoRound.load(ordering: .acquiring)
+        serializable || status.readsNeedNoRound.load(ordering: .acquiring)
     }
 
-    /// Asks the leader for a read index. `body` gets nil once the store holds everything that was acknowledged before
-    /// this call, or the reason why it will not.
+    /// Asks the leader for a read index. `body` gets nil once the store contains everything that was acknowledged
+    /// before this call, or an error if that fails.
     func whenReadIndexIsApplied(_ body: @escaping (NodeError?) -> Void) {
         let query = PendingQuery(loopIndex: loop.index) { answer in
             switch answer {
@@ -168,7 +180,36 @@ final class LoopContext {
         if !node.confirmRead(query, turns) { body(.tooManyRequests) }
     }
 
-    /// Keys in a range. Counting looks at one word for 64 keys, so asking before reading costs little.
+    /// The most bytes of waiting messages on one event loop. Further requests are refused.
+    static let maximumHeldBytes = 256 << 20
+
+    /// Keeps a message until this member is up to date, then calls `body` with it. `body` gets an error if that fails.
+    ///
+    /// - Parameter limit: how long to wait; nil for as long as the replica does.
+    func hold(
+        _ message: UnsafeRawBufferPointer, limit: TimeAmount? = nil,
+        _ body: @escaping (NodeError?, UnsafeRawBufferPointer) -> Void
+    ) {
+        let kept = message.array
+        if heldBytes + kept.count > Self.maximumHeldBytes { return body(.tooManyRequests, message) }
+        heldBytes += kept.count
+        var isHeld = true
+        var timer: Scheduled<Void>?
+        func goOn(_ error: NodeError?) {
+            guard isHeld else { return }
+            isHeld = false
+            timer?.cancel()
+            heldBytes -= kept.count
+            kept.withUnsafeBytes { body(error, $0) }
+        }
+        if let limit {
+            let back = LoopReturn { (_: Void) in goOn(.timedOut) }
+            timer = loop.eventLoop.scheduleTask(in: limit) { [loop] in loop.batch { back.body(()) } }
+        }
+        whenReadIndexIsApplied(goOn)
+    }
+
+    /// Counts the keys in a range. This is cheap, because the index counts 64 keys with one word.
     func keyCount(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> Int64 {
         var count = RangeQuery(key: key, rangeEnd: rangeEnd)
         count.countOnly = true

@@ -1,12 +1,12 @@
-// An event loop's part in the replica's work.
+// Runs the replica's turns on an event loop.
 
 import NIOCore
 import Node
 
-/// Runs the replica's turn at the end of the loop's round, after the sockets that were ready have been read:
-/// one turn then takes all that they brought. Confined to the loop.
+/// Schedules the replica's turn at the end of the loop's round, after all ready sockets have been read. One turn then
+/// handles all their requests. Confined to the loop.
 package final class LoopTurns: TurnScheduler, @unchecked Sendable {
-    // Unchecked: named in a closure that runs on the loop, where everything else here is used too.
+    // Unchecked: a sendable closure captures it, but that closure runs on the loop like everything else here.
     private let loop: any EventLoop
     private let node: Node
     private var isScheduled = false

@@ -1,11 +1,11 @@
-// Messages of generated types, for the calls that are rare.
+// Encodes and decodes generated messages, which only rare calls use.
 
 import KVCodec
 import RPC
 import SwiftProtobuf
 import Wire
 
-/// Decodes a request of a generated type; throws grpc-go's status.
+/// Decodes a request of a generated type. Throws the same status as grpc-go.
 func decodeMessage<Message: SwiftProtobuf.Message>(_ message: UnsafeRawBufferPointer) throws(RPCStatus) -> Message {
     do {
         return try Message(serializedBytes: [UInt8](message))

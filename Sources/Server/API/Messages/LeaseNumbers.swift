@@ -1,4 +1,4 @@
-// The messages of etcdserverpb.Lease, which are made of numbers.
+// Decodes the messages of etcdserverpb.Lease, which contain only numbers.
 
 import KVCodec
 

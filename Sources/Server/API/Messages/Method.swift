@@ -1,9 +1,8 @@
-// Every RPC of etcd's API, served or not: path, stream type, and the number that routes and
-// counters use.
+// Every RPC of etcd's API, served or not, and our own: its path, its stream type, and its number for routes and counters.
 
 import RPC
 
-/// How a method's messages flow, as metrics name it.
+/// The stream type of a method, under its name in metrics.
 enum MethodFlow: String {
     case unary
     case serverStream = "server_stream"
@@ -23,6 +22,9 @@ enum Method: Int, CaseIterable {
     case healthCheck, healthWatch
     case lock, unlock
     case campaign, proclaim, leader, observe, resign
+    case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece
+    case importData
+    case consoleFigures, consoleActivity
 
     var id: MethodID { MethodID(rawValue: rawValue) }
 
@@ -42,6 +44,9 @@ enum Method: Int, CaseIterable {
         case .healthCheck, .healthWatch: "grpc.health.v1.Health"
         case .lock, .unlock: "v3lockpb.Lock"
         case .campaign, .proclaim, .leader, .observe, .resign: "v3electionpb.Election"
+        case .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece: "moonraftpb.Plugins"
+        case .importData: "moonraftpb.Migration"
+        case .consoleFigures, .consoleActivity: "moonraftpb.Console"
         default: "etcdserverpb.Auth"
         }
     }
@@ -99,6 +104,14 @@ enum Method: Int, CaseIterable {
         case .leader: "Leader"
         case .observe: "Observe"
         case .resign: "Resign"
+        case .pluginPutPiece: "PutPiece"
+        case .pluginPutSet: "PutSet"
+        case .pluginActivate: "Activate"
+        case .pluginList: "List"
+        case .pluginGetPiece: "GetPiece"
+        case .importData: "Import"
+        case .consoleFigures: "Figures"
+        case .consoleActivity: "Activity"
         }
     }
 
@@ -106,27 +119,36 @@ enum Method: Int, CaseIterable {
 
     var flow: MethodFlow {
         switch self {
-        case .rangeStream, .snapshot, .healthWatch, .observe: .serverStream
+        case .rangeStream, .snapshot, .healthWatch, .observe, .consoleFigures, .consoleActivity: .serverStream
         case .watch, .leaseKeepAlive: .bidirectional
         default: .unary
         }
     }
 
-    /// Whether a call may wait for other clients, for as long as they like. Such a call is not slow.
+    /// Whether a call may wait for other clients without a time limit. Such calls are not reported as slow.
     var waitsForOthers: Bool { self == .lock || self == .campaign }
 
-    /// Methods that this version knows by name but does not serve. They answer Unimplemented.
-    var isServed: Bool {
+    /// Whether the call hashes a password, which takes long by design. Such calls are not reported as slow either.
+    var hashesPassword: Bool { self == .authenticate || self == .userAdd || self == .userChangePassword }
+
+    /// Whether this version serves the method. The others return Unimplemented.
+    var isServed: Bool { self != .downgrade }
+
+    /// Whether only pages of this server may ask by JSON. Others could read it in the browser of an operator.
+    var isForOwnPages: Bool { self == .consoleFigures || self == .consoleActivity }
+
+    /// Whether a learner serves the method. It serves only serializable ranges (etcd v3rpc/util.go, interceptor.go).
+    var isServedByLearner: Bool { self == .status || self == .snapshot || self == .range || isForOwnPages }
+
+    /// Whether the method is served while data moves in from etcd: what concerns the members, and what `moonctl migrate`
+    /// needs. Nobody may see the data until the users and roles are final.
+    var isServedWhileImporting: Bool {
         switch self {
-        case .downgrade, .authEnable, .authDisable, .userAdd, .userGet, .userList, .userDelete,
-            .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleGet, .roleList,
-            .roleDelete, .roleGrantPermission, .roleRevokePermission:
-            false
-        default: true
+        case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
+            .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
+            .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .consoleFigures:
+            true
+        default: false
         }
     }
-
-    /// What a member without a vote answers; of ranges only the serializable ones (etcd
-    /// v3rpc/util.go, interceptor.go).
-    var isServedByLearner: Bool { self == .status || self == .snapshot || self == .range }
 }

@@ -1,5 +1,5 @@
-// Errors to gRPC codes. Texts are part of etcd's protocol: clients match on them
-// (api/v3rpc/rpctypes/error.go).
+// Maps errors to gRPC codes. The texts are part of etcd's protocol, because clients compare them
+// (api/v3rpc/rpctypes/error.go). Those of the state machine are in `ApplyError`.
 
 import KVCodec
 import MVCC
@@ -14,14 +14,27 @@ extension RPCStatus {
         let code: RPCCode
         switch error {
         case .keyEmpty, .valueProvided, .leaseProvided, .invalidSortOption, .tooManyOperations,
-            .duplicateKey, .keyNotFound, .malformed, .unknownCommand:
+            .duplicateKey, .keyNotFound, .malformed, .unknownCommand, .userNameEmpty, .roleNameEmpty,
+            .permissionNotGiven, .authRevisionOld, .authenticationFailed, .invalidAuthManagement,
+            .nameTooLong:
             code = .invalidArgument
         case .compacted, .futureRevision, .leaseTTLTooLarge: code = .outOfRange
         case .leaseNotFound, .memberNotFound: code = .notFound
-        case .leaseExists, .memberExists, .peerURLExists, .notLearner:
+        case .requirementNotMet: code = .failedPrecondition
+        case .permissionDenied: code = .permissionDenied
+        case .sessionEnded: code = .unauthenticated
+        case .leaseExists, .memberExists, .peerURLExists, .notLearner, .userNotFound, .userExists, .roleNotFound,
+            .roleExists, .roleNotGranted, .permissionNotGranted, .rootUserMissing, .rootRoleMissing, .authNotEnabled,
+            .notImporting, .notEmpty, .importGap, .importTakenOver, .importOver:
             code = .failedPrecondition
+        case .importing: code = .unavailable
         case .noSpace, .tooManyAlarms, .tooManyMembers, .replyTooLarge: code = .resourceExhausted
         case .corrupt: code = .dataLoss
+        // Clients may send the request again.
+        case .pluginsChanged: code = .unavailable
+        case .pluginsTooLarge: code = .resourceExhausted
+        case .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay: code = .failedPrecondition
+        case .pluginSetNotFound: code = .notFound
         }
         self.init(code, error.text)
     }
@@ -33,7 +46,7 @@ extension RPCStatus {
         case .leaderChanged: self.init(.unavailable, "etcdserver: leader changed")
         case .timedOut: self.init(.unavailable, "etcdserver: request timed out")
         case .stopped: self.init(.unavailable, "etcdserver: server stopped")
-        // etcd sends this one as Unknown: the mapped error carries no status of its own.
+        // etcd sends this error as Unknown, because it has no gRPC status there.
         case .tooManyRequests: self.init(.unknown, "etcdserver: too many requests")
         case .requestTooLarge: self.init(.invalidArgument, "etcdserver: request is too large")
         case .timedOutByLeaderFailure:
@@ -55,12 +68,11 @@ extension RPCStatus {
             self.init(
                 .failedPrecondition,
                 "etcdserver: can only promote a learner member which is in sync with leader")
-        case .memberNotFound: self.init(.notFound, "etcdserver: member not found")
-        case .memberExists: self.init(.failedPrecondition, "etcdserver: member ID already exist")
-        case .peerURLExists:
-            self.init(.failedPrecondition, "etcdserver: Peer URLs already exists")
-        case .notLearner:
-            self.init(.failedPrecondition, "etcdserver: can only promote a learner member")
+        case .memberNotFound: self.init(ApplyError.memberNotFound)
+        case .memberExists: self.init(ApplyError.memberExists)
+        case .peerURLExists: self.init(ApplyError.peerURLExists)
+        case .notLearner: self.init(ApplyError.notLearner)
+        case .notCapable: self.init(.failedPrecondition, "etcdserver: not capable")
         case .tooManyLearners:
             self.init(
                 .failedPrecondition, "etcdserver: too many learner members in cluster")
@@ -72,12 +84,13 @@ extension RPCStatus {
         switch error {
         case .compacted: self.init(ApplyError.compacted)
         case .futureRevision: self.init(ApplyError.futureRevision)
+        case .sealed: self.init(ApplyError.importing)
         case .corruptRecord(let revision):
             self.init(.dataLoss, "moonraft: record at \(revision.main).\(revision.sub) is damaged")
         }
     }
 
-    /// The status of whatever ends a request.
+    /// The status for any error that ends a request.
     init(_ error: any Error) {
         switch error {
         case let status as RPCStatus: self = status
@@ -89,39 +102,37 @@ extension RPCStatus {
         }
     }
 
-    /// An answer that does not belong to its question.
+    /// The replica's answer does not match the query.
     static func unexpected(_ answer: ReplicaAnswer) -> RPCStatus {
         RPCStatus(.internal, "moonraft: unexpected answer \(answer)")
     }
 
-    /// A unary request that is not the message it should be; grpc-go's text.
+    /// A unary request that cannot be decoded, with grpc-go's text.
     static func undecodable(_ error: DecodeError) -> RPCStatus {
         RPCStatus(.internal, "grpc: error unmarshalling request: \(error.text)")
     }
 
-    /// The same on a stream.
+    /// A message on a stream that cannot be decoded, with grpc-go's text.
     static func undecodableMessage(_ error: DecodeError) -> RPCStatus {
         RPCStatus(.internal, "grpc: failed to unmarshal the received message: \(error.text)")
     }
 
-    /// A reply over the bound; grpc-go's text.
+    /// A reply over the limit, with grpc-go's text.
     static func tooLarge(_ size: Int, _ bound: Int) -> RPCStatus {
         RPCStatus(
             .resourceExhausted,
             "grpc: trying to send message larger than max (\(size) vs. \(bound))")
     }
 
-    /// What became of a request whose client gave it up before it was carried out.
+    /// The client gave up before the request was executed.
     static let abandoned = RPCStatus(.cancelled, "context canceled")
     static let serverStopped = RPCStatus(.unavailable, "etcdserver: server stopped")
     static let notForLearner = RPCStatus(
         .failedPrecondition, "etcdserver: rpc not supported for learner")
-    static let permissionDenied = RPCStatus(.permissionDenied, "etcdserver: permission denied")
-    static let invalidToken = RPCStatus(.unauthenticated, "etcdserver: invalid auth token")
-    static let authenticationFailed = RPCStatus(
-        .invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
-    static let authNotEnabled = RPCStatus(
-        .failedPrecondition, "etcdserver: authentication is not enabled")
+    static let permissionDenied = RPCStatus(ApplyError.permissionDenied)
+    static let invalidToken = RPCStatus(ApplyError.sessionEnded)
+    static let authenticationFailed = RPCStatus(ApplyError.authenticationFailed)
+    static let authNotEnabled = RPCStatus(ApplyError.authNotEnabled)
     static let requestTooLarge = RPCStatus(.requestTooLarge as NodeError)
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)

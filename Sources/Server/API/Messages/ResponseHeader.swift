@@ -4,7 +4,7 @@ import KVCodec
 import Node
 import RPC
 
-/// Writes reply headers; the parts that never change are encoded once.
+/// Writes reply headers. The constant parts are encoded only once.
 struct ResponseHeader {
     /// cluster_id and member_id.
     private let identity: [UInt8]
@@ -16,7 +16,7 @@ struct ResponseHeader {
         identity = writer.bytes
     }
 
-    /// Upper bound of what `write` writes: tag, length, two ids, revision, term.
+    /// The maximum size of a header: tag, length, two ids, revision, term.
     static let maximumSize = 2 + 4 * 11
 
     /// Writes field 1 of a reply at `target`, which has room for `maximumSize` bytes.

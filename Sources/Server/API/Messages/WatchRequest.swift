@@ -3,14 +3,14 @@
 import KVCodec
 import MVCC
 
-/// What watchers of the same range may want differently. At most eight encodings of a batch exist
-/// for one range, however many watch it.
+/// Options that may differ between watchers of the same range. There are eight variants, so a batch is encoded at most
+/// eight times for one range, however many watchers it has.
 struct EventVariant: Equatable {
     var withoutPuts = false
     var withoutDeletes = false
     var withPrevious = false
 
-    /// 0…7.
+    /// A number from 0 to 7.
     var number: Int {
         (withoutPuts ? 1 : 0) | (withoutDeletes ? 2 : 0) | (withPrevious ? 4 : 0)
     }
@@ -20,11 +20,11 @@ struct EventVariant: Equatable {
     }
 }
 
-/// etcdserverpb.WatchRequest: the last member of the oneof on the wire; `.none` when nothing was set.
-/// Nothing is done about a message before all of it is known to be one.
+/// etcdserverpb.WatchRequest. If the oneof is set several times, the last value counts. If it is not set, this is
+/// `.none`. The whole message is decoded before any part of it takes effect.
 enum WatchRequestView {
     case none
-    /// The request and its bytes, which alias the message.
+    /// The request, and its bytes in the message.
     case create(WatchCreateRequest, UnsafeRawBufferPointer)
     case cancel(Int64)
     case progress
@@ -58,6 +58,9 @@ struct WatchCreateRequest {
     var watchID: Int64 = 0
     var fragment = false
 
+    /// The key, or the first key of the range. As in etcd, an empty key stands for the first possible key.
+    var firstKey: [UInt8] { key.isEmpty ? [0] : key }
+
     init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
         var reader = ProtoReader(bytes)
         while let tag = try reader.next() {
@@ -75,7 +78,7 @@ struct WatchCreateRequest {
         }
     }
 
-    /// Filters come packed (proto3) or one by one.
+    /// Filters can be packed (proto3) or separate fields.
     private mutating func addFilters(
         _ reader: inout ProtoReader, _ tag: ProtoTag
     ) throws(DecodeError) {

@@ -1,12 +1,12 @@
-// How long calls and entries took, and which clients call.
+// Metrics about the duration of calls and of applied log entries, and about client versions.
 
 import Metrics
 import Node
 import RPC
 import StateMachine
 
-/// A series of one of these histograms appears with its first call, as in etcd: with one for every method and
-/// outcome they would be the larger half of a scrape.
+/// As in etcd, a series of these histograms appears after its first call. If every method and result had one from the
+/// start, they would be the larger half of a scrape.
 enum CallMetrics {
     static func write(
         _ durations: CallDurations, _ loops: [LoopStatistics], node: Node, options: APIOptions,
@@ -35,7 +35,7 @@ enum CallMetrics {
         out.family(
             name, .histogram,
             "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.")
-        // All methods at once, as in etcd.
+        // As in etcd, all methods are present from the start.
         for method in Method.allCases {
             write(name, method.labels, durations.decimal(method.id), &out)
         }
@@ -60,7 +60,7 @@ enum CallMetrics {
         for row in rows where !row.histogram.isEmpty { write(name, row.labels, row.histogram, &out) }
     }
 
-    /// A family without samples is not written, as etcd's library does.
+    /// Omits a family without samples, like etcd's metrics library.
     private static func family(
         _ name: String, _ help: String, _ histograms: [CallDurations.Histogram], _ out: inout Exposition
     ) {
@@ -98,14 +98,14 @@ enum CallMetrics {
 }
 
 extension Method {
-    /// As gRPC's library labels its series.
+    /// The labels that gRPC's metrics library uses.
     var labels: [(String, String)] {
         [("grpc_method", name), ("grpc_service", service), ("grpc_type", flow.rawValue)]
     }
 }
 
 extension Command.Kind {
-    /// The label `op` of etcd's apply durations; nil for what etcd does not count there.
+    /// The label `op` of etcd's apply durations; nil for commands that etcd does not count.
     fileprivate var etcdName: String? {
         switch self {
         case .put: "Put"
@@ -118,7 +118,19 @@ extension Command.Kind {
         case .alarm: "Alarm"
         case .memberUpdate: "ClusterMemberAttrSet"
         case .clusterVersion: "ClusterVersionSet"
-        case .memberURLs: nil
+        case .authEnable: "AuthEnable"
+        case .authDisable: "AuthDisable"
+        case .authenticate: "Authenticate"
+        case .userAdd: "AuthUserAdd"
+        case .userDelete: "AuthUserDelete"
+        case .userChangePassword: "AuthUserChangePassword"
+        case .userGrantRole: "AuthUserGrantRole"
+        case .userRevokeRole: "AuthUserRevokeRole"
+        case .roleAdd: "AuthRoleAdd"
+        case .roleDelete: "AuthRoleDelete"
+        case .roleGrantPermission: "AuthRoleGrantPermission"
+        case .roleRevokePermission: "AuthRoleRevokePermission"
+        case .memberURLs, .pluginPiece, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData: nil
         }
     }
 }

@@ -1,12 +1,12 @@
-// Refused connections in the log: a client's operator sees a closed connection and asks here why.
+// Logs refused connections. The client only sees a closed connection, so the reason must be in this log.
 
 import Logging
 import Node
 import RPC
 import Synchronization
 
-/// Writes a line about a refused connection, and for each reason at most one in ten seconds. The next line tells how
-/// many were left out; metrics count them all.
+/// Logs refused connections, at most one line in ten seconds for each reason. The next line says how many were not
+/// logged. Metrics count all of them.
 final class ConnectionRefusals: Sendable {
     private struct Reason {
         var quietUntil: UInt64 = 0
@@ -19,7 +19,7 @@ final class ConnectionRefusals: Sendable {
 
     init(_ logger: Logger) { self.logger = logger }
 
-    /// Called on any event loop.
+    /// May be called on any event loop.
     func note(_ refused: RefusedConnection) {
         let now = monotonicNanoseconds()
         let unlogged = reasons.withLock { reasons -> Int? in

@@ -1,10 +1,11 @@
-// HTTP/1.1 on the client port: /health, /livez, /readyz, /version, /metrics.
+// HTTP on the client port: /health, /livez, /readyz, /version, /metrics, /console, and /v3 for the JSON gateway.
 
 import KVCodec
 import MVCC
 import NIOCore
 import Node
 import RPC
+import Text
 
 /// The HTTP side of one event loop.
 final class HTTPEndpoints {
@@ -13,18 +14,33 @@ final class HTTPEndpoints {
     private let collectMetrics: (any EventLoop) -> EventLoopFuture<[UInt8]>
 
     private let admin: PluginAdministration?
+    private let gateway: Gateway?
 
     init(
-        _ path: RequestPath, admin: PluginAdministration?,
+        _ path: RequestPath, admin: PluginAdministration?, gateway: Gateway?,
         collectMetrics: @escaping (any EventLoop) -> EventLoopFuture<[UInt8]>
     ) {
         context = path.context
         gate = path.gate
         self.admin = admin
+        self.gateway = gateway
         self.collectMetrics = collectMetrics
     }
 
     func handle(_ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
+        let access = context.options.http
+        guard access.admit(request, responder) else { return }
+        if access.hasGateway, let gateway {
+            let path = request.path
+            for version in ["/v3/", "/v3beta/"] where path.utf8.starts(with: version.utf8) {
+                let route = path.utf8.dropFirst(version.utf8.count - 1)
+                return gateway.serve(Substring(route), request, loop, responder)
+            }
+        }
+        page(request, responder)
+    }
+
+    private func page(_ request: HTTPRequest, _ responder: HTTPResponder) {
         let parts = request.path.split(separator: "/", omittingEmptySubsequences: true)
         switch parts.first {
         case "health" where parts.count == 1: onlyGet(request, responder) { health(request, $0) }
@@ -35,29 +51,29 @@ final class HTTPEndpoints {
         case "version" where parts.count == 1: onlyGet(request, responder) { version($0) }
         case "metrics" where parts.count == 1: onlyGet(request, responder) { metrics($0) }
         case "plugins" where parts.count <= 2: plugins(parts, request, responder)
-        case "v2", "v3", "v3alpha", "v3beta": gateway(parts[0], responder)
+        case "console" where context.options.http.hasConsole: ConsolePages.serve(request, responder)
+        case "v2": missing("etcd's v2 API is not in this version; use the v3 API", responder)
+        case "v3" where !context.options.http.hasGateway, "v3beta" where !context.options.http.hasGateway:
+            missing("the JSON gateway is switched off; see clients.json-gateway", responder)
         default: text(responder, 404, "404 page not found\n")
         }
     }
 
-    /// What the listeners for monitoring serve.
+    /// Serves the listeners that are only for monitoring.
     func handleMonitoring(
         _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder
     ) {
         switch request.path.split(separator: "/", omittingEmptySubsequences: true).first {
-        case "metrics", "health", "livez", "readyz": handle(request, loop, responder)
+        case "metrics", "health", "livez", "readyz": page(request, responder)
         default: text(responder, 404, "404 page not found\n")
         }
     }
 
-    // MARK: What etcd serves as JSON
-
-    /// Clients of the JSON gateway (Patroni, APISIX, etcd3gw) show the text of an error to their user, so
-    /// it says what is missing where 404 would let him look for a wrong address. Status, shape and code
-    /// (12, Unimplemented) are those in which etcd's gateway reports a call that is not served.
-    private func gateway(_ version: Substring, _ responder: HTTPResponder) {
-        let what = version == "v2" ? "etcd's v2 API" : "the JSON gateway"
-        let text = "moonraft: \(what) is not in this version; use a client that speaks gRPC"
+    /// Clients show the error text to their users. So the text says what is missing. After a plain 404, users would look
+    /// for a wrong address. Status, format and code (12, Unimplemented) are those that etcd's gateway uses for a method
+    /// that is not served.
+    private func missing(_ what: String, _ responder: HTTPResponder) {
+        let text = "moonraft: \(what)"
         json(responder, 501, "{\"error\":\"\(text)\",\"code\":12,\"message\":\"\(text)\"}")
     }
 
@@ -74,7 +90,7 @@ final class HTTPEndpoints {
         guard request.method == "POST" else {
             return text(responder, 405, "Method Not Allowed\n")
         }
-        // A browser on this machine can be made to send a plain form, but not this header.
+        // A web page can make a local browser send a plain form, but not this header.
         guard request.header("content-type")?.hasPrefix("application/json") == true else {
             return text(responder, 415, "content-type must be application/json\n")
         }
@@ -85,10 +101,10 @@ final class HTTPEndpoints {
         let back = LoopReturn { [self] (problem: String?) in
             json(
                 responder, 200,
-                problem.map { "{\"ok\":false,\"error\":\"\(JSONText.escape($0))\"}" }
+                problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" }
                     ?? "{\"ok\":true}")
         }
-        // Loading waits for the plugin thread, so it must not hold a loop.
+        // Loading waits for the plugin thread, so it must not block the event loop.
         let reload = OwnedThread(name: "reload") {
             let problem = admin.reload()
             loop.eventLoop.execute { back.body(problem) }
@@ -144,7 +160,7 @@ final class HTTPEndpoints {
         }
     }
 
-    /// Reads a key as a client would; empty when that works.
+    /// Reads a key as a client would. Returns an error text, which is empty on success.
     private func readLocally() -> String {
         var unused = ByteWriter(capacity: 64)
         let key: [UInt8] = [0x61]
@@ -154,13 +170,16 @@ final class HTTPEndpoints {
                 _ = try context.node.store.range(
                     RangeQuery(key: key, rangeEnd: empty), reader: context.reader, into: &unused)
                 return ""
+            } catch .sealed {
+                // The member is healthy while data moves in from etcd.
+                return ""
             } catch {
                 return "RANGE ERROR:\(RPCStatus(error).message)"
             }
         }
     }
 
-    /// Calls back with the error that keeps a linearizable read from being served, or nil.
+    /// Calls `body` with nil if a linearizable read is possible, otherwise with an error text.
     private func confirmRead(_ body: @escaping (String?) -> Void) {
         if context.isReadable(serializable: false) { return body(nil) }
         context.whenReadIndexIsApplied { body($0.map { RPCStatus($0).message }) }
@@ -169,7 +188,7 @@ final class HTTPEndpoints {
     private func answerHealth(_ responder: HTTPResponder, reason: String) {
         let isHealthy = reason.isEmpty
         context.monitoring.health(isHealthy: isHealthy)
-        let body = "{\"health\":\"\(isHealthy)\",\"reason\":\"\(JSONText.escape(reason))\"}"
+        let body = "{\"health\":\"\(isHealthy)\",\"reason\":\(reason.quotedForJSON)}"
         responder.respond(
             isHealthy ? 200 : 503, headers: [("Content-Type", "text/plain; charset=utf-8")],
             body: Array(body.utf8))
@@ -191,7 +210,8 @@ final class HTTPEndpoints {
         var name: String { self == .livez ? "livez" : "readyz" }
     }
 
-    /// Tells of members with other plugins, and never fails: in a change member by member all of them would.
+    /// This check reports members with other plugins but never fails. Otherwise all members would fail it during an
+    /// update of one member after another.
     private static let agreementCheck = "plugin_agreement"
 
     private func checks(
@@ -199,8 +219,9 @@ final class HTTPEndpoints {
     ) {
         let query = QueryItems(request.query)
         var names = probe.checks
-        if probe == .readyz && gate != nil { names.append("plugins") }
-        if probe == .readyz && (gate != nil || context.monitoring.agreement.summary != nil) {
+        let hasPlugins = gate?.isInUse == true
+        if probe == .readyz && hasPlugins { names.append("plugins") }
+        if probe == .readyz && (hasPlugins || context.monitoring.agreement.summary != nil) {
             names.append(Self.agreementCheck)
         }
         if let single {

@@ -1,16 +1,16 @@
-// Gathers what a scrape of /metrics needs from the threads that own it.
+// Collects the data for `/metrics` from the threads that own it.
 
 import NIOCore
 import Node
 import Peering
 import RPC
 
-/// What an event loop serves; it adds its counts to those of the RPC server. Called on that loop.
+/// Adds the counters of an event loop's services to those of the RPC server. Called on that loop.
 protocol LoopReporter: AnyObject {
     func report(into statistics: inout LoopStatistics)
 }
 
-/// Gathers the statistics of all loops for a scrape.
+/// Collects the statistics of all event loops for `/metrics`.
 final class MetricsCollector: @unchecked Sendable {
     // Unchecked: `loops` is set once, before the server listens.
     var loops: [ServerLoop] = []
@@ -18,7 +18,7 @@ final class MetricsCollector: @unchecked Sendable {
     private let options: APIOptions
     private let policy: PolicyEngine?
 
-    /// What `/plugins` does; nil without plugins.
+    /// Handles the pages under `/plugins`; nil without plugins.
     let admin: PluginAdministration?
 
     private let monitoring: Monitoring

@@ -1,5 +1,4 @@
-// /metrics: the core's own series under etcd's names, and whatever plugins
-// add.
+// Writes `/metrics`: the server's own metrics, mostly under etcd's names, and those of plugins.
 
 import Metrics
 import Node
@@ -7,7 +6,7 @@ import Peering
 import RPC
 import StateMachine
 
-/// Statistics of one event loop that a scrape needs.
+/// Statistics of one event loop for `/metrics`.
 struct LoopStatistics: Sendable {
     var rpc: ServerStatistics
     var watchStreams = 0
@@ -19,7 +18,7 @@ struct LoopStatistics: Sendable {
     var clientVersions = ClientVersions()
 }
 
-/// Builds the exposition from statistics that were collected on their own threads.
+/// Builds the text from statistics that were collected on their own threads.
 enum MetricsEndpoint {
     static func text(
         node: Node, options: APIOptions, loops: [LoopStatistics], monitoring: Monitoring,
@@ -37,6 +36,7 @@ enum MetricsEndpoint {
             CallMetrics.write(rpc.durations, loops, node: node, options: options, to: &out)
         }
         monitoring.write(to: &out)
+        options.otherMetrics(&out)
         PeerMetrics.write(peers, node: node, to: &out)
         ProcessMetrics.write(to: &out)
         out.append(extra)
@@ -94,7 +94,7 @@ enum MetricsEndpoint {
             Double(rpc.connectionsOpen))
         out.family(
             "moonraft_client_connections_refused_total", .counter,
-            "Client connections refused, or ended for breaking a limit.")
+            "Client connections refused, or closed for exceeding a limit.")
         for reason in ConnectionRefusal.allCases {
             out.sample(
                 "moonraft_client_connections_refused_total", labels: [("reason", reason.name)],
@@ -116,7 +116,7 @@ enum MetricsEndpoint {
             "etcd_server_is_learner", .gauge,
             "Whether or not this member is a learner. 1 if is, 0 otherwise.",
             status.isLearner.load(ordering: .relaxed) ? 1 : 0)
-        out.family("moonraft_alarms", .gauge, "Whether an alarm of this type stands, for any member.")
+        out.family("moonraft_alarms", .gauge, "Whether an alarm of this type is active on any member.")
         for (type, stands) in [
             (AlarmType.noSpace, status.hasNoSpaceAlarm), (.corrupt, status.hasCorruptAlarm),
         ] {
@@ -126,7 +126,7 @@ enum MetricsEndpoint {
             "etcd_server_leader_changes_seen_total", .counter,
             "The number of leader changes seen.",
             load(status.leaderChanges.load(ordering: .relaxed)))
-        // Gauges in spite of their names, as in etcd; dashboards depend on the type.
+        // As in etcd, these are gauges despite their names. Dashboards depend on the type.
         out.single(
             "etcd_server_proposals_committed_total", .gauge,
             "The total number of consensus proposals committed.",
@@ -163,8 +163,8 @@ enum MetricsEndpoint {
             "etcd_server_snapshot_apply_in_progress_total", .gauge,
             "1 if the server is applying the incoming snapshot. 0 if none.",
             status.isInstalling.load(ordering: .relaxed) ? 1 : 0)
-        // Without a quota the database still ends somewhere, and alerts that compare its size need a number:
-        // 0 would make it infinitely full, and etcd's -1 too large in four hours.
+        // Without a quota, report the maximum size of the database, because alerts compare its size with this number.
+        // With 0 it would seem infinitely full. With etcd's −1, alerts would expect it to be full within four hours.
         out.single(
             "etcd_server_quota_backend_bytes", .gauge, "Current backend storage quota size in bytes.",
             options.quotaBytes.map(Double.init) ?? Double(node.options.backend.mapBytes))
@@ -176,7 +176,7 @@ enum MetricsEndpoint {
             "Which version is running. 1 for 'cluster_version' label with current cluster version",
             ("cluster_version", ProductVersion.cluster.split(separator: ".").prefix(2).joined(separator: ".")))
         labelled(
-            &out, "moonraft_version", "Which Moonraft is running.",
+            &out, "moonraft_version", "The running version of Moonraft.",
             ("version", ProductVersion.moonraft))
         labelled(
             &out, "etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
@@ -184,7 +184,7 @@ enum MetricsEndpoint {
         out.family("etcd_debugging_server_alarms", .gauge, "Alarms for every member in cluster.")
         let standing = status.standingAlarms.withLock { $0 }
         let own = AlarmType.allCases.map { Alarm(member: node.memberID, type: $0) }
-        // The own ones also while they do not stand: an alert needs something to compare.
+        // Include this member's alarms even while they are inactive, because an alert needs a value to compare.
         for alarm in Set(standing).union(own).sorted() {
             out.sample(
                 "etcd_debugging_server_alarms",
@@ -195,7 +195,7 @@ enum MetricsEndpoint {
         }
         out.single(
             "moonraft_log_lines_dropped_total", .counter,
-            "Lines that an output of the log did not take: a full disk, a closed pipe.",
+            "Log lines dropped because an output failed, such as a full disk or a closed pipe.",
             Double(options.droppedLogLines()))
     }
 
@@ -226,6 +226,10 @@ enum MetricsEndpoint {
             "etcd_disk_defrag_inflight", .gauge,
             "Whether or not defrag is active on the member. 1 means active, 0 means not.",
             node.status.isDefragmenting.load(ordering: .relaxed) ? 1 : 0)
+        out.single(
+            "moonraft_defragmented_bytes", .gauge,
+            "Bytes of records that the defragmentation has copied, or the last one if none is active.",
+            load(node.status.defragmentedBytes.load(ordering: .relaxed)))
     }
 
     private static func store(
@@ -233,7 +237,7 @@ enum MetricsEndpoint {
     ) {
         let store = node.store
         let statistics = store.statistics
-        // Answered ones, and those inside transactions.
+        // Successful Range calls, and ranges inside transactions.
         let ok = Method.range.rawValue * 17 + Int(RPCCode.ok.rawValue)
         let ranges = loops.reduce(node.status.rangesInTransactions.load(ordering: .relaxed)) { sum, loop in
             sum &+ (ok < loop.rpc.handled.count ? loop.rpc.handled[ok] : 0)
@@ -285,7 +289,7 @@ enum MetricsEndpoint {
             load(node.status.compactedRecords.load(ordering: .relaxed)))
         out.single(
             "moonraft_slow_requests_total", .counter,
-            "Unary requests slower than the warning time.",
+            "Unary requests that were slow enough to be logged.",
             Double(loops.reduce(UInt64(0)) { $0 &+ $1.slowRequests }))
         out.single(
             "etcd_mvcc_db_total_size_in_bytes", .gauge,

@@ -1,5 +1,4 @@
-// etcd_network_*: the connections to the other members (etcd server/etcdserver/api/rafthttp/metrics.go), and
-// what the replica made of their messages.
+// Metrics of the connections to other members (etcd server/etcdserver/api/rafthttp/metrics.go), and of their messages.
 
 import Metrics
 import Node
@@ -10,7 +9,7 @@ enum PeerMetrics {
     static func write(_ peers: [PeerCounters], node: Node, to out: inout Exposition) {
         replica(node.status, &out)
         lag(node.status, &out)
-        // A family without samples is not written, as etcd's library does.
+        // Omit families without samples, like etcd's metrics library.
         if peers.isEmpty { return }
         let own = hex(node.memberID)
         out.family("etcd_network_known_peers", .gauge, "The current number of known peers.")
@@ -114,34 +113,35 @@ enum PeerMetrics {
     private static func replica(_ status: NodeStatus, _ out: inout Exposition) {
         out.single(
             "moonraft_peer_messages_refused_total", .counter,
-            "Messages of peers that consensus refused.",
+            "Peer messages that Raft rejected.",
             Double(status.refusedMessages.load(ordering: .relaxed)))
         out.single(
             "moonraft_peer_messages_dropped_total", .counter,
-            "Messages of peers that found the replica's mailbox full.",
+            "Peer messages dropped because the replica's mailbox was full.",
             Double(status.droppedMessages.load(ordering: .relaxed)))
         out.single(
             "moonraft_snapshots_installed_total", .counter,
-            "Snapshots of other members that replaced this member's state.",
+            "Snapshots from other members that replaced this member's state.",
             Double(status.snapshotsInstalled.load(ordering: .relaxed)))
         out.single(
             "moonraft_leader_resignations_total", .counter,
-            "Leaderships given up because the log was not durable within an election timeout.",
+            "Times that this leader resigned because its log was not durable within an election timeout.",
             Double(status.stallResignations.load(ordering: .relaxed)))
     }
 
-    /// The leader alone knows, so the others have no such series.
+    /// Only the leader knows these values, so other members do not write them.
     private static func lag(_ status: NodeStatus, _ out: inout Exposition) {
         let members = status.followerLag.withLock { $0 }
         if members.isEmpty { return }
         let now = monotonicNanoseconds()
         let entries = "moonraft_follower_lag_entries"
-        out.family(entries, .gauge, "Log entries of this leader that the member is not known to hold.")
+        out.family(entries, .gauge, "Log entries of this leader that the member has not confirmed.")
         for member in members {
             out.sample(entries, labels: [("To", hex(member.member))], Double(member.entries))
         }
         let seconds = "moonraft_follower_lag_seconds"
-        out.family(seconds, .gauge, "Age of the oldest of those entries; 0 when there are none.")
+        out.family(
+            seconds, .gauge, "Age of the oldest log entry that the member has not confirmed; 0 if there is none.")
         for member in members {
             let age = member.since.map { now > $0 ? now - $0 : 0 } ?? 0
             out.sample(seconds, labels: [("To", hex(member.member))], Double(age) / 1e9)

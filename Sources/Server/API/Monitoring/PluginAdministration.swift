@@ -1,10 +1,11 @@
 // The pages under /plugins.
 
-/// What operators can ask of the plugins over HTTP, from this machine only.
+/// Plugin functions for operators, over HTTP and from this machine only.
 package struct PluginAdministration: Sendable {
     /// The loaded plugins as a JSON array.
     package let list: @Sendable () -> String
-    /// Reloads; answers nil or why the old set stays. Called on a thread that may wait.
+    /// Reloads the plugins. Returns nil, or an error if the old set stays. It blocks, so it must not run on an event
+    /// loop.
     package let reload: @Sendable () -> String?
 
     package init(

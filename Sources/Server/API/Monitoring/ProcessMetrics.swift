@@ -1,7 +1,7 @@
 import CSupport
 import Metrics
 
-/// What Prometheus' client libraries tell of every process.
+/// The metrics that Prometheus' client libraries export for every process.
 enum ProcessMetrics {
     static func write(to out: inout Exposition) {
         var statistics = moonraft_process_statistics()

@@ -1,25 +1,39 @@
-// Audit records of one event loop on their way to the plugin thread.
+// Passes audit records from an event loop to the plugin thread.
 
 import Node
 import Plugins
 import RPC
 
-/// Collects the audit records of a turn and hands them over together. Confined to one event loop.
+/// Collects the audit records of one loop turn and sends them together. Confined to one event loop.
 final class AuditOutbox {
     private let thread: PluginThread
     private let loop: ServerLoop
-    /// Records of requests under way, and memory for more.
+    /// A pool of records for requests in progress.
     var entries = AuditEntryPool()
-    /// Records of this turn that nobody waits for. They are handed over at its end, or when there are ``gatherLimit``.
+    /// Records of this turn for which no request waits. They are sent when the turn ends, or when there are
+    /// ``gatherLimit``.
     private var gathered = AuditBatch()
     private static let gatherLimit = 256
+    private static let gatherBytes = 1 << 20
+    /// Writes records for the plugins that leave this to the node.
+    private var scribe = RecordScribe()
     private var requestNumber: UInt64 = 0
-    /// The ids of this loop's requests begin with it.
+    /// Prefix of the ids of this loop's requests.
     private let idPrefix: [UInt8]
 
-    /// - Parameter startID: tells the requests of one start from those of another.
-    init(_ thread: PluginThread, _ loop: ServerLoop, startID: String) {
+    /// What comes before the ids where people see them: `MEMBER/`, or nothing.
+    let memberPrefix: String
+
+    /// Gets the decisions that fall when a write is applied.
+    let recent: RecentDecisions
+
+    /// - Parameter startID: identifies this run of the process, so that request ids stay unique after a restart.
+    init(
+        _ thread: PluginThread, _ loop: ServerLoop, _ recent: RecentDecisions, startID: String, memberPrefix: String
+    ) {
         self.thread = thread
+        self.recent = recent
+        self.memberPrefix = memberPrefix
         self.loop = loop
         idPrefix = Array("\(startID)-\(loop.index).".utf8)
         loop.turnEnded = { [unowned self] in handOverGathered() }
@@ -27,28 +41,51 @@ final class AuditOutbox {
 
     deinit { handOverGathered() }
 
-    /// Queues a record that nobody waits for. The entry then belongs to another request.
+    /// Sets the plugins.
+    func use(_ set: PluginSet) {
+        handOverGathered()
+        scribe = RecordScribe(set)
+    }
+
+    /// Queues a record for which no request waits. The caller must not use the entry afterwards, because another
+    /// request may reuse it.
     func handOver(_ entry: AuditEntry) {
-        if entry.bytes > AuditEntryPool.keptBytes {
+        if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes {
+            scribe.take(entry)
             handOverGathered()
             return thread.audit(entry)
         }
-        gathered.append(entry)
+        gather(entry)
         entries.give(entry)
-        // A loop without services ends no turn any more, but a node that stops still gives answers.
-        if gathered.count >= Self.gatherLimit || loop.turnEnded == nil { return handOverGathered() }
+    }
+
+    /// Queues a copy of a record for which no request waits. The caller keeps the entry for the next stage.
+    func handOverCopy(_ entry: AuditEntry) {
+        if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes { return handOver(AuditEntry(entry.record)) }
+        gather(entry)
+    }
+
+    private func gather(_ entry: AuditEntry) {
+        scribe.take(entry)
+        if scribe.hasOthers { gathered.append(entry) }
+        // While the node stops, the loop no longer ends turns, but answers still arrive. Then send records at once.
+        let isFull =
+            max(gathered.count, scribe.count) >= Self.gatherLimit || scribe.bytes >= Self.gatherBytes
+        if isFull || loop.turnEnded == nil { return handOverGathered() }
         loop.gathered()
     }
 
     private func handOverGathered() {
+        if let lines = scribe.finish() { thread.audit(lines) }
         if gathered.count == 0 { return }
         thread.audit(gathered)
         gathered = AuditBatch(like: gathered)
     }
 
-    /// Calls `body` with nil once the record is written, or with the reason why it is not.
+    /// Calls `body` with nil once the record is written, or with an error text.
     func whenWritten(_ record: AuditEntry, _ body: @escaping (String?) -> Void) {
-        // Records of a turn stay in order.
+        // Send earlier records first to keep the order.
+        scribe.take(record)
         handOverGathered()
         let loop = loop
         let back = LoopReturn(body)
@@ -58,14 +95,14 @@ final class AuditOutbox {
         if !isQueued { back.body("plugin audit: too many records wait to be written") }
     }
 
-    /// The id of one more request.
+    /// Returns a new request id.
     func nextRequestID() -> String {
         requestNumber &+= 1
         return makeID(requestNumber)
     }
 
-    /// `START-LOOP.NUMBER`, the number in base 36. Fifteen bytes, the most that a String holds without memory of its
-    /// own, last for a million requests.
+    /// The format is `START-LOOP.NUMBER`, with the number in base 36. For the first million requests, the id has at
+    /// most 15 bytes, which a String stores without an allocation.
     private func makeID(_ number: UInt64) -> String {
         var digits = 1
         var rest = number / 36

@@ -1,36 +1,97 @@
-// What one request leaves behind for the audit hooks.
+// Follows a request from the plugins' decision to its result: its requirements and its audit record.
 
 import KVCodec
 import Node
 import Plugins
 import RPC
+import Replica
+import StateMachine
 
-/// Follows one request from its decision to its outcome. Stays on the request's loop.
+/// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
 struct AuditTrail {
-    private let outbox: AuditOutbox
+    /// The gate owns it, which outlives its requests.
+    private unowned(unsafe) let outbox: AuditOutbox
     private let entry: AuditEntry
     private let admittedAt: UInt64
+    /// What plugins require for the write; nil if they require nothing.
+    private let requirements: RequestRequirements?
+    /// Whether a plugin wants the completed record.
+    private let isWanted: Bool
+    /// Whether a plugin gets any record of the request.
+    private let isRecorded: Bool
 
-    /// - Parameter admittedAt: when the hooks were done, monotonic nanoseconds.
-    init(_ outbox: AuditOutbox, _ entry: AuditEntry, admittedAt: UInt64) {
+    /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
+    init(
+        _ outbox: AuditOutbox, _ entry: AuditEntry, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
+        isWanted: Bool = true, isRecorded: Bool = true
+    ) {
         self.outbox = outbox
         self.entry = entry
         self.admittedAt = admittedAt
+        self.requirements = requirements
+        self.isWanted = isWanted
+        self.isRecorded = isRecorded
     }
 
-    /// The outcome is known and answered; records it where a plugin asked for that. Called once.
+    /// The log entry with the requirements, if there are any.
+    func withRequirements(_ command: [UInt8]) -> [UInt8] {
+        requirements.map { Command.requiring($0.encoded, for: command) } ?? command
+    }
+
+    /// Records the requirements that were not met, and warns the client of those that are only advisory. Must be called
+    /// before ``completed(_:revision:index:term:)``.
+    ///
+    /// - Returns: the error of the plugin that forbids the write; nil if the write was applied.
+    func failed(_ unmet: [Int], _ call: ServerCall) -> RPCStatus? {
+        guard !unmet.isEmpty, let requirements else { return nil }
+        let outcome = requirements.failed(unmet, entry.record.request, entry.record.identity)
+        entry.record.decisions += outcome.decisions
+        outbox.recent.note(outcome.decisions, entry.record.request, entry.record.identity)
+        if !outcome.warnings.isEmpty { call.addTrailers(outcome.warnings.map { ("moonraft-plugin-warning", $0) }) }
+        guard let denial = outcome.denial else { return nil }
+        entry.record.isAllowed = false
+        return RPCStatus(denial: denial.code, denial.text)
+    }
+
+    /// The client's error if the write was not proposed. It says so if requirements are the reason.
+    func status(of error: NodeError) -> RPCStatus {
+        guard error == .notCapable, let requirements else { return RPCStatus(error) }
+        return RPCStatus(.failedPrecondition, requirements.unknownToMembers)
+    }
+
+    /// The refusal as the client gets it: with the id under which `moonraft audit query` finds the request.
+    ///
+    /// Clients compare etcd's texts, so only those of plugins end with the id. The trailing metadata always has it.
+    func shown(_ status: RPCStatus, on call: ServerCall? = nil) -> RPCStatus {
+        if !isRecorded { return status }
+        let id = outbox.memberPrefix + entry.record.id
+        call?.addTrailers([("moonraft-request-id", id)])
+        return status.isFromPlugin ? RPCStatus(status.code, "\(status.message) [id \(id)]") : status
+    }
+
+    /// Records the result of the request after it has been answered. Must be called once.
     func completed(_ status: RPCStatus, revision: Int64, index: UInt64, term: UInt64) {
+        if !isWanted { return outbox.entries.give(entry) }
         let now = monotonicNanoseconds()
         entry.record.stage = .completed
         entry.record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
         entry.record.code = Int(status.code.rawValue)
         entry.record.message = status.message
+        // Conditions of plugins and new rights are judged when the write is applied.
+        if status.code != .ok && (status.isFromPlugin || status.code == .permissionDenied) {
+            entry.record.isAllowed = false
+        }
         entry.record.resultRevision = revision
         entry.record.index = index
         entry.record.term = term
         entry.record.raftMicroseconds = Int64(clamping: (now &- admittedAt) / 1000)
         entry.record.totalMicroseconds = entry.record.hooksMicroseconds &+ entry.record.raftMicroseconds
-        // From here on the entry is another request's.
+        // Another request may reuse the entry from here on.
         outbox.handOver(entry)
     }
+}
+
+extension RPCStatus {
+    /// Whether a plugin refused the request, with a text of its own.
+    fileprivate var isFromPlugin: Bool { message.hasPrefix("plugin ") }
 }

@@ -1,20 +1,20 @@
-// Who sends a request, before and after a plugin has said so.
+// The identity of a client. A plugin may still have to determine it.
 
 import Plugins
 import RPC
 
-/// Who asks, as far as that can be told without waiting.
+/// The client's identity, as far as it is known without waiting.
 enum CallerIdentity {
     case known(PluginIdentity)
     case refused(RPCStatus)
-    /// The hook that knows the token reads the store, and needs a read point for that.
+    /// The hook that checks the token reads the store, so the request must first wait for a read point.
     case unread(UnreadToken)
 }
 
-/// A token that waits for a read point. Whom it stands for is found out once for all requests of the caller.
+/// A token that waits for a read point. Its identity is determined once for all requests of the client.
 final class UnreadToken {
     let request: AuthnRequest
-    /// Nil until a plugin was asked.
+    /// Nil until a plugin has checked the token.
     var identity: Result<PluginIdentity, RPCStatus>?
 
     init(_ request: AuthnRequest) { self.request = request }

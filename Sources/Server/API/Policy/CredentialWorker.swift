@@ -1,10 +1,10 @@
-// Checks passwords beside the event loops: bcrypt is slow on purpose.
+// Checks passwords on a separate thread, because bcrypt is slow by design.
 
 import Node
 import Plugins
 import Synchronization
 
-/// One thread with its own script machines for `authn` of passwords.
+/// A thread with its own Lua VMs for `authn` hooks that check passwords.
 final class CredentialWorker: Sendable {
     private enum Job: Sendable {
         case authenticate(AuthnRequest, @Sendable (AuthnOutcome) -> Void)
@@ -12,15 +12,15 @@ final class CredentialWorker: Sendable {
         case stop
     }
 
-    /// Logins that may wait; one more is refused. It also bounds how much work a flood of logins
-    /// can queue.
+    /// Waiting logins. Further ones are refused, so a flood of logins can queue only a limited amount of work.
     private let jobs = Mailbox<Job>(capacity: 256)
     private let thread = Mutex<OwnedThread?>(nil)
 
-    /// Starts the thread, whose hooks read the store of `node`. Who asks sees to the read point.
-    func start(_ set: PluginSet, _ node: Node) throws {
-        // Handed over to the thread, which is its only user from here on.
-        let box = Handover(PolicyStoreView(store: node.store, reader: try node.makeReader()))
+    /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:_:)`` must wait for a read
+    /// point first.
+    func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
+        // The thread is the only user from here on.
+        let box = Handover(PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
         let handle = OwnedThread(name: "credentials") { [self] in run(set, box.view) }
         thread.withLock { $0 = handle }
     }
@@ -32,7 +32,7 @@ final class CredentialWorker: Sendable {
         init(_ view: PolicyStoreView) { self.view = view }
     }
 
-    /// `done` is called on the worker's thread. False when too many wait.
+    /// Calls `done` on the worker's thread. Returns false if too many logins wait.
     func authenticate(
         _ request: AuthnRequest, _ done: @escaping @Sendable (AuthnOutcome) -> Void
     ) -> Bool {

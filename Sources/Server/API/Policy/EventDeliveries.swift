@@ -1,72 +1,48 @@
-// The feeds: events for the `on_event` hooks, in revision order, each at least once.
+// Delivers events to `on_event` hooks, in revision order and at least once.
 //
-// A feed's position moves when its plugin has taken a batch and its sinks have flushed it. Once a second positions go to
-// disk, after the sinks are durable, so a crash repeats events and loses none. Every member runs its own feeds into its
-// own sinks; who leads does not matter.
+// The position of a feed advances after its plugin has accepted a batch and the plugin's sinks are flushed. Positions
+// are saved once a second, after the sinks are durable: files are synced, and other systems have received their lines.
+// So a crash can repeat events but not lose them. Every member runs its own feeds with its own sinks. If the binding asks
+// for it, only the leader delivers, and the others follow its positions (SharedFeeds.swift).
 
 import Events
 import Logging
 import Node
 import Plugins
 
-/// Statistics of one feed, for metrics and `/readyz`.
-struct FeedStatistics: Sendable {
-    let id: String
-    let isCritical: Bool
-    /// Revisions that the plugin has not taken yet.
-    var behind: Int64 = 0
-    /// How long it has not been up to date.
-    var secondsBehind = 0.0
-    var skipped: UInt64 = 0
-    var gaps: UInt64 = 0
-    var retries: UInt64 = 0
-    /// Why it does not take events now.
-    var problem: String?
-
-    /// One line for `/readyz?verbose`.
-    var line: String {
-        let lag = behind == 0 ? "up to date" : "\(behind) revisions and \(Int(secondsBehind)) s behind"
-        return "    feed \(id): \(lag)\(problem.map { ": \($0)" } ?? "")\n"
-    }
-}
+#if canImport(Glibc)
+    import Glibc
+#endif
 
 /// Delivers events to the plugins that want them. Confined to the plugin thread.
 final class EventDeliveries {
-    private struct Feed {
-        let index: Int
-        var statistics: FeedStatistics
-        var position: FeedPosition
-        /// What a restart begins with.
-        var durable: Int64
-        /// The first fact that it has not taken.
-        var fact: UInt64
-        /// The record of events that it will not get, to be delivered before anything else, and where it stands.
-        var record: HookEvent?
-        var pace = FeedPace()
-        var behindSince: UInt64?
-        var isStopLogged = false
-
-        /// What a restart must deliver again.
-        var unfinished: Int64 { record.map { min($0.revision, position.revision) } ?? position.revision }
-    }
-
     private let source: FeedSource
     private let positions: FeedPositions
+    private let shared: SharedFeeds
+    private let node: Node
+    private var isLeader = false
     private let logger: Logger
-    private var feeds: [Feed] = []
-    /// Events without revision, the oldest first. They have no history: beyond the bound the oldest are dropped.
+    private var feeds: [ChangeFeed] = []
+    /// Events without a revision, oldest first. History does not contain them. When there are more than ``maxFacts``,
+    /// the oldest are dropped.
     private var facts: [HookEvent] = []
-    /// Numbers of the facts from the start on: that of the first in `facts`, and of the next one.
+    /// The numbers of the first event in `facts` and of the next event to come, counted from the start of the process.
     private var firstFact: UInt64 = 0
     private var nextFact: UInt64 = 0
     private(set) var droppedFacts: UInt64 = 0
-    /// Positions by binding of feeds that are not bound now, or switched off.
+    /// Positions of feeds that do not run, by the id of their binding.
     private var parked: [String: Int64] = [:]
     private var isStored = false
     private var isStoreBroken = false
     private static let maxFacts = 1_024
+    /// Most removed bindings whose positions are kept.
+    private static let maxRemoved = 64
 
-    init(node: Node, sinkDirectory: String, logger: Logger, fatal: @escaping FatalHandler) {
+    init(
+        node: Node, shared: SharedFeeds, sinkDirectory: String, logger: Logger, fatal: @escaping FatalHandler
+    ) {
+        self.node = node
+        self.shared = shared
         source = FeedSource(node: node, fatal: fatal)
         positions = FeedPositions(directory: sinkDirectory, clusterID: node.clusterID)
         self.logger = logger
@@ -74,33 +50,44 @@ final class EventDeliveries {
             parked = try positions.read()
         } catch {
             logger.error(
-                "positions of feeds are lost: they begin with the oldest revision there is",
+                "cannot read the positions of change feeds: they start again at the oldest revision",
                 metadata: ["error": "\(error.message)"])
             isStoreBroken = true
         }
     }
 
-    /// Takes up the feeds of a set. A feed that is known goes on where it was; a new one begins after `revision`.
-    func begin(_ plugins: EventsPlugins, after revision: Int64) {
+    /// Starts the feeds of a plugin set. A known feed continues at its position; a new one starts after `revision`.
+    func begin(_ plugins: EventHooks, after revision: Int64) {
         source.begin(after: revision)
-        for feed in feeds { parked[feed.statistics.id] = feed.unfinished }
+        // Lines that other systems have not received may be lost with the old sinks.
+        for feed in feeds { parked[feed.statistics.id] = feed.durable }
         let known = feeds
         feeds = plugins.subscribers.map { subscriber in
             let start = parked.removeValue(forKey: subscriber.id) ?? (isStoreBroken ? 1 : revision + 1)
             let old = known.first { $0.statistics.id == subscriber.id }
-            return Feed(
+            return ChangeFeed(
                 index: subscriber.index,
                 statistics: old?.statistics
                     ?? FeedStatistics(
                         id: subscriber.id, isCritical: plugins.set.plugins[subscriber.index].manifest.isCritical),
-                position: FeedPosition(revision: start), durable: start, fact: old?.fact ?? nextFact)
+                position: FeedPosition(revision: start), durable: start,
+                remotes: plugins.deliveries(subscriber.index),
+                isShared: plugins.set.plugins[subscriber.index].match.leader ?? false, fact: old?.fact ?? nextFact)
         }
-        // A binding that was removed and comes back begins anew; one that is off goes on.
-        parked = parked.filter { id, _ in plugins.set.plugins.contains { $0.id == id } }
+        forgetOldFeeds(plugins)
         isStoreBroken = false
         isStored = false
-        // A new feed must be known before the first event, or a crash would lose what came until now.
+        // Save a new feed before its first event. Otherwise a crash would lose the events until then.
         store(plugins)
+    }
+
+    /// Keeps the positions of bindings that are disabled, and of the last ones that were removed. A binding that moves from
+    /// a file to the cluster's set is away for a moment, and must not lose the changes of that time.
+    private func forgetOldFeeds(_ plugins: EventHooks) {
+        let removed = parked.filter { id, _ in !plugins.set.plugins.contains { $0.id == id } }
+        for (id, _) in removed.sorted(by: { ($0.value, $0.key) > ($1.value, $1.key) }).dropFirst(Self.maxRemoved) {
+            parked[id] = nil
+        }
     }
 
     // MARK: - Events
@@ -121,19 +108,25 @@ final class EventDeliveries {
         droppedFacts += UInt64(surplus + delivery.droppedFacts)
     }
 
-    /// When there is something to deliver; the far future when all feeds are up to date.
-    var due: UInt64 { feeds.lazy.filter { self.hasMore($0) }.map(\.pace.retryAt).min() ?? .max }
+    /// The time of the next delivery, in monotonic nanoseconds; `.max` if all feeds are up to date or wait for their
+    /// sinks.
+    var due: UInt64 { feeds.lazy.filter { self.canDeliver($0) }.map(\.pace.retryAt).min() ?? .max }
 
-    private func hasMore(_ feed: Feed) -> Bool {
+    private func canDeliver(_ feed: ChangeFeed) -> Bool {
+        hasMore(feed) && !feed.isHeldUp && (isLeader || !feed.isShared)
+    }
+
+    private func hasMore(_ feed: ChangeFeed) -> Bool {
         feed.record != nil || feed.fact < nextFact || feed.position.revision <= source.published
     }
 
-    /// Gives each feed that is due one batch at most: requests may wait for audit records on this thread.
+    /// Delivers at most one batch to each feed that is due, because requests may wait for audit records on this thread.
     ///
-    /// - Returns: whether there was any.
-    func deliver(to plugins: EventsPlugins) -> Bool {
+    /// - Returns: whether any feed was due.
+    func deliver(to plugins: EventHooks) -> Bool {
         let now = monotonicNanoseconds()
-        let due = feeds.indices.filter { feeds[$0].pace.retryAt <= now && hasMore(feeds[$0]) }
+        follow()
+        let due = feeds.indices.filter { feeds[$0].pace.retryAt <= now && canDeliver(feeds[$0]) }
         if due.isEmpty { return false }
         for i in due {
             deliver(to: plugins, &feeds[i])
@@ -146,13 +139,38 @@ final class EventDeliveries {
         return true
     }
 
-    private func deliver(to plugins: EventsPlugins, _ feed: inout Feed) {
+    /// Keeps the feeds that only the leader delivers where the leader is, and notices when this member leads.
+    private func follow() {
+        let leader = node.status.leader.load(ordering: .relaxed)
+        let wasLeader = isLeader
+        isLeader = leader == node.memberID
+        if isLeader || !feeds.contains(where: \.isShared) { return }
+        if wasLeader {
+            // Old lines must not arrive after those of the next leader.
+            for i in feeds.indices where feeds[i].isShared {
+                feeds[i].remotes.forEach { $0.clear() }
+                feeds[i].rewind()
+            }
+        }
+        let reached = shared.positions(of: leader, term: node.status.term.load(ordering: .relaxed))
+        for i in feeds.indices where feeds[i].isShared {
+            feeds[i].fact = nextFact
+            guard let revision = reached[feeds[i].statistics.id], revision != feeds[i].position.revision else {
+                continue
+            }
+            feeds[i].durable = revision
+            feeds[i].rewind()
+            isStored = false
+        }
+    }
+
+    private func deliver(to plugins: EventHooks, _ feed: inout ChangeFeed) {
         if let record = feed.record {
             let outcome = plugins.deliver([record], to: feed.index)
             switch next(&feed, outcome, 1, isRecord: true) {
             case .again: return
             case .goOn: break
-            case .skip: log(feed, "a feed does not take the record of a gap", record)
+            case .skip: log(feed, "a plugin rejected the notice about missing events", record)
             }
             feed.record = nil
             return
@@ -165,7 +183,7 @@ final class EventDeliveries {
             case .again: return
             case .goOn: feed.fact += UInt64(batch.count)
             case .skip:
-                log(feed, "an event is left out of a feed, since its hook fails on it", batch[0])
+                log(feed, "skipped an event because the plugin's hook fails on it", batch[0])
                 feed.statistics.skipped += 1
                 feed.fact += 1
             }
@@ -174,7 +192,7 @@ final class EventDeliveries {
         let batch = source.read(from: feed.position, limit: feed.pace.events) { plugins.wants($0, feed.index) }
         if let gap = batch.gap {
             let record = source.gap(gap, "compacted")
-            log(feed, "a feed has lost events: they were compacted before its plugin took them", record)
+            log(feed, "events were compacted before a plugin received them", record)
             feed.statistics.gaps += 1
             feed.record = record
         } else if !batch.events.isEmpty {
@@ -184,7 +202,7 @@ final class EventDeliveries {
             case .skip:
                 let event = batch.events[0]
                 let record = source.gap(event.revision...event.revision, sub: event.sub, "skipped")
-                log(feed, "an event is left out of a feed, since its hook fails on it", event)
+                log(feed, "skipped an event because the plugin's hook fails on it", event)
                 feed.statistics.skipped += 1
                 feed.record = record
             }
@@ -194,14 +212,15 @@ final class EventDeliveries {
         feed.position = batch.next
     }
 
-    private func next(_ feed: inout Feed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false) -> FeedPace.Step
+    private func next(_ feed: inout ChangeFeed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false)
+        -> FeedPace.Step
     {
         let step = feed.pace.next(after: outcome, of: count, isRecord: isRecord, now: monotonicNanoseconds())
         if step == .again { feed.statistics.retries += 1 }
         return step
     }
 
-    private func log(_ feed: Feed, _ message: String, _ event: HookEvent) {
+    private func log(_ feed: ChangeFeed, _ message: String, _ event: HookEvent) {
         var metadata: Logger.Metadata = ["plugin": "\(feed.statistics.id)", "event": "\(event.type) \(event.id)"]
         for (name, value) in event.fields {
             if let number = value.integer { metadata[name] = "\(number)" }
@@ -212,18 +231,28 @@ final class EventDeliveries {
 
     // MARK: - Statistics
 
-    private func note(_ feed: inout Feed, _ now: UInt64) {
-        feed.statistics.behind = max(0, source.published - feed.position.revision + 1)
-        if hasMore(feed) {
+    private func note(_ feed: inout ChangeFeed, _ now: UInt64) {
+        if feed.isShared && !isLeader {
+            (feed.statistics.behind, feed.statistics.secondsBehind, feed.statistics.problem) = (0, 0, nil)
+            feed.behindSince = nil
+            return
+        }
+        let problem = feed.remotes.lazy.compactMap { remote in remote.state.problem.map { "\(remote.name): \($0)" } }
+            .first
+        // While a receiver is away, what waits for it counts as not delivered.
+        let reached = problem == nil ? feed.position.revision : feed.durable
+        feed.statistics.behind = max(0, source.published - reached + 1)
+        if hasMore(feed) || feed.statistics.behind > 0 {
             if feed.behindSince == nil { feed.behindSince = now }
         } else {
             feed.behindSince = nil
         }
         feed.statistics.secondsBehind = feed.behindSince.map { Double(now &- $0) / 1e9 } ?? 0
-        feed.statistics.problem = feed.pace.problem
+        feed.statistics.problem = feed.pace.problem ?? problem
         if feed.pace.isStopped != feed.isStopLogged {
             feed.isStopLogged = feed.pace.isStopped
-            let state = feed.isStopLogged ? "a feed stands still: its hook fails on every event" : "a feed goes on"
+            let state =
+                feed.isStopLogged ? "change feed stopped: its hook fails on every event" : "change feed continues"
             logger.log(
                 level: feed.isStopLogged ? .error : .info, "\(state)",
                 metadata: ["plugin": "\(feed.statistics.id)", "revision": "\(feed.position.revision)"])
@@ -239,20 +268,46 @@ final class EventDeliveries {
 
     // MARK: - Positions
 
-    /// Makes durable how far the feeds have got. Call about once a second, and before the sinks are closed.
-    func store(_ plugins: EventsPlugins) {
+    /// Gives other systems some time to receive what waits, so that a restart repeats nothing.
+    func finish(_ plugins: EventHooks, before deadline: UInt64) {
+        store(plugins)
+        func isWaiting(_ feed: ChangeFeed) -> Bool {
+            feed.unfinished != feed.durable && feed.remotes.allSatisfy { $0.state.problem == nil }
+        }
+        while feeds.contains(where: isWaiting), monotonicNanoseconds() < deadline {
+            usleep(5_000)
+            store(plugins)
+        }
+    }
+
+    /// Saves the positions of the feeds. Call this about once a second and before the sinks are closed.
+    func store(_ plugins: EventHooks) {
         for i in feeds.indices where feeds[i].unfinished != feeds[i].durable {
             if let problem = plugins.makeDurable(feeds[i].index) {
-                // Whatever was flushed since the last time may be lost: deliver it again.
+                // Data that was flushed since the last save may be lost, so deliver those events again.
                 logger.error(
-                    "a feed begins again at its last durable position",
+                    "change feed restarts from its last saved position",
                     metadata: ["plugin": "\(feeds[i].statistics.id)", "error": "\(problem)"])
-                feeds[i].position = FeedPosition(revision: feeds[i].durable)
-                feeds[i].record = nil
-            } else {
-                feeds[i].durable = feeds[i].unfinished
+                feeds[i].rewind()
+                continue
+            }
+            if let underway = feeds[i].underway, underway.ticket.isSettled {
+                feeds[i].durable = underway.revision
+                feeds[i].underway = nil
                 isStored = false
             }
+            guard feeds[i].underway == nil else { continue }
+            let ticket = SinkTicket(feeds[i].remotes)
+            if ticket.isSettled {
+                feeds[i].durable = feeds[i].unfinished
+                isStored = false
+            } else {
+                feeds[i].underway = (feeds[i].unfinished, ticket)
+            }
+        }
+        if isLeader {
+            let delivered = feeds.filter(\.isShared).map { (id: $0.statistics.id, revision: $0.durable) }
+            shared.share(delivered, term: node.status.term.load(ordering: .relaxed))
         }
         if isStored || (feeds.isEmpty && parked.isEmpty) { return }
         let rows = feeds.map { (id: $0.statistics.id, revision: $0.durable) } + parked.map { (id: $0, revision: $1) }
@@ -262,7 +317,7 @@ final class EventDeliveries {
             isStoreBroken = false
         } catch {
             if !isStoreBroken {
-                logger.error("positions of feeds cannot be stored", metadata: ["error": "\(error.message)"])
+                logger.error("cannot save the positions of change feeds", metadata: ["error": "\(error.message)"])
             }
             isStoreBroken = true
         }

@@ -1,4 +1,4 @@
-// Where events for `on_event` come from: the bus while a feed keeps up, the store's history when it does not.
+// Provides the events for `on_event` hooks: from the event bus, or from the store's history if a feed is behind.
 
 import Events
 import KVCodec
@@ -6,40 +6,40 @@ import MVCC
 import Node
 import Plugins
 
-/// How far a feed has got in the order of revisions.
+/// The position of a feed.
 struct FeedPosition: Equatable {
-    /// The first revision that it has not taken whole.
+    /// The first revision that the feed has not received completely.
     var revision: Int64
-    /// Events of that revision that it has taken.
+    /// How many events of that revision the feed has received.
     var taken = 0
 }
 
-/// Some events in order, and what comes after them.
+/// Events in order, and the position after them.
 struct FeedBatch {
     var events: [HookEvent] = []
     var next: FeedPosition
-    /// Revisions that are no longer in history; `events` is empty then.
+    /// Revisions that have been compacted. If this is set, `events` is empty.
     var gap: ClosedRange<Int64>?
     fileprivate var bytes = 0
 }
 
-/// Changes of keys for all feeds of a node. Confined to the plugin thread.
+/// Key changes for all feeds of a node. Confined to the plugin thread.
 ///
-/// Memory is bounded: beyond ``maxRecentBytes`` the oldest batches are dropped and read from history instead.
+/// It keeps at most ``maxRecentBytes`` in memory. Older batches are dropped and read from history instead.
 final class FeedSource {
     private let node: Node
     private let fatal: FatalHandler
     private let source: String
     private var reader: LMDBRecordReader?
-    /// Batches from the bus, ascending without holes, up to `published`.
+    /// Consecutive batches from the bus, up to revision `published`.
     private var recent: [EventBatch] = []
     private var recentBytes = 0
-    /// Everything up to here has been applied and published.
+    /// All revisions up to this one have been applied and published.
     private(set) var published: Int64 = 0
 
     private static let maxRecent = 4_096
     private static let maxRecentBytes = 16 << 20
-    /// Events of one read from history, wanted or not, and their bytes.
+    /// Limits for one read from history. They include events that no hook wants.
     private static let maxHistoryEvents = 1_000
     private static let maxHistoryBytes = 1 << 20
 
@@ -49,7 +49,7 @@ final class FeedSource {
         source = "\(String(node.clusterID, radix: 16))/\(String(node.memberID, radix: 16))"
     }
 
-    /// Says how far the bus was when it began to deliver.
+    /// Sets the revision after which the bus delivers.
     func begin(after revision: Int64) {
         recent.removeAll()
         recentBytes = 0
@@ -68,14 +68,14 @@ final class FeedSource {
         recent.removeFirst(dropped)
     }
 
-    /// Revisions up to here were applied but not published: they are in history only.
+    /// Skips revisions that were applied but not published. Only history contains them.
     func skip(through revision: Int64) {
         recent.removeAll()
         recentBytes = 0
         published = max(published, revision)
     }
 
-    /// Forgets what every feed has taken.
+    /// Drops batches that every feed has received.
     func forget(before revision: Int64) {
         let taken = recent.prefix { $0.revision < revision }
         if taken.isEmpty { return }
@@ -83,8 +83,8 @@ final class FeedSource {
         recent.removeFirst(taken.count)
     }
 
-    /// The wanted events from a position on, at most `limit` and about ``FeedPace/mostBytes``. There may be none although
-    /// more follow: a call reads a bounded part of history.
+    /// Returns the next wanted events: at most `limit`, and about ``FeedPace/mostBytes``. The batch can be empty
+    /// although more events follow, because one call reads only a part of the history.
     func read(
         from position: FeedPosition, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
     ) -> FeedBatch {
@@ -96,7 +96,7 @@ final class FeedSource {
             return batch
         }
         if reader == nil { reader = try? node.makeReader() }
-        guard let reader else { fatal("no reader for the plugins' events") }
+        guard let reader else { fatal("cannot open a database reader for plugin events") }
         do throws(MVCCError) {
             var isWhole = true
             let next = try node.store.history(
@@ -106,7 +106,7 @@ final class FeedSource {
             if isWhole { batch.next = FeedPosition(revision: max(next, position.revision)) }
         } catch {
             guard case .compacted(let compactRevision) = error else { fatal("history: \(error)") }
-            // Another member's snapshot came into force during the read: the next one finds what there is.
+            // A snapshot from another member was installed during the read. The next read will see its data.
             if compactRevision <= position.revision { return FeedBatch(next: position) }
             batch = FeedBatch(next: FeedPosition(revision: compactRevision))
             batch.gap = position.revision...compactRevision - 1
@@ -114,7 +114,7 @@ final class FeedSource {
         return batch
     }
 
-    /// Adds the events of one revision that were not taken yet. False when the batch is full before its end.
+    /// Adds the remaining events of one revision. Returns false if the batch is full before the revision ends.
     private func add(
         _ changes: EventBatch, to batch: inout FeedBatch, _ limit: Int, _ wants: (UnsafeRawBufferPointer) -> Bool
     ) -> Bool {
@@ -125,7 +125,7 @@ final class FeedSource {
                 return false
             }
             let event = changes.events[sub]
-            // The batch may go over its bytes by one event, but no large event joins others.
+            // A large event does not join others. It gets a batch of its own.
             if !batch.events.isEmpty && batch.bytes + event.record.count > FeedPace.mostBytes {
                 batch.next = FeedPosition(revision: changes.revision, taken: sub)
                 return false
@@ -152,7 +152,7 @@ final class FeedSource {
         return hook
     }
 
-    /// The record of events that a feed will not get: compacted ones, or one on which its hook fails.
+    /// A notice about events that a feed will not get, because they were compacted or its hook fails on them.
     func gap(_ revisions: ClosedRange<Int64>, sub: Int64 = 0, _ reason: String) -> HookEvent {
         var gap = HookEvent(
             type: "gap", id: "\(revisions.lowerBound).\(sub)", revision: revisions.lowerBound, sub: sub,
@@ -163,7 +163,7 @@ final class FeedSource {
         return gap
     }
 
-    /// An event without a revision; nil for one about keys.
+    /// Converts an event without a revision. Returns nil for key changes.
     func fact(_ event: NodeEvent, number: UInt64) -> HookEvent? {
         var hook = HookEvent(
             type: "", id: "\(node.status.term.load(ordering: .relaxed)).\(number)", revision: 0, sub: 0,
@@ -173,7 +173,7 @@ final class FeedSource {
 }
 
 extension Array {
-    /// The first index whose element satisfies a condition that holds for all elements after it as well.
+    /// The first index whose element satisfies the condition. All later elements must satisfy it, too.
     fileprivate func partitioningIndex(where belongsInSecond: (Element) -> Bool) -> Int {
         var (low, high) = (0, count)
         while low < high {

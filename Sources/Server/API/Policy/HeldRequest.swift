@@ -1,22 +1,22 @@
-// A request between two hooks.
+// The state of a request that waits between two hooks.
 
 import KVCodec
 import Plugins
 import RPC
 
-/// How far a request has come through its hooks.
+/// The progress of a request through its hooks.
 struct HookProgress {
-    /// The stage that runs, and the place in its chain to go on from.
+    /// The current stage, and the position in its chain at which to continue.
     private(set) var stage = PluginHook.authz
     private(set) var place = 0
     private(set) var warnings: [String] = []
-    /// Whether hooks changed the operations, and the message that came of it once they were all asked.
+    /// Whether hooks changed the operations, and the new message after the last `admit_mutate` hook.
     var isChanged = false
     var changed: [UInt8]?
 
-    /// Takes what the chain of a stage decided.
+    /// Applies the decision of a stage.
     ///
-    /// - Returns: nil when the next stage follows.
+    /// - Returns: nil if the next stage follows.
     mutating func take(_ decision: Decision, then next: PluginHook) -> HookOutcome? {
         switch decision {
         case .allow(let more):
@@ -32,10 +32,11 @@ struct HookProgress {
     }
 }
 
-/// What came of a request's hooks.
+/// The result of a request's hooks.
 enum HookOutcome {
     case allowed
     case denied(RPCStatus)
+    /// A hook must wait for a read point or a lease.
     case needsReadPoint
 }
 
@@ -44,20 +45,26 @@ final class HeldRequest {
     let method: Method
     let caller: CallerIdentity
     let leases: LeaseAnswer?
-    /// Whether it is carried out even when the call has ended.
+    /// Whether the request continues after its call has ended.
     let outlivesCall: Bool
     /// Nil before the first hook.
-    let halfway: Halfway?
+    var halfway: Halfway?
 
-    /// A request between two hooks.
+    /// The state after the first hooks.
     struct Halfway {
         let entry: AuditEntry
         let identity: PluginIdentity
         let progress: HookProgress
-        /// When the hooks began, monotonic nanoseconds.
+        /// What these hooks require for the write.
+        let requirements: [RequestRequirements.Item]
+        /// When the hooks started, in monotonic nanoseconds.
         let started: UInt64
-        /// The set of plugins that it is about.
+        /// The generation of the plugin set that ran these hooks.
         let generation: UInt64
+        /// Whether the hooks have the store of a read point already, and wait only for a lease.
+        let hasReadPoint: Bool
+        /// What the stopped hook keeps for its next run.
+        var replay: HookReplay
     }
 
     init(

@@ -1,14 +1,14 @@
-// The node's facts as `on_event` sees them (docs/plugin-api.md 5.8).
+// Converts node events into events for `on_event` (docs/plugin-api.md 5.8).
 
 import Events
 import MVCC
 import Plugins
 
 extension HookEvent {
-    /// Takes type and fields from an event; false for changes of keys, which come with their revision.
+    /// Sets type and fields from a node event. Returns false for key changes, which are delivered with their revision.
     mutating func describe(_ event: NodeEvent) -> Bool {
         switch event {
-        case .revision, .restored: return false
+        case .revision, .restored, .auth: return false
         case .lease(let lease):
             switch lease.kind {
             case .expired: type = "lease_expire"
@@ -30,7 +30,7 @@ extension HookEvent {
             fields = [("kind", .text(change.kind.rawValue)), ("member", .text(String(change.memberID, radix: 16)))]
         case .plugin(let plugin):
             type = "plugin"
-            fields = [("kind", .text(plugin.kind.rawValue)), ("id", .text(plugin.id))]
+            fields = [("kind", .text(plugin.kind.rawValue))]
         case .slowDisk(let operation, let microseconds):
             type = "slow_disk"
             fields = [
@@ -47,7 +47,7 @@ extension HookEvent {
 }
 
 extension EventReason {
-    /// The word scripts see; history does not know the reason.
+    /// The name that scripts see. For events from history, the reason is unknown.
     var pluginName: String {
         switch self {
         case .client: "client"

@@ -1,4 +1,4 @@
-// What hangs on the leases that a request names, as the hooks see it.
+// The keys of the leases that a request uses, for its hooks.
 
 import KVCodec
 import Plugins
@@ -6,12 +6,12 @@ import RPC
 import Replica
 import StateMachine
 
-/// The keys of leases, asked for before the hooks can judge a request that names them.
+/// A query for the keys of leases. The hooks need them to decide about a request that uses these leases.
 struct LeaseQuestion {
     let method: Method
-    /// Who asks; a call that has ended no longer tells.
+    /// The client's identity. It is stored here, because a closed call no longer has it.
     let caller: PluginIdentity
-    /// Whether the request is carried out even when its call has ended.
+    /// Whether the request continues after its call has ended.
     let outlivesCall: Bool
     let leases: [Int64]
 
@@ -26,16 +26,17 @@ struct LeaseQuestion {
         self.leases = leases
     }
 
-    /// A renewal harms nobody by what hung on the lease a moment ago, and there are many of them.
+    /// Whether the query must wait for a read index. Renewals need not: they are frequent, and slightly outdated keys
+    /// do no harm.
     var needsRound: Bool { method != .leaseKeepAlive }
 }
 
-/// The answer: the keys of all leases of one request.
+/// The keys of all leases of one request.
 struct LeaseAnswer {
     private(set) var count = 0
-    /// All of them, or at least the first and the last of each lease.
+    /// All keys, or at least the first and the last of each lease.
     private(set) var keys: [[UInt8]] = []
-    /// Those that do not exist.
+    /// Leases that do not exist.
     private var unknown: [Int64] = []
     private let method: Method
 
@@ -47,23 +48,24 @@ struct LeaseAnswer {
         keys += found.keys
     }
 
-    /// Shows the keys to the hooks. An unknown lease has none, but to who revokes it.
+    /// Adds the keys to the request for its hooks. An unknown lease has no keys. If a client revokes an unknown lease,
+    /// the hooks get no key information at all.
     func attach(to request: inout PluginRequest) {
         if !unknown.isEmpty && request.rpc == .leaseRevoke { return }
         request.attach(leaseKeys: keys, count: count)
     }
 
-    /// Why a revocation ends here although the hooks agree. A lease that did not exist when they were asked may exist, with
-    /// anybody's keys, once the request is applied.
+    /// Refuses to revoke an unknown lease even if the hooks agree. When the request is applied, the lease may exist and
+    /// hold keys of any client.
     var refusal: RPCStatus? {
         method == .leaseRevoke && !unknown.isEmpty ? RPCStatus(ApplyError.leaseNotFound) : nil
     }
 
-    /// The message of a write that names unknown leases. It names a lease that nobody can grant in place of them, so nothing
-    /// is put on a lease that was granted in the meantime. Whether the unknown lease matters is for the state machine to say:
-    /// the put may stand in the branch of a transaction that is not taken.
+    /// Replaces unknown leases in a write with a lease id that is never granted. Otherwise the write could attach keys
+    /// to a lease that was granted after the check. The state machine still decides whether the unknown lease is an
+    /// error, because the put may be in a transaction branch that does not run.
     ///
-    /// - Returns: nil when the request goes on as it is.
+    /// - Returns: nil if the message needs no change.
     func withoutUnknown(
         _ request: PluginRequest, _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> [UInt8]? {

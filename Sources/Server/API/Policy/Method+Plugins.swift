@@ -1,9 +1,9 @@
-// The calls under the names that plugins use.
+// The names of calls in the plugin API.
 
 import Plugins
 
 extension Method {
-    /// The name under which plugins know this call.
+    /// The name of this call in the plugin API; nil if plugins never see it.
     var pluginKind: RPCKind? {
         switch self {
         case .range, .rangeStream: .range
@@ -18,7 +18,7 @@ extension Method {
         case .leaseTimeToLive: .leaseTimeToLive
         case .leaseLeases: .leaseLeases
         case .alarm: .alarm
-        case .status: .status
+        case .status, .consoleFigures, .consoleActivity: .status
         case .defragment: .defragment
         case .hash: .hash
         case .hashKV: .hashKV
@@ -31,6 +31,21 @@ extension Method {
         case .memberList: .memberList
         case .authStatus: .authStatus
         case .authenticate: .authenticate
+        case .authEnable: .authEnable
+        case .authDisable: .authDisable
+        case .userAdd: .userAdd
+        case .userGet: .userGet
+        case .userList: .userList
+        case .userDelete: .userDelete
+        case .userChangePassword: .userChangePassword
+        case .userGrantRole: .userGrantRole
+        case .userRevokeRole: .userRevokeRole
+        case .roleAdd: .roleAdd
+        case .roleGet: .roleGet
+        case .roleList: .roleList
+        case .roleDelete: .roleDelete
+        case .roleGrantPermission: .roleGrantPermission
+        case .roleRevokePermission: .roleRevokePermission
         default: nil
         }
     }

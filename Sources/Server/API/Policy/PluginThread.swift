@@ -1,4 +1,4 @@
-// The thread of the hooks beside requests: audit, on_event, metrics_collect, health.
+// The thread for hooks that run outside of requests: audit, on_event, metrics_collect, health.
 
 import Events
 import Logging
@@ -7,7 +7,7 @@ import Node
 import Plugins
 import Synchronization
 
-/// Statistics of the plugin thread for exposition.
+/// Statistics of the plugin thread, for metrics.
 struct PluginThreadStatistics: Sendable {
     var auditDropped: UInt64 = 0
     var auditGaps: UInt64 = 0
@@ -16,49 +16,59 @@ struct PluginThreadStatistics: Sendable {
     var feeds: [FeedStatistics] = []
 }
 
-/// Owns the events side of all plugins.
+/// Runs the ``EventHooks`` of all plugins on one thread.
 final class PluginThread: Sendable {
     private enum Job: Sendable {
-        /// Records that nobody waits for.
+        /// Records for which no request waits.
         case records(AuditBatch)
+        /// Lines of such records, for plugins that leave them to the event loops.
+        case lines(AuditLines)
         /// A record that a request waits for, or one too large for a batch.
         case record(AuditEntry, (@Sendable (String?) -> Void)?)
         case events
         case collect(@Sendable () -> Void)
-        case replace(PluginSet, fallback: PluginSet, Reply)
+        /// The callback gets nil, or the reason why the old set continues.
+        case replace(PluginSet, @Sendable (String?) -> Void)
         case stop
     }
 
-    /// Where a reload waits for its result.
-    private final class Reply: Sendable {
-        let done = Mailbox<String?>(capacity: 1)
-    }
-
-    /// Turns' records and requests that may wait, with the bound of bytes below. Best-effort records beyond it are
-    /// dropped and counted; requests that need a required record are refused.
+    /// Waiting jobs. ``maxQueuedBytes`` limits their size, too. At a limit, best-effort audit records are dropped and
+    /// counted, and requests that need a required record are refused.
     private let jobs = Mailbox<Job>(capacity: 65_536)
     private let node: Node
+    private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
+    private let times: WriteTimes
+    /// What comes before the ids of requests in the log.
+    private let idPrefix: String
     private let logger: Logger
     private let fatal: FatalHandler
     private let thread = Mutex<OwnedThread?>(nil)
     private let problem = Mutex<String?>(nil)
     private let counters = Mutex(PluginThreadStatistics())
-    private let refusalLines = Mutex(LogBudget())
+    private let refusalLines = Mutex(LogRateLimit())
     private let subscriber: EventSubscriber
 
-    /// Bytes of requests that waiting records hold, and their bound.
+    /// Bytes in waiting records, and their limit.
     private let queuedBytes = Atomic<Int>(0)
     private static let maxQueuedBytes = 64 << 20
-    /// Bytes of waiting records from which the thread does not wait for more.
+    /// If more bytes wait, the thread does not pause to collect further records.
     private static let maxNapBytes = 4 << 20
-    /// How long records that nobody waits for gather after others were written: one wake-up and one write serve
-    /// all of them.
+    /// How long the thread pauses after a write. Records for which no request waits collect during this time, so that
+    /// one wake-up and one write serve all of them.
     private static let napNanoseconds: UInt64 = 10_000_000
     private static let tickNanoseconds: UInt64 = 1_000_000_000
+    /// How long a stop waits for other systems to receive events.
+    private static let finishNanoseconds: UInt64 = 2_000_000_000
 
-    init(node: Node, sinkDirectory: String, logger: Logger, fatal: @escaping FatalHandler) {
+    init(
+        node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
+        logger: Logger, fatal: @escaping FatalHandler
+    ) {
         self.node = node
+        self.sharedFeeds = sharedFeeds
+        self.times = times
+        self.idPrefix = idPrefix
         self.sinkDirectory = sinkDirectory
         self.logger = logger
         self.fatal = fatal
@@ -67,31 +77,38 @@ final class PluginThread: Sendable {
             maxEvents: 8_192, maxBytes: 64 << 20, startRevision: node.store.currentRevision,
             isActive: false,
             notify: {
-                // At the bound the thread is awake and looks by itself. Events may gather while it naps.
+                // If the queue is full, the thread is awake and checks for events anyway. Not urgent, because events
+                // may collect while it pauses.
                 _ = jobs.offer(.events, urgent: false)
             })
         node.bus.add(subscriber)
     }
 
-    /// Builds the VMs on the calling thread, so that a failure is a start error, and starts.
+    /// Builds the VMs on the calling thread, so that an error stops the start of the node, then starts the thread.
     func start(_ set: PluginSet) throws {
-        let view = PolicyStoreView(store: node.store, reader: try node.makeReader())
-        let plugins = try EventsPlugins(set, storeView: view)
-        let deliveries = EventDeliveries(node: node, sinkDirectory: sinkDirectory, logger: logger, fatal: fatal)
+        let view = PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written)
+        let plugins = try hooks(set, view)
+        let deliveries = EventDeliveries(
+            node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, logger: logger, fatal: fatal)
         watch(plugins, deliveries)
-        // Handed over to the thread, which is its only user from here on.
+        // The thread is the only user from here on.
         let box = Handover(plugins, deliveries, view)
         let handle = OwnedThread(name: "plugins") { [self] in run(box.plugins, box.deliveries, box.view) }
         thread.withLock { $0 = handle }
     }
 
+    private func hooks(_ set: PluginSet, _ view: PolicyStoreView) throws(PluginError) -> EventHooks {
+        let jobs = jobs
+        return try EventHooks(set, storeView: view, onSinkRoom: { _ = jobs.offer(.events, urgent: false) })
+    }
+
     private final class Handover: @unchecked Sendable {
         // Unchecked: written before the thread starts, read by it once.
-        let plugins: EventsPlugins
+        let plugins: EventHooks
         let deliveries: EventDeliveries
         let view: PolicyStoreView
 
-        init(_ plugins: EventsPlugins, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
+        init(_ plugins: EventHooks, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
             self.plugins = plugins
             self.deliveries = deliveries
             self.view = view
@@ -105,28 +122,36 @@ final class PluginThread: Sendable {
 
     // MARK: From other threads
 
-    /// Queues records that nobody waits for.
+    /// Queues records for which no request waits.
     func audit(_ records: AuditBatch) {
         if !offer(.records(records), bytes: records.heldBytes, urgent: false) {
             counters.withLock { $0.auditDropped += UInt64(records.count) }
         }
     }
 
-    /// The same for one record, whose memory goes along.
+    /// Queues lines of records for which no request waits.
+    func audit(_ lines: AuditLines) {
+        if !offer(.lines(lines), bytes: lines.heldBytes, urgent: false) {
+            counters.withLock { $0.auditDropped += UInt64(lines.count) }
+        }
+    }
+
+    /// Queues one record, together with its memory, for which no request waits.
     func audit(_ record: AuditEntry) {
         if !offer(.record(record, nil), bytes: record.bytes, urgent: false) {
             counters.withLock { $0.auditDropped += 1 }
         }
     }
 
-    /// Queues a record; `done` hears nil once it is written, or why it is not, on this thread.
+    /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
+    /// written, or an error text.
     func audit(_ record: AuditEntry, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
         if offer(.record(record, done), bytes: record.bytes, urgent: true) { return true }
         noteRefusal(record, "too many records wait to be written")
         return false
     }
 
-    /// A request is refused because its record is not written: says whose.
+    /// Counts and logs a request that is refused because its audit record could not be written.
     private func noteRefusal(_ entry: AuditEntry, _ reason: String) {
         counters.withLock { $0.auditRefusals += 1 }
         let now = Double(monotonicNanoseconds()) / 1e9
@@ -134,7 +159,7 @@ final class PluginThread: Sendable {
         let record = entry.record
         var metadata: Logger.Metadata = [
             "hook": "audit", "rpc": "\(record.request.rpc.name)", "user": "\(record.identity.user)",
-            "peer": "\(record.identity.peer)", "reason": "\(reason)",
+            "peer": "\(record.identity.peer)", "reason": "\(reason)", "id": "\(idPrefix)\(record.id)",
         ]
         if let key = record.request.ops.first?.key {
             metadata["key"] = "\(String(decoding: key.prefix(128), as: UTF8.self))"
@@ -143,7 +168,7 @@ final class PluginThread: Sendable {
         logger.warning("request refused", metadata: metadata)
     }
 
-    /// `bytes` are those of the job's records.
+    /// - Parameter bytes: the size of the job's records.
     private func offer(_ job: Job, bytes: Int, urgent: Bool) -> Bool {
         let queued = queuedBytes.load(ordering: .relaxed)
         if queued > Self.maxQueuedBytes { return false }
@@ -156,28 +181,30 @@ final class PluginThread: Sendable {
         jobs.offer(.collect(done))
     }
 
-    /// Replaces the set; on failure `fallback` runs again and the error is thrown.
-    func replace(_ set: PluginSet, fallback: PluginSet) throws {
-        let reply = Reply()
-        jobs.post(.replace(set, fallback: fallback, reply))
+    /// Replaces the plugin set. If that fails, the old one continues. `done` then gets the error, on the plugin thread.
+    func replace(_ set: PluginSet, _ done: @escaping @Sendable (String?) -> Void) { jobs.post(.replace(set, done)) }
+
+    /// Replaces the plugin set and waits. If that fails, the old one continues, and this throws the error.
+    func replace(_ set: PluginSet) throws {
+        let reply = Mailbox<String?>(capacity: 1)
+        replace(set) { reply.post($0) }
         var result: [String?] = []
         while result.isEmpty {
-            reply.done.take(
-                into: &result, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            reply.take(into: &result, deadline: monotonicNanoseconds() &+ 1_000_000_000)
         }
         if let text = result.first ?? nil { throw PolicyError(description: text) }
     }
 
-    /// What a critical plugin says is wrong; nil when all is well.
+    /// The problem that a critical plugin reports; nil if there is none.
     var criticalProblem: String? { problem.withLock { $0 } }
     var statistics: PluginThreadStatistics { counters.withLock { $0 } }
 
     // MARK: The thread
 
-    private func run(_ first: EventsPlugins, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
+    private func run(_ first: EventHooks, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
         var plugins = first
         var batch: [Job] = []
-        // The records of batches, one after the other.
+        // Reused for every record of a batch.
         let entry = AuditEntry()
         var receipts: [Receipt] = []
         var isStopping = false
@@ -191,26 +218,32 @@ final class PluginThread: Sendable {
                 case .records(let records):
                     taken += records.heldBytes
                     records.forEach(into: entry) {
-                        let receipt = plugins.audit(entry)
+                        let receipt = plugins.audit(entry, isSeen: true)
                         if !receipt.isOptional { receipts.append(Receipt(receipt, entry.record.stage)) }
                     }
+                    continue
+                case .lines(let lines):
+                    taken += lines.heldBytes
+                    plugins.write(lines)
                     continue
                 case .record(let entry, let done):
                     taken += entry.bytes
                     receipts.append(
-                        Receipt(plugins.audit(entry), entry.record.stage, done.map { (entry: entry, done: $0) }))
+                        Receipt(
+                            plugins.audit(entry, isSeen: true), entry.record.stage,
+                            done.map { (entry: entry, done: $0) }))
                     continue
                 default: if taken > 0 { finishAudit(plugins, &receipts) }
                 }
                 switch job {
-                case .records, .record, .events: break
+                case .records, .lines, .record, .events: break
                 case .collect(let done):
                     plugins.collectMetrics()
                     publish(deliveries)
                     done()
-                case .replace(let set, let fallback, let reply):
+                case .replace(let set, let done):
                     deliveries.store(plugins)
-                    plugins = replace(plugins, by: set, fallback: fallback, view, reply)
+                    plugins = replace(plugins, by: set, view, done)
                     watch(plugins, deliveries)
                 case .stop: isStopping = true
                 }
@@ -220,7 +253,8 @@ final class PluginThread: Sendable {
                 queuedBytes.subtract(taken, ordering: .relaxed)
             }
             if isStopping {
-                deliveries.store(plugins)
+                deliveries.finish(plugins, before: monotonicNanoseconds() &+ Self.finishNanoseconds)
+                noteTime(isLast: true)
                 return plugins.shutdown()
             }
             deliveries.take(subscriber.take())
@@ -229,6 +263,7 @@ final class PluginThread: Sendable {
             if now >= nextTick {
                 nextTick = now &+ Self.tickNanoseconds
                 tick(plugins)
+                noteTime()
                 deliveries.store(plugins)
                 publish(deliveries)
             }
@@ -239,7 +274,18 @@ final class PluginThread: Sendable {
         }
     }
 
-    private func watch(_ plugins: EventsPlugins, _ deliveries: EventDeliveries) {
+    /// Remembers when the newest revision was written.
+    private func noteTime(isLast: Bool = false) {
+        let now = Double(wallClockNanoseconds()) / 1e9
+        times.note(node.store.currentRevision, now: now)
+        do throws(SinkError) {
+            try times.save(now: now, isLast: isLast)
+        } catch {
+            logger.error("cannot save the times of revisions", metadata: ["error": "\(error.message)"])
+        }
+    }
+
+    private func watch(_ plugins: EventHooks, _ deliveries: EventDeliveries) {
         if plugins.subscribers.isEmpty {
             subscriber.deactivate()
             deliveries.begin(plugins, after: 0)
@@ -248,7 +294,7 @@ final class PluginThread: Sendable {
         }
     }
 
-    /// Lets other threads see how the feeds are.
+    /// Publishes the statistics of the feeds for other threads.
     private func publish(_ deliveries: EventDeliveries) {
         let feeds = deliveries.statistics()
         counters.withLock { statistics in
@@ -257,15 +303,15 @@ final class PluginThread: Sendable {
         }
     }
 
-    /// A record that somebody waits for or that a plugin requires, until it is flushed.
+    /// An unflushed record that a plugin requires or for which a request waits.
     private struct Receipt {
-        let receipt: EventsPlugins.AuditReceipt
+        let receipt: EventHooks.AuditReceipt
         let stage: AuditRecord.Stage
-        /// The record of a request that waits, and how to tell it.
+        /// The record of the waiting request, and its callback.
         let waiting: (entry: AuditEntry, done: @Sendable (String?) -> Void)?
 
         init(
-            _ receipt: EventsPlugins.AuditReceipt, _ stage: AuditRecord.Stage,
+            _ receipt: EventHooks.AuditReceipt, _ stage: AuditRecord.Stage,
             _ waiting: (entry: AuditEntry, done: @Sendable (String?) -> Void)? = nil
         ) {
             self.receipt = receipt
@@ -274,8 +320,8 @@ final class PluginThread: Sendable {
         }
     }
 
-    /// Flushes the sinks once for all records since the last time, and tells those who wait.
-    private func finishAudit(_ plugins: EventsPlugins, _ receipts: inout [Receipt]) {
+    /// Flushes the sinks once for all records since the last flush, then notifies the waiting requests.
+    private func finishAudit(_ plugins: EventHooks, _ receipts: inout [Receipt]) {
         let flush = plugins.flushAudit()
         for receipt in receipts {
             switch flush.outcome(receipt.receipt) {
@@ -291,33 +337,33 @@ final class PluginThread: Sendable {
         receipts.removeAll(keepingCapacity: true)
     }
 
-    private func tick(_ plugins: EventsPlugins) {
+    private func tick(_ plugins: EventHooks) {
         plugins.tick()
+        plugins.set.environment.rates.share()
         let sick = plugins.health().first { !$0.isHealthy && $0.isCritical }
         let stuck = statistics.feeds.first { $0.isCritical && $0.problem != nil }
         problem.withLock { problem in
             problem =
                 sick.map { "plugin \($0.id): \($0.text)" }
-                ?? stuck.map { "plugin \($0.id): its feed does not take events: \($0.problem ?? "")" }
+                ?? stuck.map { "plugin \($0.id): its change feed is stuck: \($0.problem ?? "")" }
         }
     }
 
-    /// A sink's file has one writer, so the old set closes before the new one opens.
+    /// A sink's file can have only one writer, so the old set must close before the new one opens.
     private func replace(
-        _ old: EventsPlugins, by set: PluginSet, fallback: PluginSet, _ view: PolicyStoreView,
-        _ reply: Reply
-    ) -> EventsPlugins {
+        _ old: EventHooks, by set: PluginSet, _ view: PolicyStoreView, _ done: (String?) -> Void
+    ) -> EventHooks {
         old.shutdown()
         do {
-            let new = try EventsPlugins(set, storeView: view)
-            reply.done.post(nil)
+            let new = try hooks(set, view)
+            done(nil)
             return new
         } catch {
-            reply.done.post("\(error)")
+            done("\(error)")
             do {
-                return try EventsPlugins(fallback, storeView: view)
+                return try hooks(old.set, view)
             } catch {
-                fatal("plugins of the set in use cannot be opened again: \(error)")
+                fatal("cannot start the previous plugins again: \(error)")
             }
         }
     }

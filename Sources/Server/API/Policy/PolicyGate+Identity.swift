@@ -1,4 +1,4 @@
-// Who sends a request: tokens, passwords, and connections without either.
+// Identifies clients by token, by password, or by their connection.
 
 import Node
 import Plugins
@@ -8,6 +8,11 @@ extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {
         if !plugins.set.hasAuthn || call.metadata.isEmpty { return .known(anonymous(call)) }
         guard let token = Self.token(call) else { return .known(anonymous(call)) }
+        if let known = call.connectionState as? KnownToken, known.generation == generation, known.token == token,
+            known.until > Double(wallClockNanoseconds()) / 1e9
+        {
+            return .known(known.identity)
+        }
         if let known = engine.tokens.find(token) { return .known(known) }
         var request = AuthnRequest(.token(token))
         request.peer = "\(call.peer)"
@@ -16,13 +21,17 @@ extension PolicyGate {
         }
         plugins.beginRequest(hasReadPoint: isAtReadPoint)
         switch plugins.authenticate(request) {
-        case .identity(let identity): return .known(identity)
+        case .identity(let identity):
+            if plugins.identityHolds > 0 {
+                call.connectionState = KnownToken(token, identity, until: plugins.identityHolds, generation)
+            }
+            return .known(identity)
         case .pass, .deny, .needsWorker: return .refused(.invalidToken)
         case .needsReadPoint: return .unread(UnreadToken(request))
         }
     }
 
-    /// Whom a token stands for; nil while that needs a read point.
+    /// The identity that belongs to a token; nil if a read point is needed first.
     func identity(_ token: UnreadToken, hasReadPoint: Bool) -> Result<PluginIdentity, RPCStatus>? {
         if token.identity == nil && hasReadPoint {
             plugins.beginRequest()
@@ -35,7 +44,7 @@ extension PolicyGate {
         return token.identity
     }
 
-    /// `token` wins over `authorization`, whose leading "Bearer " is not part of it.
+    /// Returns the header `token`, or else `authorization` without a leading "Bearer ".
     private static func token(_ call: ServerCall) -> [UInt8]? {
         if let token = call.metadata.bytes("token"), !token.isEmpty { return token }
         guard let value = call.metadata.bytes("authorization"), !value.isEmpty else { return nil }
@@ -45,16 +54,44 @@ extension PolicyGate {
 
     private static let nobody = PluginIdentity()
 
-    /// The identity of a caller without a credential: made once for a connection and kept with it.
+    /// The identity of a client without credentials. It is created once for each connection.
     private func anonymous(_ call: ServerCall) -> PluginIdentity {
-        if let known = call.connectionState as? PluginIdentity { return known }
+        if let known = call.connectionState as? PluginIdentity, known.source == .none { return known }
         guard call.peer.socketAddress != nil else { return Self.nobody }
         let identity = PluginIdentity(peer: "\(call.peer)")
         call.connectionState = identity
         return identity
     }
 
-    /// Who asks, without asking a plugin: the owner of a known token, or a caller without a credential.
+    /// The identity of a user of the cluster. It is created again when another user calls on the connection.
+    func identity(of user: SignedInUser, _ call: ServerCall) -> PluginIdentity {
+        if let known = call.connectionState as? PluginIdentity, known.source == .core, known.user == user.name.text,
+            known.roles == user.roleNames
+        {
+            return known
+        }
+        let identity = PluginIdentity(
+            user: user.name.text, roles: user.roleNames, peer: "\(call.peer)", source: .core)
+        call.connectionState = identity
+        return identity
+    }
+
+    /// The name of the user for whom a plugin accepts the token of a call; empty if none does.
+    ///
+    /// - Parameter isCurrent: whether plugins may read the store now.
+    /// - Returns: nil if a plugin must read the store first.
+    func userName(_ call: ServerCall, isCurrent: Bool) -> String? {
+        refreshIfReloaded()
+        guard plugins.set.hasAuthn else { return "" }
+        switch identity(call) {
+        case .known(let identity): return identity.user
+        case .refused: return ""
+        case .unread(let token):
+            return identity(token, hasReadPoint: isCurrent).map { (try? $0.get())?.user ?? "" }
+        }
+    }
+
+    /// The client's identity without a call to a plugin: the owner of a known token, or a client without credentials.
     func knownIdentity(_ call: ServerCall) -> PluginIdentity {
         if !call.metadata.isEmpty, let token = Self.token(call), let known = engine.tokens.find(token) { return known }
         return anonymous(call)
@@ -79,11 +116,11 @@ extension PolicyGate {
         let loop = context.loop
         let generation = engine.holder.generation
         let back = LoopReturn { (outcome: AuthnOutcome) in
-            // What the set before a reload thought of a password counts no more.
+            // Ignore the decision of a plugin set that has been replaced in the meantime.
             guard case .identity(let identity) = outcome,
                 engine.holder.generation == generation
             else {
-                // The same answer for an unknown user and a wrong password.
+                // Give the same answer for an unknown user and a wrong password.
                 return done(.failure(.authenticationFailed))
             }
             done(.success(engine.tokens.issue(identity, revision: revision)))
@@ -96,5 +133,22 @@ extension PolicyGate {
             if !queued { done(.failure(.tooManyRequests)) }
         }
         if plugins.set.authnReadsStore && !isAtReadPoint { atReadPoint(ask) } else { ask(nil) }
+    }
+}
+
+/// The last token of a connection that a plugin has accepted. Most clients use one token for all their requests.
+private final class KnownToken {
+    let token: [UInt8]
+    let identity: PluginIdentity
+    /// Seconds since 1970.
+    let until: Double
+    /// Of the plugins.
+    let generation: UInt64
+
+    init(_ token: [UInt8], _ identity: PluginIdentity, until: Double, _ generation: UInt64) {
+        self.token = token
+        self.identity = identity
+        self.until = until
+        self.generation = generation
     }
 }

@@ -1,7 +1,8 @@
-// What hangs on the leases that a request names.
+// Finds the keys of the leases that a request uses.
 //
-// A lease deletes its keys when it ends. So using somebody's lease is judged by its keys, as in etcd: revoking, renewing
-// and listing it, and putting one more key on it, which its owner could then not delete.
+// A lease deletes its keys when it ends. So, as in etcd, the permission to use a lease depends on its keys. This
+// applies to revoking, renewing and listing a lease. It also applies to attaching another key, because the owner of the
+// lease could then not delete it.
 
 import KVCodec
 import Node
@@ -16,7 +17,7 @@ extension PolicyGate {
         !plugins.set.selects(kind).isDisjoint(with: [.authz, .admitMutate, .admitValidate])
     }
 
-    /// Finds the answer to a question at a read point and has the request judged. `body` hears the verdict and the message.
+    /// Reads the keys of the leases, then runs the hooks. `body` gets the verdict and the message.
     func ask(
         _ question: LeaseQuestion, _ call: ServerCall, _ message: UnsafeRawBufferPointer,
         _ body: @escaping (Verdict, UnsafeRawBufferPointer) -> Void
@@ -30,22 +31,23 @@ extension PolicyGate {
                     body(.refused(.abandoned, nil), message)
                 case .success(let leases):
                     let verdict = judge(
-                        call, question.method, message, from: .known(question.caller), leases: leases,
-                        hasReadPoint: question.needsRound)
+                        call, question.method, message, from: .known(question.caller),
+                        outlivesCall: question.outlivesCall,
+                        leases: leases, hasReadPoint: question.needsRound)
                     body(verdict, message)
                 case .failure(let status): body(.refused(status, nil), message)
                 }
             }
         }
-        if heldBytes + kept.count > Self.maximumHeldBytes { return goOn(.failure(.tooManyRequests)) }
-        heldBytes += kept.count
+        if context.heldBytes + kept.count > LoopContext.maximumHeldBytes { return goOn(.failure(.tooManyRequests)) }
+        context.heldBytes += kept.count
         func whenReadable(_ problem: RPCStatus?) {
             if let problem {
-                heldBytes -= kept.count
+                context.heldBytes -= kept.count
                 return goOn(.failure(problem))
             }
             lookUp(question) { [self] leases in
-                heldBytes -= kept.count
+                context.heldBytes -= kept.count
                 goOn(leases)
             }
         }

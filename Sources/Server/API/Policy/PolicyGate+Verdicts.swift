@@ -1,4 +1,4 @@
-// From a verdict of the plugins to what becomes of the request, and what is recorded of it.
+// Carries out and records the verdicts of the plugins.
 
 import KVCodec
 import Node
@@ -6,26 +6,27 @@ import Plugins
 import RPC
 import StateMachine
 
-/// What became of a request at the gate.
+/// What happens to a request after the plugins have decided.
 enum Admission {
-    /// It goes on with this message, whose bytes are valid during the call.
+    /// The request continues with this message. Its bytes are valid only during the callback.
     case admitted(UnsafeRawBufferPointer, AuditTrail?, hasReadPoint: Bool)
     case refused(RPCStatus, AuditTrail?)
 }
 
 extension PolicyGate {
-    /// Has a request judged. `body` hears the outcome on this loop: at once, unless a hook needs to read the store or an audit
-    /// record must be written first. It completes the trail that it gets.
+    /// Runs the plugins for a request. `body` gets the result on this loop: at once, unless a hook needs to read the
+    /// store or an audit record must be written first. `body` must complete the trail that it gets.
     ///
-    /// - Parameter caller: who asks, where that was found out before.
+    /// - Parameter caller: the client's identity, if it is already known.
     func admit(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, from caller: CallerIdentity? = nil,
+        outlivesCall: Bool = false,
         _ body: @escaping (Admission) -> Void
     ) {
-        settle(judge(call, method, message, from: caller), call, message, body)
+        settle(judge(call, method, message, from: caller, outlivesCall: outlivesCall), call, message, body)
     }
 
-    /// Carries a verdict out.
+    /// Carries out a verdict.
     ///
     /// - Parameter hasReadPoint: whether the hooks have waited for a read index.
     func settle(
@@ -53,35 +54,44 @@ extension PolicyGate {
         }
     }
 
-    /// Goes on with a request that was held.
+    /// Continues a held request.
     ///
-    /// - Parameter problem: why it is refused instead.
+    /// - Parameter problem: if set, the request is refused with this error.
     func resume(
         _ held: HeldRequest, _ call: ServerCall, _ message: UnsafeRawBufferPointer, _ problem: RPCStatus?
     ) -> Verdict {
         refreshIfReloaded()
         guard let halfway = held.halfway else {
             if let problem { return .refused(problem, trailOfRefusal(call, held.method, message)) }
-            return judge(call, held.method, message, from: held.caller, leases: held.leases, hasReadPoint: true)
+            return judge(
+                call, held.method, message, from: held.caller, outlivesCall: held.outlivesCall, leases: held.leases,
+                hasReadPoint: true)
         }
         let entry = halfway.entry
         if problem == nil && halfway.generation != generation {
-            // Other plugins decide by now, and on the request as it came.
+            // The plugins have been reloaded, so start again with the original request.
             outbox.entries.give(entry)
-            return judge(call, held.method, message, from: held.caller, leases: held.leases, hasReadPoint: true)
+            return judge(
+                call, held.method, message, from: held.caller, outlivesCall: held.outlivesCall, leases: held.leases,
+                hasReadPoint: true)
         }
-        plugins.resumeRequest(&entry.record.decisions)
+        plugins.resumeRequest(&entry.record.decisions, halfway.requirements, halfway.replay)
         var progress = halfway.progress
         let outcome =
             problem.map { .denied($0) }
             ?? decide(held.method, &entry.record.request, halfway.identity, message, held.leases, &progress)
+        if case .needsReadPoint = outcome {
+            held.halfway = self.halfway(
+                entry, halfway.identity, progress, started: halfway.started, hasReadPoint: true)
+            return .holds(held)
+        }
         return conclude(
             outcome, progress, call, entry, halfway.identity, held.leases?.refusal, started: halfway.started)
     }
 
-    /// The verdict on a request whose hooks have all been asked.
+    /// Returns the verdict after all hooks have run.
     ///
-    /// - Parameter refusal: why it is refused although they agree.
+    /// - Parameter refusal: if set, the request is refused even if the hooks agree.
     func conclude(
         _ outcome: HookOutcome, _ progress: HookProgress, _ call: ServerCall, _ entry: AuditEntry,
         _ identity: PluginIdentity, _ refusal: RPCStatus?, started: UInt64?
@@ -89,15 +99,20 @@ extension PolicyGate {
         if !progress.warnings.isEmpty {
             call.addTrailers(progress.warnings.map { ("moonraft-plugin-warning", $0) })
         }
-        // Records and metrics are of what the client asked for.
+        // Records and metrics describe only what the client sent.
         entry.record.request.detachLeaseKeys()
+        engine.decisions.note(plugins.records, entry.record.request, identity)
         let denial: RPCStatus?
         switch outcome {
-        case .allowed: denial = refusal
+        case .allowed:
+            let isUnrecorded =
+                plugins.set.recordsEveryWrite && plugins.set.isUnrecorded(entry.record.request, identity)
+            denial = refusal ?? (isUnrecorded ? .unrecorded : nil)
         case .denied(let status): denial = status
-        case .needsReadPoint: preconditionFailure("a hook asked for a second read point")
+        case .needsReadPoint: preconditionFailure("a request ended while a hook waits")
         }
-        let (decided, trail) = record(denial, entry, identity, started: started)
+        let requirements = denial == nil ? plugins.requestRequirements : nil
+        let (decided, trail) = record(denial, requirements, entry, identity, started: started)
         let verdict: Verdict
         if let denial {
             verdict = .refused(denial, trail)
@@ -109,17 +124,18 @@ extension PolicyGate {
         return decided.map { .awaits($0, then: verdict) } ?? verdict
     }
 
-    /// Makes the records of a decision.
+    /// Creates the audit records of a decision.
     ///
-    /// - Parameter started: when the hooks began, monotonic nanoseconds; nil when none was asked.
-    /// - Returns: the record that must be written before the request goes on, and the trail to its outcome; nil where
-    ///   nobody asks for them.
+    /// - Parameter started: when the hooks started, in monotonic nanoseconds; nil if none ran.
+    /// - Returns: the record that must be written before the request continues, and the trail for its result. Each is
+    ///   nil if no plugin wants it. A request with requirements always has a trail.
     private func record(
-        _ denial: RPCStatus?, _ entry: AuditEntry, _ identity: PluginIdentity, started: UInt64?
+        _ denial: RPCStatus?, _ requirements: RequestRequirements?, _ entry: AuditEntry, _ identity: PluginIdentity,
+        started: UInt64?
     ) -> (required: AuditEntry?, trail: AuditTrail?) {
         let (decided, completed) = plugins.set.auditNeeds(entry.record.request, identity)
         entry.measure()
-        if decided == .none && completed == .none {
+        if decided == .none && completed == .none && requirements == nil {
             outbox.entries.give(entry)
             return (nil, nil)
         }
@@ -134,41 +150,59 @@ extension PolicyGate {
             entry.record.code = Int(denial.code.rawValue)
             entry.record.message = denial.message
         }
-        if decided == .none { return (nil, AuditTrail(outbox, entry, admittedAt: now)) }
-        // Each stage has an entry of its own: the first may be written while the second is still to be filled.
-        let trail = completed == .none ? nil : AuditTrail(outbox, AuditEntry(entry.record), admittedAt: now)
+        func trail(_ entry: AuditEntry) -> AuditTrail {
+            AuditTrail(
+                outbox, entry, admittedAt: now, requirements, isWanted: completed != .none,
+                isRecorded: decided != .none || completed != .none)
+        }
+        if decided == .none { return (nil, trail(entry)) }
+        // A refusal shows its id even if no plugin wants the result.
+        let needsTrail = completed != .none || requirements != nil || denial != nil
         entry.record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
-        if decided == .required { return (entry, trail) }
-        outbox.handOver(entry)
-        return (nil, trail)
+        if decided == .required {
+            // Each stage needs its own entry, because the first is written while the second is not complete yet.
+            return (entry, needsTrail ? trail(AuditEntry(entry.record)) : nil)
+        }
+        guard needsTrail else {
+            outbox.handOver(entry)
+            return (nil, nil)
+        }
+        outbox.handOverCopy(entry)
+        return (nil, trail(entry))
     }
 
-    /// The record of a request that was refused before the hooks were asked: its call, its message or its caller was at
-    /// fault. Nil where nobody wants it.
-    func trailOfRefusal(_ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer) -> AuditTrail? {
+    /// The trail of a request that was refused before its hooks ran, because of its call, its message or its client.
+    /// Nil if no plugin wants it.
+    func trailOfRefusal(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil
+    ) -> AuditTrail? {
         guard let kind = method.pluginKind, selects(method) else { return nil }
-        return trail(call, (try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind))
+        let request = (try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
+        return trail(call, request, user, isAllowed: false)
     }
 
-    /// The record of a login names the user, and holds neither password nor token.
+    /// The trail of a login. It contains the user name but neither password nor token.
     func trailOfLogin(_ call: ServerCall, user: String) -> AuditTrail? {
         var request = PluginRequest(rpc: .authenticate)
         request.name = user
         return trail(call, request)
     }
 
-    private func trail(_ call: ServerCall, _ request: PluginRequest) -> AuditTrail? {
-        let identity = knownIdentity(call)
+    private func trail(
+        _ call: ServerCall, _ request: PluginRequest, _ user: SignedInUser? = nil, isAllowed: Bool = true
+    ) -> AuditTrail? {
+        let identity = user.map { self.identity(of: $0, call) } ?? knownIdentity(call)
         guard plugins.set.auditNeed(.completed, request, identity) != .none else { return nil }
-        let record = AuditRecord(
+        var record = AuditRecord(
             stage: .decided, id: outbox.nextRequestID(), microseconds: 0, clusterID: context.node.clusterID,
             memberID: context.node.memberID, request: request, identity: identity)
+        record.isAllowed = isAllowed
         return AuditTrail(outbox, AuditEntry(record), admittedAt: monotonicNanoseconds())
     }
 }
 
 extension PolicyGate.Verdict {
-    /// The same for a request whose required record could not be written: it is refused, if it was not already.
+    /// The verdict if the required audit record could not be written. It refuses the request.
     fileprivate func failed(_ reason: String) -> Self {
         switch self {
         case .pass(let trail), .changed(_, let trail): .refused(RPCStatus(.failedPrecondition, reason), trail)
@@ -178,6 +212,9 @@ extension PolicyGate.Verdict {
 }
 
 extension RPCStatus {
+    /// A write without a required audit record (`plugins.audit-rule`).
+    static let unrecorded = RPCStatus(.failedPrecondition, "moonraft: no required audit plugin records this write")
+
     /// A plugin's denial.
     init(denial code: DenyCode, _ text: String) {
         self.init(RPCCode(rawValue: UInt8(code.rawValue)) ?? .permissionDenied, text)

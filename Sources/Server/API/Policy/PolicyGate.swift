@@ -1,4 +1,4 @@
-// The plugins in front of requests, in this order: identity, authz, admit_mutate, the core's checks once more, admit_validate,
+// Runs the plugins for requests, in this order: identity, authz, admit_mutate, the core's checks again, admit_validate,
 // and the audit record of the decision (docs/plugin-api.md, section 4).
 
 import KVCodec
@@ -7,7 +7,7 @@ import Plugins
 import RPC
 import StateMachine
 
-/// The gate of one event loop, with its own script machines. Confined to that loop.
+/// The gate of one event loop, with its own Lua VMs. Confined to that loop.
 final class PolicyGate {
     let engine: PolicyEngine
     let context: LoopContext
@@ -15,86 +15,118 @@ final class PolicyGate {
     private let view: PolicyStoreView
     private(set) var plugins: HookChain
     private(set) var generation: UInt64
-    /// Bytes of the messages that wait for a read index.
-    var heldBytes = 0
+    /// The activation to which the cluster's part of `plugins` belongs; 0 for none. Writes carry it.
+    private(set) var activation: UInt64
 
     init(_ engine: PolicyEngine, _ context: LoopContext) throws {
         self.engine = engine
         self.context = context
-        view = PolicyStoreView(store: context.node.store, reader: try context.node.makeReader())
-        // Last of what can fail: the loop keeps a reference to it.
-        outbox = AuditOutbox(engine.thread, context.loop, startID: engine.startID)
+        view = PolicyStoreView(
+            store: context.node.store, reader: try context.node.makeReader(), written: engine.times.written)
+        // Create this after everything that can fail, because the loop keeps a reference to it.
+        outbox = AuditOutbox(
+            engine.thread, context.loop, engine.decisions, startID: engine.startID,
+            memberPrefix: engine.holder.current.environment.idPrefix)
         generation = engine.holder.generation
         plugins = HookChain(engine.holder.current, storeView: view)
+        outbox.use(plugins.set)
+        activation = plugins.set.shared?.activation ?? 0
     }
 
-    // MARK: Selection: what an unbound request pays
+    // MARK: Selection
 
-    /// Whether any plugin wants to see calls of this kind, whatever their keys.
+    /// Whether this member has not loaded the plugins yet that are in force in the cluster.
+    @inline(__always)
+    var isOutdated: Bool {
+        if engine.required.load(ordering: .acquiring) <= activation { return false }
+        refreshIfReloaded()
+        return engine.required.load(ordering: .acquiring) > activation
+    }
+
+    /// Whether any plugin is bound, or should be.
+    var isInUse: Bool { !engine.holder.current.isEmpty || isOutdated }
+
+    /// Whether a plugin is bound to this method, for any key, or may be: this member could be without the plugins in
+    /// force.
     @inline(__always)
     func selects(_ method: Method) -> Bool {
         guard let kind = method.pluginKind else { return false }
         refreshIfReloaded()
-        return !plugins.set.selects(kind).isEmpty
+        return !plugins.set.selects(kind).isEmpty || isOutdated
     }
 
-    /// The hooks that may run for a put; none of the others need be asked. One that names a lease also concerns hooks
-    /// that are bound to other keys on it.
+    /// The hooks that may run for a put. If the put names a lease, hooks that are bound to other keys of the lease may
+    /// run, too.
     @inline(__always)
     func hooks(for put: PutRequestView) -> HookSet {
         refreshIfReloaded()
         return put.lease == 0 ? plugins.set.selects(.put, key: put.key) : plugins.set.selects(.put)
     }
 
-    /// Whether any plugin wants to see this call on this key or range.
+    /// Whether a plugin is bound to this method for this key or range.
     @inline(__always)
     func selects(
         _ method: Method, _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer
     ) -> Bool {
         guard let kind = method.pluginKind else { return false }
         refreshIfReloaded()
-        return plugins.set.selectsAny(kind, key: key, rangeEnd: rangeEnd)
+        return plugins.set.selectsAny(kind, key: key, rangeEnd: rangeEnd) || isOutdated
     }
 
+    @inline(__always)
     func refreshIfReloaded() {
         let current = engine.holder.generation
-        if current == generation { return }
+        if current != generation { refresh(to: current) }
+    }
+
+    private func refresh(to current: UInt64) {
         generation = current
         plugins.shutdown()
         plugins = HookChain(engine.holder.current, storeView: view)
+        outbox.use(plugins.set)
+        activation = plugins.set.shared?.activation ?? 0
     }
 
-    /// Why the plugins keep the node from being ready; nil when they do not.
-    var readinessProblem: String? { engine.thread.criticalProblem }
+    /// The plugin problem that makes the node not ready; nil if there is none.
+    var readinessProblem: String? {
+        isOutdated ? "this member has not loaded the plugins of the cluster" : engine.thread.criticalProblem
+    }
 
-    /// How far the feeds are, a line each.
+    /// What plugins in mode `warn` would have refused lately, one line each.
+    var recentWarnings: [String] { engine.holder.current.recentWarnings }
+
+    /// The state of the change feeds, one line each.
     var feedLines: String { engine.thread.statistics.feeds.map(\.line).joined() }
 
     // MARK: The hooks
 
-    /// What the plugins made of a request.
+    /// The plugins' verdict on a request.
     enum Verdict {
-        /// It goes on as it came. This is the common case, and nothing is allocated for it.
+        /// The request continues unchanged. This is the common case, and it allocates nothing.
         case pass(AuditTrail?)
-        /// It goes on with another message.
+        /// The request continues with a new message.
         case changed([UInt8], AuditTrail?)
         case refused(RPCStatus, AuditTrail?)
-        /// The outcome stands, but a required audit sink must write this record first.
+        /// The verdict is final, but a required audit sink must write this record first.
         indirect case awaits(AuditEntry, then: Verdict)
-        /// The next hook reads the store, which may lack writes.
+        /// The next hook reads the store, so the request must wait for a read point.
         case holds(HeldRequest)
-        /// The hooks were not asked yet. They need to know which keys the request's leases have.
+        /// No hook has run yet. The hooks first need the keys of the request's leases.
         case asks(LeaseQuestion)
     }
 
-    /// Asks the hooks. Unless the verdict is ``Verdict/pass(_:)``, the caller goes on with ``settle`` and the same message.
+    /// Runs the hooks. Unless the verdict is ``Verdict/pass(_:)``, the caller must pass it to ``settle`` with the same
+    /// message.
     ///
     /// - Parameters:
-    ///   - hooks: those that may run, where the caller knows.
-    ///   - leases: what hangs on the leases that the request names, once that is known.
+    ///   - hooks: the hooks that may run, if the caller knows them.
+    ///   - caller: the client, if it has been identified already.
+    ///   - outlivesCall: whether the request is carried out even if the call has ended.
+    ///   - leases: the keys of the leases that the request uses, once they are known.
     func judge(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, hooks: HookSet = .everything,
-        from caller: CallerIdentity? = nil, leases: LeaseAnswer? = nil, hasReadPoint: Bool = false
+        from caller: CallerIdentity? = nil, outlivesCall: Bool = false, leases: LeaseAnswer? = nil,
+        hasReadPoint: Bool = false
     ) -> Verdict {
         guard let kind = method.pluginKind else { return .pass(nil) }
         let isAsked = !hooks.isDisjoint(with: .request)
@@ -108,7 +140,7 @@ final class PolicyGate {
             guard let found = self.identity(token, hasReadPoint: hasReadPoint) else {
                 return .holds(
                     HeldRequest(
-                        method, .unread(token), leases: leases, outlivesCall: caller != nil, nil))
+                        method, .unread(token), leases: leases, outlivesCall: outlivesCall, nil))
             }
             switch found {
             case .success(let found): identity = found
@@ -125,7 +157,7 @@ final class PolicyGate {
         if let leases {
             leases.attach(to: &entry.record.request)
         } else if entry.record.request.usesLeases && decides(on: kind) {
-            let question = LeaseQuestion(method, entry.record.request, identity, outlivesCall: caller != nil)
+            let question = LeaseQuestion(method, entry.record.request, identity, outlivesCall: outlivesCall)
             outbox.entries.give(entry)
             return .asks(question)
         }
@@ -134,18 +166,26 @@ final class PolicyGate {
         let outcome =
             isAsked ? decide(method, &entry.record.request, identity, message, leases, &progress) : .allowed
         if case .needsReadPoint = outcome {
-            plugins.takeRecords(&entry.record.decisions)
+            let halfway = halfway(entry, identity, progress, started: started, hasReadPoint: hasReadPoint)
             return .holds(
-                HeldRequest(
-                    method, .known(identity), leases: leases, outlivesCall: caller != nil,
-                    HeldRequest.Halfway(
-                        entry: entry, identity: identity, progress: progress, started: started,
-                        generation: generation)))
+                HeldRequest(method, .known(identity), leases: leases, outlivesCall: outlivesCall, halfway))
         }
         return conclude(outcome, progress, call, entry, identity, leases?.refusal, started: isAsked ? started : nil)
     }
 
-    /// Runs the hooks in order from where the request is.
+    /// The state of a request whose hook has just been stopped.
+    func halfway(
+        _ entry: AuditEntry, _ identity: PluginIdentity, _ progress: HookProgress, started: UInt64, hasReadPoint: Bool
+    ) -> HeldRequest.Halfway {
+        let replay = plugins.replay
+        plugins.takeRecords(&entry.record.decisions)
+        return HeldRequest.Halfway(
+            entry: entry, identity: identity, progress: progress, requirements: plugins.takeRequirements(),
+            started: started, generation: generation,
+            hasReadPoint: hasReadPoint, replay: replay)
+    }
+
+    /// Runs the remaining hooks in order.
     func decide(
         _ method: Method, _ request: inout PluginRequest, _ identity: PluginIdentity,
         _ message: UnsafeRawBufferPointer, _ leases: LeaseAnswer?, _ progress: inout HookProgress
@@ -173,7 +213,7 @@ final class PolicyGate {
         return .allowed
     }
 
-    /// What a plugin changed must pass the core's checks like what a client sent.
+    /// Applies the core's checks to a message that plugins have changed.
     private func recheck(
         _ method: Method, _ request: PluginRequest, _ message: UnsafeRawBufferPointer,
         _ final: inout [UInt8]?

@@ -1,12 +1,26 @@
-// Series of plugins, and of their host (docs/plugin-api.md 10), as exposition text.
+// Writes the metrics of plugins and of their host (docs/plugin-api.md 10).
 
 import Metrics
 import Plugins
 
 /// Builds the plugins' part of a scrape.
 enum PolicyMetrics {
-    static func text(_ set: PluginSet, _ thread: PluginThreadStatistics) -> String {
+    /// - Parameter required: the activation of the cluster's plugins that this member needs.
+    static func text(
+        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, judgedAgain: UInt64
+    ) -> String {
         var out = Exposition()
+        if set.isEmpty && required == 0 { return "" }
+        out.single(
+            "moonraft_plugin_set", .gauge, "The set of plugins that this member has from the cluster; 0 for none.",
+            Double(set.shared?.set ?? 0))
+        out.single(
+            "moonraft_plugin_set_loaded", .gauge,
+            "1 if this member has loaded the plugins of the cluster; otherwise it refuses requests.",
+            (set.shared?.activation ?? 0) >= required ? 1 : 0)
+        out.single(
+            "moonraft_plugin_judged_again_total", .counter,
+            "Requests that were judged again because the cluster changed its plugins.", Double(judgedAgain))
         for family in set.metricFamilies() { append(family, to: &out) }
         for family in set.hostMetricFamilies() { append(family, to: &out) }
         out.single(
@@ -30,12 +44,14 @@ enum PolicyMetrics {
             }
         }
         feeds("lag_revisions", .gauge, "Revisions that a feed has not delivered yet.") { Double($0.behind) }
-        feeds("lag_seconds", .gauge, "How long a feed has not been up to date.") { $0.secondsBehind }
-        feeds("retries_total", .counter, "Batches of events that a plugin did not take.") { Double($0.retries) }
-        feeds("skipped_total", .counter, "Events left out of a feed because its hook failed on them.") {
+        feeds("lag_seconds", .gauge, "For how many seconds a feed has been behind.") { $0.secondsBehind }
+        feeds("retries_total", .counter, "Batches of events that a plugin rejected.") { Double($0.retries) }
+        feeds("skipped_total", .counter, "Events skipped because the plugin's hook failed on them.") {
             Double($0.skipped)
         }
-        feeds("gaps_total", .counter, "Times that a feed lost events to a compaction.") { Double($0.gaps) }
+        feeds("gaps_total", .counter, "Times that events were compacted before a plugin received them.") {
+            Double($0.gaps)
+        }
         return out.text
     }
 
@@ -53,7 +69,7 @@ enum PolicyMetrics {
                 out.sample(family.name, labels: labels, sample.value)
                 continue
             }
-            // The registry's buckets are cumulative; exposition adds up by itself.
+            // The registry's buckets are cumulative, but `Exposition` expects separate counts.
             var counts: [UInt64] = []
             var before: UInt64 = 0
             for count in sample.buckets {

@@ -1,15 +1,16 @@
-// Requests as plugins see them, and back.
+// Converts requests for plugins, and back.
 //
-// A transaction is flattened in the order of its bytes, each operation with the path to where it
-// stands. When a plugin changed operations, the same walk over the same bytes puts the changed
-// fields back, so nothing a plugin cannot see is lost.
+// A transaction becomes a flat list of operations in wire order, each with its path. If a plugin changes operations,
+// the original message is traversed again in the same order, and the changed fields are written back. So fields that
+// plugins cannot see are not lost.
 
 import KVCodec
 import Plugins
+import Wire
 
 /// Builds plugin requests from messages and messages from changed requests.
 enum RequestOps {
-    /// Makes `request` the one of this message. What was in it before lends its memory only.
+    /// Fills `request` from a message and reuses its memory.
     static func fill(
         _ request: inout PluginRequest, _ method: Method, _ kind: RPCKind, _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) {
@@ -37,30 +38,65 @@ enum RequestOps {
         case .leaseGrant: (request.ttl, request.lease) = try LeaseNumbers.decode(message)
         case .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive:
             request.lease = try LeaseNumbers.decode(message).0
-        // Of a login its user, and never the password.
-        case .memberAdd, .authenticate: request.name = try firstText(message, field: 1)
-        case .memberUpdate: request.name = try firstText(message, field: 2)
+        // Show the user of a login but never the password.
+        case .memberAdd: request.name = try texts(message, field: 1).joined(separator: ",")
+        case .authenticate, .userAdd, .userGet, .userDelete, .userChangePassword, .roleAdd, .roleGet,
+            .roleDelete:
+            request.name = try lastText(message, field: 1)
+        case .userGrantRole, .userRevokeRole:
+            request.name = try lastText(message, field: 1) + " " + lastText(message, field: 2)
+        case .roleGrantPermission, .roleRevokePermission: request.name = try permission(method, message)
+        case .memberUpdate: request.name = try texts(message, field: 2).joined(separator: ",")
         case .memberRemove, .memberPromote, .moveLeader:
             let id = try LeaseNumbers.decode(message).0
             request.name = String(UInt64(bitPattern: id), radix: 16)
+        // For plugins both are a status. The name tells them apart.
+        case .consoleFigures: request.name = "console figures"
+        case .consoleActivity: request.name = "console activity"
         default: break
         }
         return request
     }
 
-    /// The first value of a repeated string; empty when there is none.
-    private static func firstText(
-        _ message: UnsafeRawBufferPointer, field: UInt32
+    /// A role and the range that it gets or loses: `reader read a/ a0`. Decoded like in the service, because two decoders
+    /// could disagree about a strange message.
+    private static func permission(
+        _ method: Method, _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> String {
-        var reader = ProtoReader(message)
-        while let tag = try reader.next() {
-            if tag.field == field { return String(decoding: try reader.slice(tag), as: UTF8.self) }
-            try reader.skip(tag)
+        func text(_ words: String...) -> String { words.joined(separator: " ") }
+        if method == .roleRevokePermission {
+            return try text(lastText(message, field: 1), lastText(message, field: 2), lastText(message, field: 3))
         }
-        return ""
+        let request: Etcdserverpb_AuthRoleGrantPermissionRequest? = try? decodeMessage(message)
+        guard let request else { throw .truncated }
+        let key = String(decoding: request.perm.key, as: UTF8.self)
+        let end = String(decoding: request.perm.rangeEnd, as: UTF8.self)
+        return text(request.name, "\(request.perm.permType)", key, end)
     }
 
-    /// The message with the operations' fields as they are now.
+    /// The value of a field. If it is there several times, the last value counts, as in all of protobuf.
+    private static func lastText(
+        _ message: UnsafeRawBufferPointer, field: UInt32
+    ) throws(DecodeError) -> String {
+        try texts(message, field: field).last ?? ""
+    }
+
+    private static func texts(
+        _ message: UnsafeRawBufferPointer, field: UInt32
+    ) throws(DecodeError) -> [String] {
+        var found: [String] = []
+        var reader = ProtoReader(message)
+        while let tag = try reader.next() {
+            if tag.field == field {
+                found.append(String(decoding: try reader.slice(tag), as: UTF8.self))
+            } else {
+                try reader.skip(tag)
+            }
+        }
+        return found
+    }
+
+    /// Encodes the message with the current fields of the operations.
     static func message(
         _ method: Method, _ request: PluginRequest, original: [UInt8]
     ) throws(DecodeError) -> [UInt8] {
@@ -126,7 +162,7 @@ enum RequestOps {
         return op
     }
 
-    /// The watcher's key as the hub will use it: empty means the first key.
+    /// Uses the same key as the watch hub: an empty key means the first key.
     private static func op(_ watch: WatchCreateRequest) -> PluginOp {
         var op = PluginOp(
             kind: .watch, key: watch.key.isEmpty ? [0] : watch.key, rangeEnd: watch.rangeEnd)
@@ -179,7 +215,7 @@ enum RequestOps {
         ops.append(op)
     }
 
-    /// The operation of a RequestOp: the last member on the wire counts.
+    /// The operation in a RequestOp. If it contains several, the last one counts.
     private static func member(
         _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> (Method, UnsafeRawBufferPointer)? {
@@ -205,7 +241,7 @@ enum RequestOps {
         while let tag = try reader.next() {
             switch tag.field {
             case 1:
-                // Compares cannot be changed.
+                // Plugins cannot change compares.
                 _ = ops.popFirst()
                 writer.message(1, try reader.slice(tag))
             case 2, 3:

@@ -1,4 +1,4 @@
-// Tokens that Authenticate gave out: kept in memory, lost with a restart, as etcd's simple tokens.
+// Tokens issued by Authenticate. Like etcd's simple tokens, they are kept in memory and lost at a restart.
 
 import Node
 import Plugins
@@ -14,10 +14,10 @@ final class TokenTable: Sendable {
     private let entries = Mutex<[[UInt8]: Entry]>([:])
     /// etcd's `auth-token-ttl`, refreshed on use.
     private static let lifetimeNanoseconds: UInt64 = 300_000_000_000
-    /// Most tokens kept; at the bound the ones nearest their end go first.
+    /// The most tokens. When it is reached, those that expire soonest are dropped.
     private static let maxTokens = 65_536
 
-    /// A new token: sixteen letters, a dot, and the revision, in etcd's form.
+    /// Issues a token in etcd's format: 16 letters, a dot and the revision.
     func issue(_ identity: PluginIdentity, revision: Int64) -> String {
         let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8)
         var token: [UInt8] = []
@@ -32,7 +32,7 @@ final class TokenTable: Sendable {
         return String(decoding: token, as: UTF8.self)
     }
 
-    /// Whose token it is; its life is prolonged.
+    /// Returns the owner of a token and extends its lifetime.
     func find(_ token: [UInt8]) -> PluginIdentity? {
         let now = monotonicNanoseconds()
         return entries.withLock { entries in
@@ -49,7 +49,7 @@ final class TokenTable: Sendable {
         }
     }
 
-    /// Forgets everything; a reload may have changed who may do what.
+    /// Drops all tokens, because a reload may have changed permissions.
     func removeAll() { entries.withLock { $0.removeAll() } }
 
     private static func shrink(_ entries: inout [[UInt8]: Entry], now: UInt64) {

@@ -1,9 +1,9 @@
-// v3lockpb.Lock.Lock and v3electionpb.Election.Campaign: a place in a queue, and the wait until it is the
-// first (etcd client/v3/concurrency, mutex.go and election.go).
+// v3lockpb.Lock.Lock and v3electionpb.Election.Campaign: create a key in a queue and wait until it is the oldest (etcd
+// client/v3/concurrency, mutex.go and election.go).
 //
-// The place is the key NAME/LEASE, in hexadecimal, on the caller's lease; whoever holds the oldest key
-// below NAME/ has the lock. So these and the clients' own libraries stand in the same queue. A call
-// that ends early gives its place up; so does the end of the lease.
+// The key is NAME/LEASE, with the lease in hexadecimal, and belongs to the client's lease. The client with the oldest
+// key below NAME/ holds the lock. Client libraries use the same keys, so they share the queue with these calls. The key
+// is deleted if the call ends early or the lease ends.
 
 import KVCodec
 import MVCC
@@ -14,7 +14,7 @@ import StateMachine
 final class CandidacyCall: CallHandler, RangeFollower {
     enum Purpose { case lock, campaign }
 
-    /// The request, and the place that it asks for.
+    /// The request, and the key that it creates.
     private struct Candidate {
         var name: [UInt8] = []
         var lease: Int64 = 0
@@ -36,11 +36,11 @@ final class CandidacyCall: CallHandler, RangeFollower {
         }
     }
 
-    /// The key that stands for the candidate.
+    /// The candidate's key in the store.
     private struct Place {
-        /// When it was made: its create revision.
+        /// Its create revision.
         var revision: Int64
-        /// Whether this call made it. One that was there before may belong to somebody.
+        /// Whether this call created it. An existing key may belong to another call.
         var isNew: Bool
     }
 
@@ -48,23 +48,23 @@ final class CandidacyCall: CallHandler, RangeFollower {
     private let queues: QueueSupport
     private var path: RequestPath { queues.path }
     private var context: LoopContext { queues.context }
-    private let caller: Caller
-    private var call: ServerCall { caller.call }
+    private let client: Client
+    private var call: ServerCall { client.call }
     private var candidate: Candidate?
     private var place: Place?
     private var headerRevision: Int64 = 0
-    /// The key that this one waits for.
+    /// The key whose deletion this call waits for.
     private var predecessor: [UInt8]?
-    /// What stands before the place is being looked up: events until then are in what will be found.
+    /// Whether the predecessor is being read. The result will include all events until then, so they are ignored.
     private var isLooking = false
-    /// Whether a key that was there before is given up too (see ``leave()``).
+    /// Whether to delete a key that existed before the call, too (see ``leave()``).
     private var leavesFoundKey = false
     private var hasAnswered = false
 
     init(_ purpose: Purpose, _ queues: QueueSupport, _ call: ServerCall) {
         self.purpose = purpose
         self.queues = queues
-        caller = Caller(call, queues.path)
+        client = Client(call, queues.path)
     }
 
     // MARK: Taking a place
@@ -79,7 +79,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         }
         guard request.name.count <= QueueReads.maxNameBytes else { return call.finish(.nameTooLong) }
         candidate = request
-        path.withLease(request.lease, for: caller) { [self] result in
+        path.withLease(request.lease, for: client) { [self] result in
             switch result {
             case .success(let lease): takePlace(lease)
             case .failure(let status): call.finish(status)
@@ -93,7 +93,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         let txn = QueueTxn.enter(
             key: candidate.key, value: purpose == .campaign ? candidate.value : [], lease: lease,
             prefix: candidate.prefix)
-        path.carryOut(.txn, .txn, txn, for: caller) { [self] outcome in
+        path.carryOut(.txn, .txn, txn, for: client) { [self] outcome in
             switch outcome {
             case .refused(let status): call.finish(status)
             case .applied(let result): tookPlace(result)
@@ -105,7 +105,8 @@ final class CandidacyCall: CallHandler, RangeFollower {
         let (isNew, found, head) = QueueTxn.entered(result.body)
         headerRevision = result.revision
         guard let revision = isNew ? result.revision : found?.createRevision else {
-            return call.finish(RPCStatus(.internal, "moonraft: a place was neither taken nor found"))
+            return call.finish(
+                RPCStatus(.internal, "moonraft: the key of the lock or election was neither created nor found"))
         }
         place = Place(revision: revision, isNew: isNew)
         guard call.isOpen else { return leave() }
@@ -116,14 +117,14 @@ final class CandidacyCall: CallHandler, RangeFollower {
         stand(isFirst)
     }
 
-    /// The place was the caller's before: a campaign still says what it is to stand for. Who may not say so
-    /// does not stand any longer, as in etcd.
+    /// Updates the value of a key that existed before the campaign. As in etcd, the candidate leaves the queue if the
+    /// update is refused.
     private func proclaim(_ revision: Int64, _ isFirst: Bool) {
         guard let candidate else { return }
         let txn = QueueTxn.proclaim(
             key: candidate.key, madeAt: revision, value: candidate.value, lease: candidate.lease)
-        path.carryOut(.txn, .txn, txn, for: caller) { [self] outcome in
-            // A call that ended meanwhile leaves the key alone.
+        path.carryOut(.txn, .txn, txn, for: client) { [self] outcome in
+            // If the call has ended in the meantime, the key stays.
             guard call.isOpen else { return }
             switch outcome {
             case .refused(let status):
@@ -137,9 +138,9 @@ final class CandidacyCall: CallHandler, RangeFollower {
         }
     }
 
-    /// - Parameter isFirst: what the transaction said that took the place; it saw the newest state.
+    /// - Parameter isFirst: whether the key is the oldest, according to the transaction that created or found it.
     private func stand(_ isFirst: Bool) {
-        // It is in the store by now.
+        // The store has the value now, so free this copy.
         candidate?.value = []
         if isFirst { return answer(revision: headerRevision) }
         leavesFoundKey = true
@@ -148,9 +149,8 @@ final class CandidacyCall: CallHandler, RangeFollower {
 
     // MARK: Waiting
 
-    /// Looks who is before this place, and waits for the nearest. What is read here is applied and so
-    /// committed, and who is gone never comes back with an older revision: once nobody is found, nobody
-    /// will be.
+    /// Finds the next older key and waits for its deletion. The store holds only committed data, and a deleted key
+    /// cannot return with an older revision. So if there is no older key now, there will never be one.
     private func look() {
         guard !isLooking, let candidate, let place else { return }
         isLooking = true
@@ -169,22 +169,27 @@ final class CandidacyCall: CallHandler, RangeFollower {
     private func follow(_ key: [UInt8]) {
         predecessor = key
         if let status = queues.followers.add(self, key: key, rangeEnd: []) { return call.finish(status) }
-        // It may have gone before it was followed.
+        // It may have been deleted before this call followed it.
         lookIfPredecessorIsGone()
     }
 
     private func lookIfPredecessorIsGone() {
         guard call.isOpen, let predecessor, let place else { return }
         let created = queues.reads.creation(of: predecessor).createRevision
-        // One made anew stands behind this place.
+        // If the key was created again, it is now behind this place.
         if created.map({ $0 >= place.revision }) ?? true { look() }
     }
 
-    /// The name, the key waited for, and both once more in the index.
+    /// The name, and the predecessor's key with its copy in the index.
     var heldBytes: Int { 512 + (candidate?.name.count ?? 0) + 2 * (predecessor?.count ?? 0) }
 
     func changed(_ batch: EventBatch, _ event: EventRecord) {
         if event.isDelete { look() }
+    }
+
+    func rightsChanged() {
+        guard let candidate, let refusal = path.refusal(of: client, holding: candidate.key) else { return }
+        call.finish(refusal)
     }
 
     func eventsLost() {
@@ -196,8 +201,8 @@ final class CandidacyCall: CallHandler, RangeFollower {
         }
     }
 
-    /// Nobody is before this place, but is it still there? The lease may have ended meanwhile, and a member
-    /// that lags may not know that yet.
+    /// Checks that the candidate's own key still exists. Its lease may have ended, and a member that lags may not know
+    /// that yet, so this needs a linearizable read.
     private func confirm() {
         queues.followers.remove(self)
         Request(call, path).whenReadable(serializable: false) { [self] in
@@ -226,7 +231,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         }
         hasAnswered = true
         context.respond(call, revision: revision, term: context.term, body: body.bytes)
-        // Refused, for a client that reads nothing for example: it is not the caller's then.
+        // The reply was refused, for example because the client does not read. The client then does not hold the lock.
         if call.code != .ok { leave() }
     }
 
@@ -242,13 +247,13 @@ final class CandidacyCall: CallHandler, RangeFollower {
 
     func closed(_ call: ServerCall) {
         queues.followers.remove(self)
-        // Refused answers end with another status. One that is cut off with its connection counts as heard.
+        // A refused reply ends with another status. A reply that is lost with its connection counts as delivered.
         if !(hasAnswered && call.code == .ok) { leave() }
     }
 
-    /// Gives the place up, once; also when a call is found ended whose client takes nothing any more, so that
-    /// it is not yet closed. A key that was there before is left alone unless the caller waited with it, and
-    /// then deleting it is his request, which the plugins may refuse.
+    /// Deletes the candidate's key, once. This can happen before the call is closed, if its client no longer reads. A
+    /// key that existed before the call is kept unless the call waited with it. Its deletion is then a request of the
+    /// client, which plugins may refuse.
     private func leave() {
         guard let candidate, let place else { return }
         self.place = nil
@@ -256,22 +261,22 @@ final class CandidacyCall: CallHandler, RangeFollower {
         if place.isNew {
             path.giveUp(txn)
         } else if leavesFoundKey {
-            path.carryOut(.txn, .txn, txn, for: caller) { _ in }
+            path.carryOut(.txn, .txn, txn, for: client) { _ in }
         }
     }
 }
 
 extension RPCStatus {
-    // The texts of etcd's client/v3/concurrency; its server gives them no code.
+    // These texts come from etcd's client/v3/concurrency. etcd's server returns them without a code.
     static let mutexExpired = RPCStatus(.unknown, "mutex: session is expired")
     static let notLeader = RPCStatus(.unknown, "election: not leader")
     static let nameTooLong = RPCStatus(
         .invalidArgument, "moonraft: the name is longer than \(QueueReads.maxNameBytes) bytes")
     static let noElectionLeader = RPCStatus(.unknown, "election: no leader")
     static let missingLeaderKey = RPCStatus(.unknown, "\"leader\" field must be provided")
-    /// Made after the first: etcd's Campaign does not look.
+    /// Worded like `mutexExpired`. etcd's Campaign does not check this.
     static let electionExpired = RPCStatus(.unknown, "election: session is expired")
-    /// grpc-go's text.
+    /// The text of grpc-go.
     static let noRequest = RPCStatus(
         .internal,
         "cardinality violation: received no request message from non-client-streaming RPC")

@@ -1,4 +1,4 @@
-// v3lockpb.Lock.Unlock and v3electionpb.Election but for Campaign and Observe: what needs no wait.
+// v3lockpb.Lock.Unlock, and v3electionpb.Election without Campaign and Observe. These calls do not wait.
 
 import KVCodec
 import MVCC
@@ -14,7 +14,7 @@ final class ElectionService {
 
     init(_ queues: QueueSupport) { self.queues = queues }
 
-    /// What a leader shows for itself: {1 name, 2 key, 3 create revision, 4 lease}.
+    /// The LeaderKey message: {1 name, 2 key, 3 create revision, 4 lease}.
     private struct LeaderKey {
         var key: [UInt8] = []
         var revision: Int64 = 0
@@ -33,7 +33,7 @@ final class ElectionService {
         }
     }
 
-    /// The requests here: a leader, a key or a name in field 1, a value in field 2.
+    /// The fields of all requests here. Field 1 is a leader, a key or a name; field 2 is a value.
     private struct Fields {
         var first: UnsafeRawBufferPointer?
         var value: [UInt8] = []
@@ -58,7 +58,7 @@ final class ElectionService {
         }
         var delete = ByteWriter(capacity: 16 + key.count)
         delete.data(1, key)
-        path.carryOut(.deleteRange, .deleteRange, delete.bytes, for: Caller(request.call, path)) { [context] outcome in
+        path.carryOut(.deleteRange, .deleteRange, delete.bytes, for: Client(request.call, path)) { [context] outcome in
             switch outcome {
             case .refused(let status): request.refuse(status)
             case .applied(let result): request.reply(revision: result.revision, term: context.term)
@@ -69,25 +69,25 @@ final class ElectionService {
     func proclaim(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let fields = try Fields(message)
         guard let leader = try fields.first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
-        let caller = Caller(request.call, path)
-        path.withLease(leader.lease, for: caller) { [self] lease in
+        let client = Client(request.call, path)
+        path.withLease(leader.lease, for: client) { [self] lease in
             switch lease {
             case .failure(let status): request.refuse(status)
             case .success(let lease):
-                // A client that gave up while the lease was made proclaims nothing.
+                // The client may have given up while the lease was granted.
                 guard request.call.isOpen else { return request.refuse(.abandoned) }
                 let txn = QueueTxn.proclaim(
                     key: leader.key, madeAt: leader.revision, value: fields.value, lease: lease)
-                run(txn, request, caller) { $0 ? nil : .notLeader }
+                run(txn, request, client) { $0 ? nil : .notLeader }
             }
         }
     }
 
-    /// A leader that lost its place has nothing to resign from. That is no error.
+    /// If the leader has already lost its place, this changes nothing and is not an error.
     func resign(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         guard let leader = try Fields(message).first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
         let txn = QueueTxn.leave(key: leader.key, madeAt: leader.revision)
-        run(txn, request, Caller(request.call, path)) { _ in nil }
+        run(txn, request, Client(request.call, path)) { _ in nil }
     }
 
     func leader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -104,11 +104,14 @@ final class ElectionService {
                 switch outcome {
                 case .failure(let status): request.refuse(status)
                 case .success((let found?, let revision)):
+                    if let status = range.withUnsafeBytes({ request.refusal(.range, $0) }) {
+                        return request.refuse(status)
+                    }
                     var body = ByteWriter(capacity: 16 + found.record.count)
                     body.message(2, found.record)
                     request.reply(revision: revision, term: context.term, body: body.bytes)
                 case .success:
-                    // The audit record is of the read, which went well.
+                    // The audit record describes the read, which succeeded.
                     var request = request
                     request.trail?.completed(.ok, revision: 0, index: 0, term: 0)
                     request.trail = nil
@@ -118,11 +121,12 @@ final class ElectionService {
         }
     }
 
-    /// Carries a transaction out and answers with the header, or with what `problem` makes of its outcome.
+    /// Runs a transaction and replies with a header, or with the error that `problem` returns. `problem` gets whether
+    /// the compares succeeded.
     private func run(
-        _ txn: [UInt8], _ request: Request, _ caller: Caller, _ problem: @escaping (Bool) -> RPCStatus?
+        _ txn: [UInt8], _ request: Request, _ client: Client, _ problem: @escaping (Bool) -> RPCStatus?
     ) {
-        path.carryOut(.txn, .txn, txn, for: caller) { [context] outcome in
+        path.carryOut(.txn, .txn, txn, for: client) { [context] outcome in
             switch outcome {
             case .refused(let status): request.refuse(status)
             case .applied(let result):

@@ -1,9 +1,10 @@
-// v3electionpb.Election.Observe: who leads, what it proclaims, and who leads after it, in order (etcd
+// v3electionpb.Election.Observe: sends the current leader with its value, then every change, in order (etcd
 // client/v3/concurrency, election.go, observe).
 
 import KVCodec
 import MVCC
 import RPC
+import StateMachine
 
 /// One Observe call.
 final class ObserveCall: CallHandler, RangeFollower {
@@ -11,23 +12,25 @@ final class ObserveCall: CallHandler, RangeFollower {
     private var context: LoopContext { queues.context }
     private let call: ServerCall
     private var hasRequest = false
-    /// The election's keys, as a RangeRequest for the oldest; nil until the plugins have agreed, and once the
-    /// call is closed.
+    /// The user who observes; nil while authentication is off.
+    private var caller: Caller?
+    /// A RangeRequest for the oldest key of the election. Nil until the plugins have allowed it, and after the call has
+    /// closed.
     private var range: [UInt8]?
     private var heldKeyBytes = 0
-    /// What the audit plugins want to hear of the first read.
+    /// Completes the audit record of the first read.
     private var trail: AuditTrail?
     /// The leader's key; nil while there is none.
     private var leaderKey: [UInt8]?
-    /// Who leads is being looked up.
+    /// Whether the leader is being read from the store.
     private var isReading = false
-    /// The newest event that was passed over meanwhile.
+    /// The newest revision whose event was skipped during the read.
     private var missedRevision: Int64 = 0
-    /// Events up to here are in what was last read from the store.
+    /// The last read included all events up to this revision.
     private var readRevision: Int64 = 0
-    /// What the leader was last told to have said; 0 when the client has yet to hear of it.
+    /// The revision of the value that was last sent to the client; 0 if it must get the current one.
     private var sentRevision: Int64 = 0
-    /// The client did not read: once it does, it is told how things are then.
+    /// Whether a change was skipped because the client did not read. It gets the current state once it reads again.
     private var hasMissed = false
     private var isClosed = false
 
@@ -51,23 +54,36 @@ final class ObserveCall: CallHandler, RangeFollower {
             return call.finish(.undecodableMessage(error))
         }
         guard name.count <= QueueReads.maxNameBytes else { return call.finish(.nameTooLong) }
-        QueueRange.head(of: name + [UInt8(ascii: "/")]).withUnsafeBytes { range in
-            Request(call, queues.path).admit(.range, range) { [self] request, range in try admitted(request, range) }
+        let range = QueueRange.head(of: name + [UInt8(ascii: "/")])
+        queues.path.decide(call, .observe, message) { [self] decision, _ in
+            var request = Request(call, queues.path)
+            switch decision {
+            case .refused(let status, _): return call.finish(status)
+            case .allowed(let user, let hasReadPoint):
+                request.user = user
+                request.hasReadPoint = hasReadPoint
+            }
+            caller = request.caller
+            range.withUnsafeBytes { range in
+                request.admit(.range, range) { [self] request, range in try admitted(request, range) }
+            }
         }
     }
 
-    /// The caller may read the election's keys. May it watch them, too?
+    /// The plugins have allowed the read. The call also needs their permission to watch the election's keys.
     private func admitted(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let bounds = try RangeRequestView(message)
         let (range, key, end) = ([UInt8](message), [UInt8](bounds.key), [UInt8](bounds.rangeEnd))
         trail = request.trail
-        // The required record of an audit plugin may have taken longer than the call.
+        // The call may have ended while a required audit record was written.
         if isClosed { return completed(.abandoned) }
         var watch = ByteWriter(capacity: 16 + key.count + end.count)
         watch.data(1, key)
         watch.data(2, end)
         watch.bytes.withUnsafeBytes { watch in
-            Request(call, queues.path).admit(.watch, watch) { [self] watching, _ in
+            var watching = request
+            watching.trail = nil
+            watching.admit(.watch, watch) { [self] watching, _ in
                 // A refusal ends the call, and `closed` completes the trail.
                 Request(call, queues.path).whenReadable(serializable: request.hasReadPoint) { [self] in
                     follow(range, key, end)
@@ -79,6 +95,7 @@ final class ObserveCall: CallHandler, RangeFollower {
 
     private func follow(_ range: [UInt8], _ key: [UInt8], _ end: [UInt8]) {
         guard call.isOpen else { return }
+        if let status = queues.path.access.refusal(ofWatch: key, end, by: caller) { return call.finish(status) }
         self.range = range
         heldKeyBytes = range.count + 2 * (key.count + end.count)
         if let status = queues.followers.add(self, key: key, rangeEnd: end) { return call.finish(status) }
@@ -87,7 +104,7 @@ final class ObserveCall: CallHandler, RangeFollower {
 
     // MARK: Following
 
-    /// Tells the leader that the store knows, unless that was told before.
+    /// Reads the leader from the store and sends it, unless the client already has it.
     private func read() {
         guard !isReading, let range else { return }
         isReading = true
@@ -99,7 +116,7 @@ final class ObserveCall: CallHandler, RangeFollower {
             case .failure(let status): call.finish(status)
             case .success((let found, let revision)):
                 completed(.ok)
-                // Whoever leads now may have said so long ago, before the last one's last words.
+                // Compare the keys, too: the new leader may have set its value before the old leader's last change.
                 let isTold = found?.key == leaderKey && found?.modRevision == sentRevision
                 leaderKey = found?.key
                 readRevision = revision
@@ -111,7 +128,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         }
     }
 
-    /// The range, its bounds once more and in the index, and a leader's key.
+    /// The range, its bounds with their copies in the index, and the leader's key.
     var heldBytes: Int { 512 + 2 * heldKeyBytes }
 
     func changed(_ batch: EventBatch, _ event: EventRecord) {
@@ -124,10 +141,18 @@ final class ObserveCall: CallHandler, RangeFollower {
         if event.isDelete {
             if isLeaders == true { read() }
         } else if isLeaders != false {
-            // The leader proclaims, or there was none and this is the first.
+            // Either the leader has changed its value, or there was none and this is the first.
             leaderKey = batch.with(event.key) { [UInt8]($0) }
             let record = batch.with(event.record) { [UInt8]($0) }
             tell(record, modRevision: batch.revision, revision: batch.revision)
+        }
+    }
+
+    func rightsChanged() {
+        range?.withUnsafeBytes { bytes in
+            guard let range = try? RangeRequestView(bytes) else { return }
+            let refusal = queues.path.access.refusal(ofWatch: range.key.array, range.rangeEnd.array, by: caller)
+            if let refusal { call.finish(refusal) }
         }
     }
 
@@ -171,7 +196,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         completed(call.code == .ok ? .abandoned : call.status)
     }
 
-    /// Records what came of the first read, once.
+    /// Completes the audit record of the first read, once.
     private func completed(_ status: RPCStatus) {
         trail?.completed(status, revision: 0, index: 0, term: 0)
         trail = nil

@@ -1,7 +1,6 @@
-// Reads of queues. Finding the head of a queue, or who stands before a place, looks at every key below its
-// prefix, and one deletion or one gap in the events may make many calls look at once. So they take turns:
-// a round of the event loop looks at a bounded number of keys, and queues longer than the loop reads itself
-// are read on the range thread.
+// Reads of queues. To find the first key of a queue, or the key before a place, the store examines every key below the
+// prefix. One deletion or one gap in the events can make many calls do this at the same time. So they take turns: one
+// round of the event loop examines a limited number of keys, and the range thread reads long queues.
 
 import KVCodec
 import MVCC
@@ -16,19 +15,19 @@ final class QueueReads {
 
     private let context: LoopContext
     private let rangeThread: RangeThread
-    /// What waits for its turn: one job of a call at most, so the calls bound it.
+    /// Waiting jobs. Each call has at most one, so the number of calls limits them.
     private var jobs = CircularBuffer<() -> Void>()
     private var isScheduled = false
-    /// How many keys this round may still look at.
+    /// How many keys this round may still examine.
     private var keysLeft: Int64 = 0
-    /// Reads on the range thread. While there are ``maxLongReads`` the others wait, so that a loop's waiting
-    /// calls never fill that thread's queue.
+    /// Reads on the range thread. At ``maxLongReads`` the others wait, so that one loop's calls never fill that
+    /// thread's queue.
     private var longReads = 0
-    /// The longest name of a lock or election: whoever waits holds it several times over.
+    /// The longest name of a lock or election. It is limited because each waiting call holds several copies.
     static let maxNameBytes = 64 << 10
     private static let maxKeysPerRound: Int64 = 4_000
     private static let maxLongReads = 8
-    /// What looking up one key counts for.
+    /// The cost of one key lookup, counted in keys.
     private static let lookupCost: Int64 = 8
 
     init(_ context: LoopContext, _ rangeThread: RangeThread) {
@@ -36,17 +35,17 @@ final class QueueReads {
         self.rangeThread = rangeThread
     }
 
-    /// Runs a short job, such as looking up one key, when its turn comes. Never at once.
+    /// Runs a short job, such as a key lookup, when its turn comes. The job never runs before this call returns.
     func inTurn(_ job: @escaping () -> Void) {
         jobs.append(job)
         schedule()
     }
 
-    /// Reads the first key of a range when its turn comes. Never at once.
+    /// Reads the first key of a range when its turn comes. `then` is never called before this call returns.
     ///
     /// - Parameters:
     ///   - range: a RangeRequest message.
-    ///   - isWanted: asked when the turn comes; `then` hears a failure instead of what nobody wants any more.
+    ///   - isWanted: called when the turn comes. If it returns false, nothing is read and `then` gets an error.
     func first(_ range: [UInt8], while isWanted: @escaping () -> Bool, _ then: @escaping (Outcome) -> Void) {
         inTurn { [weak self] in
             guard isWanted() else { return then(.failure(.abandoned)) }
@@ -54,7 +53,7 @@ final class QueueReads {
         }
     }
 
-    /// The create revision of a key that is there, and the store's revision.
+    /// The create revision of a key, or nil if it does not exist, and the store's revision.
     func creation(of key: [UInt8]) -> (createRevision: Int64?, revision: Int64) {
         context.node.store.withSnapshot(reader: context.reader) { snapshot in
             (key.withUnsafeBytes { snapshot.metadata(of: $0)?.createRevision }, snapshot.revision)
@@ -104,7 +103,8 @@ final class QueueReads {
         rangeThread.read(range, context) { [self] result in
             longReads -= 1
             if case .failure(let status) = result, status == RPCStatus(ApplyError.compacted) {
-                // A snapshot was taken over between two pieces; the range names no revision.
+                // A snapshot from the leader replaced the store between two parts of the read. The range names no
+                // revision, so read it again.
                 inTurn { [weak self] in self?.read(range, then) }
             } else {
                 then(result.map { ($0.reply.withUnsafeBytes(QueueRange.firstRecord), $0.revision) })

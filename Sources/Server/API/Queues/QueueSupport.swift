@@ -1,6 +1,6 @@
-// What the calls that stand in queues share.
+// State that Lock and Election calls share.
 
-/// The queues of one event loop: whoever waits in them, and their reads. Confined to that loop.
+/// The waiting Lock and Election calls of one event loop, and their reads. Confined to that loop.
 final class QueueSupport {
     let path: RequestPath
     let reads: QueueReads

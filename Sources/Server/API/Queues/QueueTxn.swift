@@ -1,9 +1,9 @@
-// The messages that locks and elections are made of: three transactions, and the reads of a queue.
+// The messages for locks and elections: three transactions, and the reads of a queue.
 
 import KVCodec
 import MVCC
 
-/// A kv that heads a queue, or is looked for there.
+/// A key in a queue, with its value.
 struct QueuedKey: Equatable {
     var key: [UInt8]
     var createRevision: Int64
@@ -25,7 +25,7 @@ struct QueuedKey: Equatable {
 
 /// The reads of a queue, as RangeRequest messages.
 enum QueueRange {
-    /// The oldest key below a prefix: who heads the queue.
+    /// Reads the oldest key below a prefix. It is the first in the queue.
     static func head(of prefix: [UInt8]) -> [UInt8] {
         var range = ByteWriter(capacity: 32 + 2 * prefix.count)
         head(of: prefix, into: &range)
@@ -36,7 +36,7 @@ enum QueueRange {
         bounds(prefix, SortOrder.ascend, into: &range)
     }
 
-    /// The newest of the keys below a prefix that were made before a revision: the one to wait for.
+    /// Reads the newest key below a prefix that was created before a revision. This is the key to wait for.
     static func newest(of prefix: [UInt8], before revision: Int64) -> [UInt8] {
         var range = ByteWriter(capacity: 48 + 2 * prefix.count)
         bounds(prefix, SortOrder.descend, into: &range)
@@ -52,10 +52,10 @@ enum QueueRange {
         range.int64(6, Int64(SortTarget.create))
     }
 
-    /// Where the keys with a prefix end. All prefixes here end with "/", so there is such a place.
+    /// The end of the range of keys with a prefix. The prefix must end with "/".
     static func end(of prefix: [UInt8]) -> [UInt8] { prefix.dropLast() + [UInt8(ascii: "/") + 1] }
 
-    /// The first KeyValue of a range's reply, its field 2.
+    /// The first KeyValue (field 2) of a RangeResponse.
     static func firstRecord(_ reply: UnsafeRawBufferPointer) -> QueuedKey? {
         var reader = ProtoReader(reply)
         while let tag = try? reader.next() {
@@ -68,8 +68,8 @@ enum QueueRange {
 
 /// The transactions, as TxnRequest messages.
 enum QueueTxn {
-    /// Puts the key unless it is there; either way the reply tells who heads the queue, and of a key that
-    /// was there what it is. A plugin sees both reads, as it does from a client's own library.
+    /// Creates the key unless it exists. The reply contains the first key of the queue and, if the key existed, the key
+    /// itself. Plugins see both reads, as they do when a client library sends them.
     static func enter(key: [UInt8], value: [UInt8], lease: Int64, prefix: [UInt8]) -> [UInt8] {
         var txn = ByteWriter(capacity: 128 + 4 * key.count + value.count)
         compareCreation(of: key, with: 0, into: &txn)
@@ -80,15 +80,15 @@ enum QueueTxn {
         return txn.bytes
     }
 
-    /// What the reply to ``enter(key:value:lease:prefix:)`` says.
+    /// Decodes the reply to ``enter(key:value:lease:prefix:)``.
     ///
-    /// - Returns: the key where it was there before, and who heads the queue.
+    /// - Returns: whether the key is new; the key, if it existed before; and the first key of the queue.
     static func entered(_ body: [UInt8]) -> (isNew: Bool, found: QueuedKey?, head: QueuedKey?) {
         let (succeeded, ranges) = reply(body)
         return (succeeded, succeeded ? nil : ranges.first ?? nil, ranges.count == 2 ? ranges[1] : nil)
     }
 
-    /// Puts the key if it is the one made at that revision.
+    /// Sets the value of the key if its create revision is still `revision`.
     static func proclaim(key: [UInt8], madeAt revision: Int64, value: [UInt8], lease: Int64) -> [UInt8] {
         var txn = ByteWriter(capacity: 64 + 2 * key.count + value.count)
         compareCreation(of: key, with: revision, into: &txn)
@@ -96,7 +96,7 @@ enum QueueTxn {
         return txn.bytes
     }
 
-    /// Deletes the key if it is the one made at that revision.
+    /// Deletes the key if its create revision is still `revision`.
     static func leave(key: [UInt8], madeAt revision: Int64) -> [UInt8] {
         var txn = ByteWriter(capacity: 64 + 2 * key.count)
         compareCreation(of: key, with: revision, into: &txn)
@@ -104,7 +104,7 @@ enum QueueTxn {
         return txn.bytes
     }
 
-    /// Whether the compares of a transaction held, by its reply.
+    /// Whether the compares of a transaction succeeded, according to its reply.
     static func succeeded(_ body: [UInt8]) -> Bool { reply(body).succeeded }
 
     private static func put(key: [UInt8], value: [UInt8], lease: Int64, into txn: inout ByteWriter) {
@@ -117,7 +117,7 @@ enum QueueTxn {
         }
     }
 
-    /// CREATE = 1; a revision of 0 is left out and means 0.
+    /// Compares the create revision (target CREATE = 1). Revision 0 is the default value and need not be encoded.
     private static func compareCreation(
         of key: [UInt8], with revision: Int64, into txn: inout ByteWriter
     ) {
@@ -128,7 +128,7 @@ enum QueueTxn {
         }
     }
 
-    /// TxnResponse: {2 succeeded, 3 responses}; for each response the first key that it read.
+    /// Decodes a TxnResponse: {2 succeeded, 3 responses}. Returns the first key that each response contains.
     private static func reply(_ body: [UInt8]) -> (succeeded: Bool, ranges: [QueuedKey?]) {
         body.withUnsafeBytes { bytes in
             var succeeded = false

@@ -1,8 +1,8 @@
-// Calls of one event loop that wait for keys to change: for the one before them in a queue, or for the
-// keys under an election's name.
+// Calls of one event loop that wait for keys to change: for the key before them in a queue, or for the keys of an
+// election.
 //
-// Watchers of clients have the hub; these differ in that they are told of events and read the rest from
-// the store themselves, so nothing is encoded for them and none can fall behind.
+// They differ from the watchers in the hub. They are only notified of events and read the rest from the store
+// themselves. So nothing is encoded for them, and none can fall behind.
 
 import Events
 import KVCodec
@@ -10,14 +10,16 @@ import MVCC
 import NIOCore
 import RPC
 
-/// Who waits for keys to change.
+/// Waits for keys to change.
 protocol RangeFollower: AnyObject {
-    /// What it holds in memory while it waits, its names above all.
+    /// The bytes that it holds while it waits, mostly names.
     var heldBytes: Int { get }
-    /// One event on a key that is followed. Nothing is kept: what the follower wants later it copies.
+    /// Called for each event on a followed key. The follower must copy what it needs later.
     func changed(_ batch: EventBatch, _ event: EventRecord)
-    /// Events were lost; the store holds what came of them.
+    /// Called after events were lost. The store has the current state.
     func eventsLost()
+    /// Users or roles have changed.
+    func rightsChanged()
 }
 
 /// The followers of one event loop. Confined to that loop.
@@ -27,10 +29,10 @@ final class RangeFollowers {
     private var places: [ObjectIdentifier: Place] = [:]
     private var subscriber: EventSubscriber?
     private var heldBytes = 0
-    /// What all followers of a loop may hold; more are refused.
+    /// The most bytes that all followers of a loop may hold. Further followers are refused.
     private static let maxHeldBytes = 256 << 20
 
-    /// A follower and where it stands in the index.
+    /// A follower and its entry in the index.
     private final class Place {
         let follower: any RangeFollower
         let heldBytes: Int
@@ -44,7 +46,7 @@ final class RangeFollowers {
 
     init(_ context: LoopContext) { self.context = context }
 
-    /// Joins the bus. Queueing begins with the first follower.
+    /// Subscribes to the event bus. Events are queued only while there are followers.
     func subscribe() {
         let loop = context.loop
         let wake = LoopReturn { [weak self] (_: Void) in self?.drain() }
@@ -56,10 +58,10 @@ final class RangeFollowers {
         context.node.bus.add(subscriber)
     }
 
-    /// From now on the follower is told of changes; one that follows already follows this range instead.
-    /// What was there before is read by the caller after this call, so that nothing lies between.
+    /// Notifies the follower of changes in this range from now on. This replaces the range that it followed before. The
+    /// caller must read the current state after this call, so that it misses no change.
     ///
-    /// - Returns: why it cannot follow; nil when it does.
+    /// - Returns: an error if the follower was refused, otherwise nil.
     func add(_ follower: any RangeFollower, key: [UInt8], rangeEnd: [UInt8]) -> RPCStatus? {
         remove(follower)
         let place = Place(follower)
@@ -72,6 +74,8 @@ final class RangeFollowers {
             rangeEnd.withUnsafeBytes { index.add(key: key, rangeEnd: $0, place) }
         }
         places[ObjectIdentifier(follower)] = place
+        // Users may have changed before the subscription started.
+        follower.rightsChanged()
         return nil
     }
 
@@ -87,8 +91,11 @@ final class RangeFollowers {
         guard !places.isEmpty, let subscriber else { return }
         let delivery = subscriber.take()
         for fact in delivery.events {
-            guard case .revision(let batch) = fact else { continue }
-            for event in batch.events { tell(batch, event) }
+            switch fact {
+            case .revision(let batch): for event in batch.events { tell(batch, event) }
+            case .auth: for place in Array(places.values) where place.token != nil { place.follower.rightsChanged() }
+            default: break
+            }
         }
         if delivery.gap != nil {
             for place in Array(places.values) where place.token != nil { place.follower.eventsLost() }
@@ -96,7 +103,7 @@ final class RangeFollowers {
     }
 
     private func tell(_ batch: EventBatch, _ event: EventRecord) {
-        // Followers come and go while they are told: go over a copy.
+        // A notification may add or remove followers, so iterate over a copy.
         var told: [Place] = []
         batch.with(event.key) { key in
             index.forEachGroup(matching: key) { told += $0.watchers }

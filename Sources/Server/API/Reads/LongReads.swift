@@ -1,27 +1,27 @@
-// Long ranges wait here for the range thread, and large ones for a client that has much to read already. None is
-// refused for coming together with many others.
+// Queues long ranges for the range thread, and large ranges until their client has read earlier replies. So no range is
+// refused only because many arrive at once.
 
 import NIOCore
 import RPC
 import Replica
 
-/// The ranges of one event loop's clients that are read on the range thread. Confined to that loop.
+/// The ranges of one event loop that are read on the range thread. Confined to that loop.
 ///
-/// Each connection has a line of its own, and the lines take turns: a client that asks for 2,000 listings at once
-/// delays another client's listing by one of them, not by all. A line rests while its client has many replies to read,
-/// so for a slow reader requests are kept here, which are small, and not replies.
+/// Each connection has its own queue, and the queues take turns. If a client requests 2,000 listings at once, another
+/// client's listing waits for one of them, not for all. A queue pauses while its client has many replies to read. So
+/// for a slow client, the loop holds small requests instead of large replies.
 final class LongReads {
     private let context: LoopContext
     private let rangeThread: RangeThread
     private var lines: [ObjectIdentifier: ReadLine] = [:]
-    /// The lines whose next read may start. A line that rests is not among them.
+    /// The queues whose next read may start. Paused queues are not included.
     private var ready = CircularBuffer<ReadLine>()
     private var underWay = 0
     private var heldBytes = 0
 
-    /// One is read while the answer of the other is on its way back.
+    /// Two, so that the thread can read one range while the answer of the other is returned.
     private static let maxUnderWay = 2
-    /// Memory that the waiting reads of the loop may take; one more is refused.
+    /// The most bytes that the loop's waiting reads may hold. Further reads are refused.
     private static let maxHeldBytes = 64 << 20
 
     init(_ context: LoopContext, _ rangeThread: RangeThread) {
@@ -29,7 +29,7 @@ final class LongReads {
         self.rangeThread = rangeThread
     }
 
-    /// Answers the request with a range when its turn comes.
+    /// Queues a range. The request is answered when its turn comes.
     func add(_ message: [UInt8], _ request: Request) {
         guard let connection = request.call.connectionID else { return request.refuse(.abandoned) }
         let line = lines[connection] ?? ReadLine(connection)
@@ -72,7 +72,9 @@ final class LongReads {
                 about.steps.read = UInt64(max(0, (context.loop.now - begun).nanoseconds))
                 return about
             }
+            let refusal = read.message.withUnsafeBytes { read.request.refusal(.range, $0) }
             switch outcome {
+            case .success where refusal != nil: read.request.refuse(refusal ?? .permissionDenied, about: about())
             case .success(let result):
                 read.request.reply(
                     result.reply, hadRoom: true, about: about(keys: result.keys, replyBytes: result.reply.count))
@@ -82,7 +84,7 @@ final class LongReads {
         }
     }
 
-    /// A call has ended before its turn.
+    /// Called when a call ends before its turn.
     fileprivate func abandoned(_ read: WaitingRead) {
         heldBytes -= read.heldBytes
         read.line.abandonedOne()
@@ -90,7 +92,7 @@ final class LongReads {
         read.request.refuse(.abandoned, about: read.message.withUnsafeBytes { SlowRequest(range: $0) })
     }
 
-    /// An empty line may still stand among the ready ones; its connection's next read begins a new one.
+    /// Forgets an empty queue. It may still be in `ready`. The next read of its connection creates a new queue.
     private func forgetIfEmpty(_ line: ReadLine) {
         if line.first == nil && lines[line.connection] === line { lines[line.connection] = nil }
     }
@@ -100,12 +102,12 @@ final class LongReads {
 private final class ReadLine {
     let connection: ObjectIdentifier
     var reads = CircularBuffer<WaitingRead>()
-    /// Reads still in the line whose calls have ended.
+    /// Reads in this queue whose calls have ended.
     private var abandoned = 0
 
     init(_ connection: ObjectIdentifier) { self.connection = connection }
 
-    /// The first read that is still wanted.
+    /// The first read whose call is still open.
     var first: WaitingRead? {
         while let first = reads.first {
             if !first.isAbandoned { return first }
@@ -115,7 +117,7 @@ private final class ReadLine {
         return nil
     }
 
-    /// Abandoned reads are taken out together, once they are the majority.
+    /// Counts an abandoned read. Abandoned reads are removed together once they are the majority.
     func abandonedOne() {
         abandoned += 1
         guard abandoned > reads.count / 2 else { return }
@@ -124,7 +126,7 @@ private final class ReadLine {
     }
 }
 
-/// One range that waits, and hears when its call ends before its turn.
+/// A range that waits. It is notified if its call ends before its turn.
 private final class WaitingRead: CallHandler {
     let message: [UInt8]
     let request: Request
@@ -141,7 +143,7 @@ private final class WaitingRead: CallHandler {
 
     var call: ServerCall { request.call }
 
-    /// The request, and about as much as its call takes.
+    /// The request, and the approximate size of its call.
     var heldBytes: Int { message.count + 1024 }
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}

@@ -1,24 +1,24 @@
-// Ranges too long for an event loop are read on a thread of their own, one after another.
+// A thread that reads the ranges that are too long for an event loop, one after another.
 
 import KVCodec
 import MVCC
 import Node
 import RPC
 
-/// Reads long ranges aside, so that a listing of everything does not stop other clients.
+/// Reads long ranges on its own thread, so that they do not block other clients.
 package final class RangeThread: Sendable {
     private enum Job: Sendable {
         case range(Work)
         case stop
     }
 
-    /// One range and the way back to its loop.
+    /// One range, and the callback for its result.
     private final class Work: @unchecked Sendable {
         // Unchecked: written by the loop before it is queued, then by the thread, then read by
         // the loop; the queues order these.
         let message: [UInt8]
         let context: LoopContext
-        /// Takes the outcome, on the loop.
+        /// Called with the result, on the event loop.
         let done: (Work) -> Void
         var reply: [UInt8] = []
         var revision: Int64 = 0
@@ -40,7 +40,8 @@ package final class RangeThread: Sendable {
     package init(node: Node, fatal: @escaping FatalHandler) {
         self.node = node
         self.fatal = fatal
-        // The loops bound it: each has a few reads here (LongReads, QueueReads) and keeps the others.
+        // The event loops limit the number of jobs. Each has only a few reads here and queues the others (LongReads,
+        // QueueReads).
         jobs = Mailbox(capacity: Int(Int32.max))
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
@@ -52,7 +53,7 @@ package final class RangeThread: Sendable {
 
     package func stop() { jobs.post(.stop) }
 
-    /// Reads a range. Called on the loop of `context`, and so is `then`.
+    /// Reads a range. Must be called on the loop of `context`, which also runs `then`.
     func read(
         _ message: [UInt8], _ context: LoopContext,
         _ then: @escaping (Result<(reply: [UInt8], revision: Int64, keys: Int64), RPCStatus>) -> Void

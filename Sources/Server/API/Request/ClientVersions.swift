@@ -1,9 +1,9 @@
-// Which versions of the client library call.
+// Counts requests by version of the client library.
 
 import KVCodec
 
-/// Requests by client version, for one loop. Versions come from the peer, so their number is
-/// bounded; further ones count as `other`.
+/// Request counts by client version, for one event loop. Clients choose the version text, so the number of rows is
+/// limited. Further versions count as `other`.
 struct ClientVersions: Sendable {
     private(set) var rows: [(version: [UInt8], unary: UInt64, stream: UInt64)] = []
     private static let maxVersions = 16

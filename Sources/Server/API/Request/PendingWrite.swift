@@ -1,5 +1,5 @@
-// Requests that wait for the replica. They travel to it and come back to their loop, and are used on that loop only; this is
-// all that their Sendable mark allows.
+// Requests that wait for the replica. Unchecked `Sendable`: they travel to the replica and back, but only their own
+// event loop uses them.
 
 import KVCodec
 import MVCC
@@ -12,10 +12,10 @@ import StateMachine
 final class PendingWrite: ReplyWaiter, @unchecked Sendable {
     private let request: Request
     let loopIndex: Int
-    /// Length of the proposed command. ``LoopContext/waitingWriteBytes`` contains it until the outcome is known.
-    private let entryBytes: Int
+    /// The proposed command. ``LoopContext/waitingWriteBytes`` includes its length until the result is known.
+    private let entry: [UInt8]
     private let showsRevision: Bool
-    /// What few writes have; nil for all others.
+    /// Fields that few writes need; nil for the others.
     private var notes: Notes?
 
     private final class Notes {
@@ -28,10 +28,10 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
         }
     }
 
-    init(_ request: Request, entryBytes: Int, showsRevision: Bool, asker: String?) {
+    init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, asker: String?) {
         if let asker { notes = Notes(asker: asker, late: nil) }
         self.request = request
-        self.entryBytes = entryBytes
+        self.entry = entry
         self.showsRevision = showsRevision
         loopIndex = request.context.loop.index
     }
@@ -45,31 +45,43 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
     }
 
     func replicaAnswered(_ answer: ReplicaAnswer) {
-        request.context.waitingWriteBytes -= entryBytes
+        request.context.waitingWriteBytes -= entry.count
         switch answer {
         case .applied(let result, let index, let term):
             let position = Request.LogPosition(revision: result.revision, index: index, term: term)
-            if let error = result.error {
-                request.refuse(RPCStatus(error), at: position, about: description())
+            let denial = result.unmet.isEmpty ? nil : request.trail?.failed(result.unmet, request.call)
+            if result.error == .pluginsChanged {
+                // This command had no effect.
+                Command.body(of: entry).withUnsafeBytes { request.judgeAgain($0, at: position) }
+            } else if let error = result.error {
+                if error == .permissionDenied { request.reportRefusal() }
+                request.refuse(denial ?? RPCStatus(error), at: position, about: description())
             } else {
                 request.reply(
                     revision: showsRevision ? result.revision : 0, term: term, body: result.body, at: position,
                     about: description(result.events))
             }
-        case .refused(let error): request.refuse(RPCStatus(error), about: description())
+        case .refused(let error):
+            request.refuse(request.trail?.status(of: error) ?? RPCStatus(error), about: description())
         default: preconditionFailure("a command was answered with \(answer)")
         }
     }
 }
 
-/// A request that waits until a linearizable read may be served.
+/// A request that waits until a linearizable read is allowed.
 final class PendingRead: ReplyWaiter, @unchecked Sendable {
     private let request: Request
     let loopIndex: Int
     private let about: () -> SlowRequest
     private let body: () throws -> Void
+    /// The request, if the plugins must judge it again after they have changed.
+    private let message: [UInt8]?
 
-    init(_ request: Request, _ about: @escaping () -> SlowRequest, _ body: @escaping () throws -> Void) {
+    init(
+        _ request: Request, _ about: @escaping () -> SlowRequest, again message: [UInt8]?,
+        _ body: @escaping () throws -> Void
+    ) {
+        self.message = message
         self.request = request
         self.about = about
         self.body = body
@@ -82,7 +94,10 @@ final class PendingRead: ReplyWaiter, @unchecked Sendable {
 
     func replicaAnswered(_ answer: ReplicaAnswer) {
         switch answer {
-        case .readReady: run()
+        case .readReady:
+            // A member that was behind has just learned of other plugins.
+            guard let message, request.isJudgedByOldPlugins else { return run() }
+            message.withUnsafeBytes { request.judgeAgain($0) }
         case .refused(let error): request.refuse(RPCStatus(error), about: about())
         default: preconditionFailure("a read was answered with \(answer)")
         }

@@ -1,5 +1,5 @@
-// What the calls of operators share: generated messages, questions to the replica, and work on the backend's thread. They
-// are rare, so nothing here is made for speed.
+// Helpers for administrative calls: generated messages, queries to the replica, and work on the backend's thread. These
+// calls are rare, so the code is simple rather than fast.
 
 import KVCodec
 import NIOCore
@@ -22,12 +22,12 @@ extension LoopContext {
 }
 
 extension Request {
-    /// Who asks, for the log.
-    var asker: String { "\(call.peer)" }
+    /// The client's address, for the log.
+    var asker: String { user.map { "\(call.peer) as \($0.name)" } ?? "\(call.peer)" }
 
-    /// Asks the replica. `body` gets the answer on this loop. A refusal ends the request.
+    /// Sends a query to the replica. `body` gets the answer on this loop. An error ends the request.
     ///
-    /// - Parameter refused: hears why before the request ends.
+    /// - Parameter refused: called with the error before the request ends.
     func ask(
         asker: String? = nil, _ question: (PendingQuery) -> Bool, refused: @escaping (RPCStatus) -> Void = { _ in },
         _ body: @escaping (ReplicaAnswer) throws -> Void
@@ -53,7 +53,7 @@ extension Request {
         if !question(query) { refuse(RPCStatus.tooManyRequests) }
     }
 
-    /// Does slow work on the backend's thread. `reply` makes the answer of its outcome on this loop.
+    /// Runs slow work on the backend's thread. `reply` then encodes the result on this loop.
     func onBackend<Value: Sendable>(
         _ work: @escaping @Sendable (Backend) throws -> Value, reply: @escaping (Value) -> [UInt8]
     ) {

@@ -1,4 +1,4 @@
-// The one way of a request, from its message to its one ending.
+// The path of a request, from its message to its answer.
 
 import KVCodec
 import Node
@@ -9,41 +9,89 @@ import StateMachine
 
 /// A client's request.
 ///
-/// A service decodes the message, asks the node and encodes the answer. It ends the request once, with ``reply`` or
-/// ``refuse``, or by throwing. The ending answers the call, completes the audit record and reports a slow request. How long
-/// the call took is counted by the call itself.
+/// A service decodes the message, queries the node and encodes the answer. It ends the request exactly once: with
+/// ``reply``, with ``refuse``, or by throwing. This answers the call, completes the audit record and reports a slow
+/// request. The call itself measures its duration.
 struct Request {
     let call: ServerCall
     unowned(unsafe) let path: RequestPath
-    /// What the audit plugins want to hear of the outcome. Nil where none does.
+    /// Completes the audit record. Nil if no audit plugin wants the result.
     var trail: AuditTrail?
-    /// Whether the plugins have waited for a read index. A linearizable read may then be served at once.
-    private(set) var hasReadPoint = false
+    /// Whether the request has already waited for a read index. If so, a linearizable read needs no further wait.
+    var hasReadPoint = false
+    /// The user who makes the request. Nil while authentication is off.
+    var user: SignedInUser?
+    /// The activation of the cluster's plugins that judge the request. A later one means that it must be judged again.
+    let activation: UInt64
+    /// The client's message, if plugins may have changed it.
+    var original: [UInt8]?
 
     init(_ call: ServerCall, _ path: RequestPath) {
         self.call = call
         self.path = path
+        path.gate?.refreshIfReloaded()
+        activation = path.gate?.activation ?? 0
     }
 
     var context: LoopContext { path.context }
 
+    /// Whether other plugins are in force by now than those that have judged the request.
+    var isJudgedByOldPlugins: Bool {
+        path.gate.map { $0.engine.required.load(ordering: .acquiring) > activation } ?? false
+    }
+
+    /// Starts again from the client's message, because the cluster has activated other plugins. The request has had no
+    /// effect.
+    ///
+    /// - Parameter message: the request as it was carried out.
+    func judgeAgain(_ message: UnsafeRawBufferPointer, at position: LogPosition = LogPosition()) {
+        let status = RPCStatus(ApplyError.pluginsChanged)
+        guard call.isOpen else { return refuse(status, at: position) }
+        trail?.completed(status, revision: position.revision, index: position.index, term: position.term)
+        // The warnings of the old plugins do not count any more.
+        call.dropTrailers()
+        path.gate?.engine.judgedAgain.add(1, ordering: .relaxed)
+        if let original {
+            original.withUnsafeBytes { path.serveAgain(call, $0) }
+        } else {
+            path.serveAgain(call, message)
+        }
+    }
+
+    /// The user, for log entries.
+    var caller: Caller? { user?.caller }
+
     // MARK: Plugins
 
-    /// Asks the plugins that are bound to the method. `body` goes on with the message that they made of it: at once, unless
-    /// one of them needs to read the store, or an audit record must be written first. A refusal ends the request.
+    /// Runs the plugins that are bound to the method, then calls `body` with the message, which they may have changed.
+    /// `body` runs at once unless a plugin reads the store or an audit record must be written first. A rejection ends
+    /// the request.
     ///
-    /// - Parameter hooks: those that may run, where the caller knows.
+    /// - Parameter hooks: the hooks that may run, if the caller knows them.
     func admit(
         _ method: Method, _ message: UnsafeRawBufferPointer, hooks: HookSet = .everything,
         _ body: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
     ) {
+        if let user, method != Method(call) {
+            // The service makes this request for the client, who needs the right to it.
+            do { try user.check(method, message) } catch { return refuse(RPCStatus(error)) }
+        }
         guard let gate = path.gate, gate.selects(method) else { return run(message, body) }
-        let verdict = gate.judge(call, method, message, hooks: hooks)
+        let verdict = gate.judge(
+            call, method, message, hooks: hooks, from: user.map { .known(gate.identity(of: $0, call)) })
         if case .pass(let trail) = verdict { return with(trail, hasReadPoint: false).run(message, body) }
+        var original: [UInt8]?
+        if case .refused = verdict {} else { original = message.array }
         gate.settle(verdict, call, message) { [self] admission in
             switch admission {
             case .admitted(let message, let trail, let hasReadPoint):
-                with(trail, hasReadPoint: hasReadPoint).run(message, body)
+                var request = with(trail, hasReadPoint: hasReadPoint)
+                request.original = original
+                request.run(message) { request, message in
+                    // A plugin may have changed the keys, and taken its time.
+                    if let status = request.refusal(method, message) { throw status }
+                    try body(request, message)
+                }
             case .refused(let status, let trail): with(trail, hasReadPoint: false).refuse(status)
             }
         }
@@ -52,9 +100,26 @@ struct Request {
     private func with(_ trail: AuditTrail?, hasReadPoint: Bool) -> Request {
         var request = self
         request.trail = trail
-        request.hasReadPoint = hasReadPoint
+        request.hasReadPoint = hasReadPoint || self.hasReadPoint
         return request
     }
+
+    /// Checks the user again after a wait: its rights may have changed since the request arrived.
+    ///
+    /// - Returns: why the request must not be served; nil if it may.
+    func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        guard let user, path.access.isOn else { return nil }
+        guard let now = path.access.user(user.caller) else { return .invalidToken }
+        return now.refusal(method, message)
+    }
+
+    /// Reports that the state machine refused the user: because of a lease, or because its rights have just changed.
+    func reportRefusal() {
+        guard let user, let method = Method(call) else { return }
+        path.report(call, method, user.name, rule: Self.leaseRule)
+    }
+
+    static let leaseRule = "the lease has keys to which the user has no right, or its rights have just changed"
 
     private func run(
         _ message: UnsafeRawBufferPointer, _ body: (Request, UnsafeRawBufferPointer) throws -> Void
@@ -64,42 +129,51 @@ struct Request {
 
     // MARK: Reads and writes
 
-    /// Runs `body` once a linearizable read may be served; at once where that needs no round to the leader.
+    /// Runs `body` as soon as a linearizable read is allowed. That is at once if the leader need not be asked.
     ///
-    /// - Parameter about: describes the request if it is refused after a long wait.
+    /// - Parameters:
+    ///   - about: describes the request if it fails after a long wait.
+    ///   - message: the request, if plugins must judge it again when others are in force after the wait.
     func whenReadable(
-        serializable: Bool, about: @escaping () -> SlowRequest = { SlowRequest() }, _ body: @escaping () throws -> Void
+        serializable: Bool, about: @escaping () -> SlowRequest = { SlowRequest() }, again message: [UInt8]? = nil,
+        _ body: @escaping () throws -> Void
     ) {
-        let read = PendingRead(self, about, body)
+        let read = PendingRead(self, about, again: message, body)
         if context.isReadable(serializable: serializable || hasReadPoint) { return read.run() }
         if !context.node.confirmRead(read, context.turns) { refuse(.tooManyRequests, about: about()) }
     }
 
-    /// Has a command applied and answers with its outcome.
+    /// Proposes a command and replies with its result.
     ///
     /// - Parameters:
-    ///   - cost: bytes that it adds to the database at most; 0 for what is allowed without space.
-    ///   - asker: who asked, for a change that is logged with its author.
+    ///   - cost: the most bytes that the command adds to the database; 0 for commands that are allowed without space.
+    ///   - asker: the client, for changes that are logged with their author.
     func propose(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer, cost: Int64 = 0, asker: String? = nil) {
         if cost > 0 && !context.hasSpace(cost: cost) { return refuse(RPCStatus(ApplyError.noSpace)) }
-        propose(Command.encode(kind: kind, body: body), asker: asker)
+        propose(judged: Command.encode(kind: kind, body: body, caller: caller, activation: activation), asker: asker)
     }
 
-    /// - Parameter showsRevision: whether the reply's header tells the store's revision.
-    func propose(_ entry: [UInt8], showsRevision: Bool = true, asker: String? = nil) {
-        // The first may be as long as it likes.
+    /// - Parameter showsRevision: whether the reply's header contains the store's revision.
+    func propose(_ command: [UInt8], showsRevision: Bool = true, asker: String? = nil) {
+        propose(judged: Command.judged(command, under: activation), showsRevision: showsRevision, asker: asker)
+    }
+
+    private func propose(judged command: [UInt8], showsRevision: Bool = true, asker: String?) {
+        let entry = trail?.withRequirements(command) ?? command
+        // A single write may exceed the limit. Otherwise a long one could never run.
+        let context = context
         let waiting = context.waitingWriteBytes
         if waiting > 0 && waiting + entry.count > context.options.maxWaitingWriteBytes {
             return refuse(.tooManyRequests)
         }
-        let write = PendingWrite(self, entryBytes: entry.count, showsRevision: showsRevision, asker: asker)
+        let write = PendingWrite(self, entry, showsRevision: showsRevision, asker: asker)
         context.waitingWriteBytes = waiting + entry.count
         if let error = context.offer(entry, write) { write.replicaAnswered(.refused(error)) }
     }
 
-    // MARK: The ending
+    // MARK: End
 
-    /// Where a write stands, for its audit record. All fields are 0 for a read.
+    /// The position of a write in the log, for its audit record. All fields are 0 for a read.
     struct LogPosition {
         var revision: Int64 = 0
         var index: UInt64 = 0
@@ -108,12 +182,12 @@ struct Request {
 
     /// Ends the request with an error.
     ///
-    /// - Parameter about: describes the request; asked only when it was slow.
+    /// - Parameter about: describes the request; evaluated only if it was slow.
     func refuse(
         _ status: RPCStatus, at position: LogPosition = LogPosition(),
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
-        call.finish(status)
+        call.finish(trail?.shown(status, on: call) ?? status)
         end(status, position, about())
     }
 
@@ -127,17 +201,19 @@ struct Request {
         end(outcome(wasOpen), position, about())
     }
 
-    /// Ends the request with a whole message.
+    /// Ends the request with a complete message.
     ///
-    /// - Parameter hadRoom: the reply was begun when the client had room for it, so it is not refused now.
+    /// - Parameter hadRoom: whether the client had room for the reply when it was started. The reply is then sent in
+    ///   any case.
     func reply(_ message: [UInt8], hadRoom: Bool = false, about: @autoclosure () -> SlowRequest = SlowRequest()) {
         let wasOpen = call.isOpen
         call.respond(message, hadRoom: hadRoom)
         end(outcome(wasOpen), LogPosition(), about())
     }
 
-    /// Ends the request with a reply that `body` builds in the loop's memory (``LoopContext/respond(_:build:)``). When
-    /// `body` throws, the request goes on.
+    /// Ends the request with a reply that `body` builds in the loop's buffer (``LoopContext/respond(_:build:)``). If
+    /// `body` throws, the request stays open.
+    @inline(__always)
     func reply<Failure: Error>(
         about: @autoclosure () -> SlowRequest, build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {
@@ -146,12 +222,15 @@ struct Request {
         end(outcome(wasOpen), LogPosition(), about())
     }
 
-    /// The server may refuse to send a reply, for example to a client that reads nothing. A call that had ended before
-    /// says nothing about the request.
+    /// The result for the audit record. The server can refuse to send a reply, for example if the client does not read.
+    /// If the call had already ended, its status says nothing about the request.
     private func outcome(_ wasOpen: Bool) -> RPCStatus { wasOpen && call.code != .ok ? call.status : .ok }
 
-    private func end(_ status: RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest) {
-        trail?.completed(status, revision: position.revision, index: position.index, term: position.term)
+    @inline(__always)
+    private func end(
+        _ status: @autoclosure () -> RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest
+    ) {
+        trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)
         context.observer.finished(call, about())
     }
 }

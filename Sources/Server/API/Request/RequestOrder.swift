@@ -1,30 +1,30 @@
-// The order of the requests of one stream.
+// Keeps the requests of one stream in order.
 
-/// Lets a stream's requests take effect in the order in which they came, though plugins may judge some of them later.
+/// Applies a stream's requests in the order of their arrival, even if plugins decide about them in another order.
 /// Confined to the stream's loop.
 final class RequestOrder {
-    /// From the oldest request that has not taken effect; nil: it is not judged yet.
+    /// Effects that wait, oldest request first. Nil means that the plugins have not decided yet.
     private var effects: [(() -> Void)?] = []
     private var first = 0
     private var isRunning = false
 
-    /// Requests that wait, and the number from which on a stream should read no more of them.
+    /// The number of waiting requests. At ``limit`` the stream should stop reading.
     var count: Int { effects.count }
     static let limit = 1024
 
-    /// Gives a request that is about to be judged its place.
+    /// Reserves the next place for a request that plugins must check.
     func enter() -> Int {
         effects.append(nil)
         return first + effects.count - 1
     }
 
-    /// The request at a place was judged: `effect` runs once all before it have run.
+    /// Sets the effect of the request at `place`. It runs after all earlier ones.
     func judged(_ place: Int, _ effect: @escaping () -> Void) {
         effects[place - first] = effect
         run()
     }
 
-    /// A request that nobody judges: at once when nothing is before it.
+    /// Adds a request that needs no decision. It runs at once if no other request waits.
     func next(_ effect: @escaping () -> Void) {
         if effects.isEmpty && !isRunning { return effect() }
         effects.append(effect)

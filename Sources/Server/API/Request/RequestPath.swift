@@ -1,69 +1,87 @@
-// Where the requests of one event loop begin.
+// The entry point for requests on one event loop.
 
 import KVCodec
 import RPC
 import Replica
+import StateMachine
 
-/// Lets requests in: what every call must pass before its service sees it. Confined to one event loop.
+/// Checks every call before its service sees it. Confined to one event loop.
 final class RequestPath {
     let context: LoopContext
+    let access: AccessControl
     /// Nil without plugins.
     let gate: PolicyGate?
     let leaderWatch: LeaderWatch
     private(set) var clientVersions = ClientVersions()
+    /// What serves the unary methods, by method. Requests that must be judged again start there.
+    var handlers: [MethodKind] = []
 
     init(_ context: LoopContext, _ gate: PolicyGate?) {
         self.context = context
         self.gate = gate
+        access = AccessControl(context.node, context.options.signedTokens) { call, isCurrent in
+            gate?.userName(call, isCurrent: isCurrent) ?? ""
+        }
         leaderWatch = LeaderWatch(context)
     }
 
-    /// A method with one message and one answer. What `serve` throws ends the request, so a service throws until it has
-    /// asked the plugins.
+    /// A method with one request and one reply. If `serve` throws, the request ends with that error, and the audit
+    /// plugins see it as refused before any check. So `serve` itself may throw only before it calls the plugins.
     func unary(_ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void) -> MethodKind {
         .unary { [self] call, message in
+            if gate?.isOutdated == true, Method(call)?.pluginKind != nil { return serveAgain(call, message) }
             let request = Request(call, self)
             if let status = refusal(call) { return refuse(request, status, message) }
-            do { try serve(request, message) } catch { refuse(request, RPCStatus(error), message) }
+            if access.isOn, let method = Method(call) { return authorize(request, method, message, serve) }
+            run(request, message, serve)
         }
     }
 
-    /// A method that a handler follows: one with streams, or one whose answer may take as long as it likes.
+    func run(
+        _ request: Request, _ message: UnsafeRawBufferPointer,
+        _ serve: (Request, UnsafeRawBufferPointer) throws -> Void
+    ) {
+        do { try serve(request, message) } catch { refuse(request, RPCStatus(error), message, request.user) }
+    }
+
+    /// A method with a ``CallHandler``: a stream, or a unary call that may wait for any length of time.
     func handled(_ make: @escaping (ServerCall) -> any CallHandler) -> MethodKind {
         .stream { [self] call in
             if let status = refusal(call) {
                 call.finish(status)
                 return nil
             }
-            // As in etcd a unary call is asked for its leader when it begins; one that waits keeps its place.
+            // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
             let isStream = Method(call)?.flow != .unary
             return isStream ? leaderWatch.guarding(call, make(call)) : make(call)
         }
     }
 
-    /// Refuses a request of which the plugins have not heard; the audit plugins do now.
-    private func refuse(_ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer) {
+    /// Refuses a request that the plugins have not seen, and tells the audit plugins about it.
+    func refuse(
+        _ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil
+    ) {
         var request = request
         if let gate, let method = Method(request.call) {
-            request.trail = gate.trailOfRefusal(request.call, method, message)
+            request.trail = gate.trailOfRefusal(request.call, method, message, user)
         }
         request.refuse(status)
     }
 
-    /// Refusals by role and metadata: a learner, an unknown leader when one is required, a malformed client version.
+    /// Checks role and metadata. Refuses methods that a learner does not serve, calls that require a leader when none
+    /// is known, and malformed client versions.
     private func refusal(_ call: ServerCall) -> RPCStatus? {
         let method = Method(call)
         let isUnary = method?.flow == .unary
         if context.isLearner, method?.isServedByLearner != true { return .notForLearner }
-        if call.metadata.isEmpty {
-            clientVersions.count(nil, isUnary: isUnary)
-            return nil
+        if context.node.store.isSealed, method?.isServedWhileImporting != true {
+            return RPCStatus(ApplyError.importing)
         }
-        // Streams are refused a little later, by the leader watch.
-        let hasLeader = context.node.status.hasLeader
+        // The leader watch holds streams for a moment before it refuses them.
+        let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }
         let isSound = call.metadata.withValue("client-api-version") { version -> Bool in
-            // A version seen before has been checked before.
+            // Known versions have already passed this check.
             guard clientVersions.knows(version) || String(validating: version, as: UTF8.self) != nil else {
                 return false
             }

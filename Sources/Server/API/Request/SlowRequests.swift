@@ -1,5 +1,5 @@
-// What a slow request was about. Looked up only once a request is known to be slow, from bytes that are there
-// anyway: the log entry of a write, the message of a read. Values are counted and never shown.
+// Describes slow requests for the log. The data comes from bytes that exist anyway: the log entry of a write, the
+// message of a read. They are parsed only if the request was slow. Values are counted but never shown.
 
 import KVCodec
 import MVCC
@@ -7,7 +7,7 @@ import Replica
 import StateMachine
 
 extension SlowRequest {
-    /// A write, by its log entry if the time went there, else by what it changed.
+    /// Describes a write by its log entry if the log took the time, otherwise by the first key that it changed.
     init(_ proposal: SlowProposal?, _ changed: EventBatch?, arrivedAt: UInt64) {
         self.init()
         guard let proposal else {
@@ -32,7 +32,7 @@ extension SlowRequest {
         }
     }
 
-    /// A range, whose reply is counted when there is one.
+    /// Describes a range and, if there is one, the size of its reply.
     init(range message: UnsafeRawBufferPointer, keys: Int64? = nil, replyBytes: Int = 0) {
         self.init()
         guard let request = try? RangeRequestView(message) else { return }
@@ -41,7 +41,7 @@ extension SlowRequest {
         self.replyBytes = replyBytes
     }
 
-    /// A transaction that only reads.
+    /// Describes a read-only transaction.
     init(txn message: UnsafeRawBufferPointer) {
         self.init()
         requestBytes = message.count

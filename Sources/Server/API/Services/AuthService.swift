@@ -1,45 +1,154 @@
-// etcdserverpb.Auth.Authenticate and AuthStatus. Without a plugin that checks credentials, authentication is not enabled, as
-// in a fresh etcd.
+// etcdserverpb.Auth: logins, and whether authentication is on. AuthService+Users.swift has the rest.
 
 import KVCodec
+import Node
 import RPC
+import Replica
+import StateMachine
 import SwiftProtobuf
 import Wire
 
 /// The Auth service of one event loop.
 final class AuthService {
-    private let context: LoopContext
+    let context: LoopContext
+    let passwords: PasswordThread
+    private let path: RequestPath
     private let gate: PolicyGate?
 
-    init(_ path: RequestPath) {
+    /// A login is repeated if users or roles change while its password is checked, at most this often.
+    private static let maximumAttempts = 5
+
+    init(_ path: RequestPath, _ passwords: PasswordThread) {
+        self.path = path
+        self.passwords = passwords
         context = path.context
         gate = path.gate
     }
 
+    // MARK: On and off
+
+    func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let _: Etcdserverpb_AuthStatusRequest = try decodeMessage(message)
+        request.admit(.authStatus, message) { [context] request, _ in
+            request.whenReadable(serializable: false) {
+                let auth = context.node.auth
+                var reply = Etcdserverpb_AuthStatusResponse()
+                reply.header = context.generatedHeader()
+                reply.enabled = auth.isEnabled
+                reply.authRevision = auth.revision
+                request.reply(encodeMessage(reply))
+            }
+        }
+    }
+
+    func enable(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let _: Etcdserverpb_AuthEnableRequest = try decodeMessage(message)
+        request.admit(.authEnable, message) { request, _ in
+            request.propose(Command.authEnable(caller: request.caller), asker: request.asker)
+        }
+    }
+
+    func disable(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let _: Etcdserverpb_AuthDisableRequest = try decodeMessage(message)
+        request.admit(.authDisable, message) { request, _ in
+            request.propose(Command.authDisable(caller: request.caller), asker: request.asker)
+        }
+    }
+
+    // MARK: Logins
+
+    /// Checks a password against the cluster's users. A user whom the cluster does not know is left to the plugins, as
+    /// are all logins while authentication is off.
     func authenticate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let login: Etcdserverpb_AuthenticateRequest = try decodeMessage(message)
-        guard let gate, gate.checksCredentials else { throw RPCStatus.authNotEnabled }
         var request = request
-        request.trail = gate.trailOfLogin(request.call, user: login.name)
-        gate.authenticate(request.call, user: login.name, password: login.password) { [context, request] result in
+        request.trail = gate?.trailOfLogin(request.call, user: login.name)
+        request.whenReadable(serializable: false) { [self] in
+            guard context.node.auth.isEnabled else { return try askPlugins(request, login, else: .authNotEnabled) }
+            logIn(request, login, attempts: Self.maximumAttempts)
+        }
+    }
+
+    private func logIn(_ request: Request, _ login: Etcdserverpb_AuthenticateRequest, attempts: Int) {
+        let auth = context.node.auth
+        let hash = auth.users[AuthName(login.name)].flatMap { $0.hasPassword ? $0.passwordHash : nil }
+        let back = LoopReturn { [self] (result: Result<Bool, RPCStatus>) in
+            do {
+                if try result.get() { return signIn(request, login, auth.revision, attempts: attempts) }
+                if hash != nil {
+                    reportFailure(request, login.name)
+                    throw RPCStatus.authenticationFailed
+                }
+                try askPlugins(request, login, else: .authenticationFailed)
+            } catch {
+                request.refuse(RPCStatus(error))
+            }
+        }
+        let loop = context.loop
+        passwords.check(
+            Array(login.password.utf8.prefix(PasswordThread.maximumPasswordBytes)), against: hash,
+            for: request.call.peer
+        ) { result in
+            loop.eventLoop.execute { loop.batch { back.body(result) } }
+        }
+    }
+
+    private func reportFailure(_ request: Request, _ user: String) {
+        let refusal = RefusedRequest(
+            method: Method.authenticate.path, user: user, key: [], rangeEnd: [], rule: "the password is wrong",
+            client: "\(request.call.peer)")
+        context.node.report(.requestRefused(refusal))
+    }
+
+    /// Gives the user a token: a signed one, or one that all members learn from the log.
+    private func signIn(
+        _ request: Request, _ login: Etcdserverpb_AuthenticateRequest, _ revision: UInt64, attempts: Int
+    ) {
+        if let signed = context.options.signedTokens {
+            guard let token = signed.sign(login.name, revision) else {
+                return request.refuse(RPCStatus(.unknown, "moonraft: this member has no key to sign tokens with"))
+            }
+            return reply(request, token)
+        }
+        let token = Self.newToken(context.node.status.commitIndex.load(ordering: .relaxed))
+        let waiter = PendingQuery(loopIndex: context.loop.index) { [self] answer in
+            switch answer {
+            case .applied(let result, _, _) where result.error == .authRevisionOld && attempts > 1:
+                logIn(request, login, attempts: attempts - 1)
+            case .applied(let result, _, _):
+                if let error = result.error { return request.refuse(RPCStatus(error)) }
+                reply(request, token)
+            case .refused(let error): request.refuse(RPCStatus(error))
+            default: request.refuse(.unexpected(answer))
+            }
+        }
+        let entry = Command.authenticate(login.name, token: token, revision: revision)
+        if let error = context.offer(entry, waiter) { request.refuse(RPCStatus(error)) }
+    }
+
+    /// A simple token in etcd's form: 16 letters, a dot, and a number that grows with the log.
+    private static func newToken(_ index: UInt64) -> String {
+        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz")
+        var random = SystemRandomNumberGenerator()
+        return String((0..<16).map { _ in letters[Int.random(in: 0..<letters.count, using: &random)] }) + ".\(index)"
+    }
+
+    private func askPlugins(
+        _ request: Request, _ login: Etcdserverpb_AuthenticateRequest, else status: RPCStatus
+    ) throws {
+        guard let gate, gate.checksCredentials else { throw status }
+        gate.authenticate(request.call, user: login.name, password: login.password) { [self] result in
             switch result {
-            case .success(let token):
-                var reply = Etcdserverpb_AuthenticateResponse()
-                reply.header = context.generatedHeader()
-                reply.token = token
-                request.reply(encodeMessage(reply))
+            case .success(let token): reply(request, token)
             case .failure(let status): request.refuse(status)
             }
         }
     }
 
-    func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let _: Etcdserverpb_AuthStatusRequest = try decodeMessage(message)
-        request.admit(.authStatus, message) { [context] request, _ in
-            var reply = Etcdserverpb_AuthStatusResponse()
-            reply.header = context.generatedHeader()
-            reply.authRevision = 1
-            request.reply(encodeMessage(reply))
-        }
+    private func reply(_ request: Request, _ token: String) {
+        var reply = Etcdserverpb_AuthenticateResponse()
+        reply.header = context.generatedHeader()
+        reply.token = token
+        request.reply(encodeMessage(reply))
     }
 }

@@ -1,7 +1,7 @@
-// etcdserverpb.Cluster: who belongs to the cluster (etcd api/v3rpc/member.go).
+// etcdserverpb.Cluster: changes and lists the members (etcd api/v3rpc/member.go).
 //
-// A new member gets its id here, as etcd computes it. The leader and the state machine decide whether the change may be
-// made. As in etcd, headers have revision 0.
+// This service computes the id of a new member as etcd does. The leader and the state machine decide whether a change
+// is allowed. As in etcd, headers have revision 0.
 
 import CSupport
 import Configuration
@@ -14,7 +14,7 @@ import Wire
 
 /// The Cluster service of one event loop.
 final class ClusterService {
-    /// Every member keeps these URLs and sends them in every list, so they are bounded. More are refused as invalid.
+    /// Every member stores these URLs and returns them in every list, so their number and length are limited.
     private static let maxPeerURLs = 16
     private static let maxURLBytes = 1024
     private static let badURLs = RPCStatus(.invalidArgument, "etcdserver: given member URLs are invalid")
@@ -68,13 +68,15 @@ final class ClusterService {
         }
     }
 
-    /// An ordinary command: the peer URLs of a member do not concern consensus.
+    /// This is an ordinary command, because peer URLs do not affect consensus.
     func memberUpdate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let update: Etcdserverpb_MemberUpdateRequest = try decodeMessage(message)
         request.admit(.memberUpdate, message) { request, _ in
             let urls = try Self.checked(update.peerUrls)
             if update.id == 0 { throw ApplyError.memberNotFound }
-            request.propose(Command.memberURLs(id: update.id, urls), showsRevision: false, asker: request.asker)
+            request.propose(
+                Command.memberURLs(id: update.id, urls, caller: request.caller), showsRevision: false,
+                asker: request.asker)
         }
     }
 
@@ -82,7 +84,7 @@ final class ClusterService {
         _ request: Request, _ change: MembershipChange, refused: @escaping (RPCStatus) -> Void = { _ in },
         reply: @escaping ([Etcdserverpb_Member]) -> [UInt8]
     ) throws {
-        // No member has id 0, and the log has no form for it.
+        // No member has id 0, and a log entry cannot express it.
         if change.memberID == 0 {
             refused(RPCStatus(ApplyError.memberNotFound))
             throw ApplyError.memberNotFound
@@ -94,7 +96,7 @@ final class ClusterService {
         }
     }
 
-    /// The URLs as they are kept: sorted, in their plain form.
+    /// Validates the URLs and returns them as they are stored: normalized and sorted.
     private static func checked(_ texts: [String]) throws(RPCStatus) -> [String] {
         guard (1...maxPeerURLs).contains(texts.count) else { throw badURLs }
         var urls: [EndpointURL] = []

@@ -1,4 +1,4 @@
-// grpc.health.v1.Health. As in etcd only the server as a whole, whose name is empty, has a status.
+// grpc.health.v1.Health. As in etcd, only the empty service name has a status. It means the whole server.
 
 import KVCodec
 import RPC
@@ -19,7 +19,8 @@ enum HealthService {
         return encodeMessage(reply)
     }
 
-    /// Sends the status once. It does not change while the server runs; when the server stops, the stream says so.
+    /// Sends the status once, because it does not change while the server runs. Sends `NOT_SERVING` when the server
+    /// stops.
     final class Watch: CallHandler {
         private var hasRequest = false
 

@@ -1,6 +1,7 @@
 // etcdserverpb.KV: Range, Put, DeleteRange, Txn, Compact.
 //
-// Writes become log entries made of a header and the request's own bytes. Reads are answered from the store on this loop.
+// The log entry of a write is a header and the bytes of the request. Reads are served from the store on this event
+// loop, except for long ranges.
 
 import KVCodec
 import MVCC
@@ -27,8 +28,9 @@ final class KVService {
     func put(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let put = try PutRequestView(message)
         try RequestCheck.put(put)
-        let hooks = gate?.hooks(for: put) ?? []
-        if hooks.isEmpty { return request.propose(.put, message, cost: QuotaCost.put(put)) }
+        guard let hooks = gate?.hooks(for: put), !hooks.isEmpty else {
+            return request.propose(.put, message, cost: QuotaCost.put(put))
+        }
         request.admit(.put, message, hooks: hooks) { request, message in
             request.propose(.put, message, cost: QuotaCost.put(try PutRequestView(message)))
         }
@@ -45,7 +47,7 @@ final class KVService {
 
     func compact(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try CompactionRequestView(message)
-        let asker = "\(request.call.peer)"
+        let asker = request.asker
         guard gate?.selects(.compact) == true else { return request.propose(.compact, message, asker: asker) }
         request.admit(.compact, message) { $0.propose(.compact, $1, asker: asker) }
     }
@@ -64,10 +66,12 @@ final class KVService {
     private func run(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
         guard isReadOnly(txn) else { return request.propose(.txn, message, cost: QuotaCost.txn(txn)) }
         if context.isReadable(serializable: request.hasReadPoint || isSerializable(txn)) {
-            return answer(request, txn, message)
+            return request.isJudgedByOldPlugins ? request.judgeAgain(message) : answer(request, txn, message)
         }
         let kept = [UInt8](message)
-        request.whenReadable(serializable: false, about: { kept.withUnsafeBytes { SlowRequest(txn: $0) } }) { [self] in
+        request.whenReadable(
+            serializable: false, about: { kept.withUnsafeBytes { SlowRequest(txn: $0) } }, again: kept
+        ) { [self] in
             try kept.withUnsafeBytes { answer(request, try TxnRequestView($0), $0) }
         }
     }
@@ -96,17 +100,18 @@ final class KVService {
 
     private func read(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
         if context.isReadable(serializable: range.serializable || request.hasReadPoint) {
-            return answer(request, range, message)
+            return request.isJudgedByOldPlugins ? request.judgeAgain(message) : answer(request, range, message)
         }
         let kept = [UInt8](message)
-        request.whenReadable(serializable: false, about: { kept.withUnsafeBytes { SlowRequest(range: $0) } }) {
-            [self] in
+        request.whenReadable(
+            serializable: false, about: { kept.withUnsafeBytes { SlowRequest(range: $0) } }, again: kept
+        ) { [self] in
             try kept.withUnsafeBytes { answer(request, try RangeRequestView($0), $0) }
         }
     }
 
     private func answer(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
-        // The client may have given up while the request waited, for a leader perhaps.
+        // The client may have given up while the request waited, for example for a leader.
         guard request.call.isOpen else { return request.refuse(.abandoned, about: SlowRequest(range: message)) }
         if isLong(range) || (!request.call.hasRoom && !isSmall(range)) {
             return longReads.add([UInt8](message), request)
@@ -126,7 +131,7 @@ final class KVService {
         }
     }
 
-    /// Whether a range may look at so many keys that the loop's other clients would feel it.
+    /// Whether a range may examine so many keys that it would delay the loop's other clients.
     private func isLong(_ request: RangeRequestView) -> Bool {
         if request.rangeEnd.isEmpty || request.countOnly { return false }
         let bound = context.options.maxLoopRangeKeys
@@ -137,7 +142,7 @@ final class KVService {
         return context.keyCount(request.key, request.rangeEnd) > bound
     }
 
-    /// Whether the reply is so short that it need not wait until the client has read others.
+    /// Whether the reply is so short that it can be sent before the client has read earlier ones.
     private func isSmall(_ request: RangeRequestView) -> Bool {
         if request.countOnly { return true }
         guard request.rangeEnd.isEmpty else { return false }

@@ -7,15 +7,15 @@ import RPC
 import Replica
 import StateMachine
 
-/// One LeaseKeepAlive stream: a renewal for every message, answered in order.
+/// One LeaseKeepAlive stream. Every message renews a lease, and the replies keep the order of the messages.
 final class KeepAliveStream: CallHandler {
     private let path: RequestPath
     private var context: LoopContext { path.context }
-    /// Renewals under way; at the bound no more messages are read.
+    /// Renewals in progress. At ``maxOutstanding`` the stream stops reading.
     private var outstanding = 0
     private var isHalfClosed = false
     private let order = RequestOrder()
-    /// A renewal that must be written down takes longer than the next one that need not.
+    /// Keeps the replies in order. A renewal that must be logged takes longer than one that need not.
     private let answers = RequestOrder()
     private static let maxOutstanding = 1024
 
@@ -28,17 +28,23 @@ final class KeepAliveStream: CallHandler {
         } catch {
             return call.finish(.undecodableMessage(error))
         }
-        // Counted before the gate: a required audit record and a hook that reads the store may take their time.
+        // Count before the plugins run. They may read the store or have to write an audit record first.
         outstanding += 1
         if outstanding >= Self.maxOutstanding { call.pauseReceiving() }
-        guard let gate = path.gate, gate.selects(.leaseKeepAlive) else { return renew(id, call, nil) }
+        guard path.isJudged(.leaseKeepAlive) else { return renew(id, call, nil) }
         let place = order.enter()
-        gate.admit(call, .leaseKeepAlive, message) { [self] admission in
+        func refuse(_ status: RPCStatus, _ trail: AuditTrail?) {
+            // Earlier renewals are answered first.
+            order.judged(place) { [self] in answers.next { [self] in end(call, status, trail) } }
+        }
+        path.admit(call, .leaseKeepAlive, message) { [self] admission, user in
             switch admission {
-            case .admitted(_, let trail, _): order.judged(place) { [self] in renew(id, call, trail) }
-            case .refused(let status, let trail):
-                // Renewals before this one are answered first.
-                order.judged(place) { [self] in answers.next { [self] in end(call, status, trail) } }
+            case .admitted(_, let trail, _):
+                path.checkLease(id, user, call) { [self] refusal in
+                    if let refusal { return refuse(refusal, trail) }
+                    order.judged(place) { [self] in renew(id, call, trail) }
+                }
+            case .refused(let status, let trail): refuse(status, trail)
             }
         }
     }
@@ -55,7 +61,7 @@ final class KeepAliveStream: CallHandler {
 
     /// A refused renewal ends the stream, as in etcd.
     private func end(_ call: ServerCall, _ status: RPCStatus, _ trail: AuditTrail?) {
-        call.finish(status)
+        call.finish(trail?.shown(status, on: call) ?? status)
         trail?.completed(status, revision: 0, index: 0, term: 0)
     }
 

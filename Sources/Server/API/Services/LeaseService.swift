@@ -1,4 +1,4 @@
-// etcdserverpb.Lease, but for the stream of renewals.
+// etcdserverpb.Lease without LeaseKeepAlive.
 
 import KVCodec
 import Node
@@ -9,8 +9,8 @@ import StateMachine
 /// The Lease service of one event loop.
 final class LeaseService {
     private let context: LoopContext
-    /// Chooses the ids of leases for which clients name none. Each loop has its own seed, so loops do not choose the same
-    /// id in practice, and the state machine refuses an id that exists.
+    /// Chooses a random lease id if the client sent none. A collision is very unlikely, and the state machine refuses
+    /// an id that exists.
     private var generator = SystemRandomNumberGenerator()
 
     init(_ context: LoopContext) { self.context = context }
@@ -23,16 +23,16 @@ final class LeaseService {
         while id == 0 { id = Int64.random(in: 1 ... .max, using: &generator) }
         let ttl = max(seconds, context.options.minimumLeaseTTLSeconds)
         request.admit(.leaseGrant, message) { request, _ in
-            request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl))
+            request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller))
         }
     }
 
-    /// Plugins judge a revocation by what it deletes. A key that is put on the lease after they have looked is deleted
-    /// unseen; its writer may delete the other keys of the lease anyway.
+    /// Plugins check which keys the revocation deletes. They do not see a key that is attached to the lease after their
+    /// check. This is acceptable, because the client that attached it could delete the other keys of the lease anyway.
     func revoke(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (id, _) = try LeaseNumbers.decode(message)
         request.admit(.leaseRevoke, message) { request, _ in
-            request.propose(Command.leaseRevoke(id: id))
+            request.propose(Command.leaseRevoke(id: id, caller: request.caller))
         }
     }
 
@@ -41,12 +41,20 @@ final class LeaseService {
         request.admit(.leaseTimeToLive, message) { [context] request, _ in
             request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0) }) { answer in
                 guard case .leaseTimeToLive(let lease) = answer else { throw RPCStatus.unexpected(answer) }
+                let keys = lease?.keys ?? []
+                // The user as it is now, after the question to the leader.
+                let access = request.path.access
+                let user = request.user.flatMap { access.user($0.caller) }
+                if request.user != nil, access.isOn, !keys.allSatisfy({ user?.mayRead($0, []) == true }) {
+                    request.reportRefusal()
+                    throw RPCStatus.permissionDenied
+                }
                 var body = ByteWriter(capacity: 64)
                 body.int64(2, id)
-                // As in etcd an unknown lease lives for −1 seconds and is no error.
+                // As in etcd, an unknown lease has TTL −1 and is not an error.
                 body.int64(3, lease?.remainingSeconds ?? -1)
                 body.int64(4, lease?.grantedTTLSeconds ?? 0)
-                for key in lease?.keys ?? [] { body.message(5, key) }
+                for key in keys { body.message(5, key) }
                 request.reply(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
             }
         }
@@ -55,8 +63,12 @@ final class LeaseService {
     func leases(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try LeaseNumbers.decode(message)
         request.admit(.leaseLeases, message) { [context] request, _ in
-            request.ask(context.node.leases) { answer in
-                guard case .leases(let ids) = answer else { throw RPCStatus.unexpected(answer) }
+            request.ask({ context.node.leases(for: request.user?.name, $0) }) { answer in
+                guard case .leases(let found) = answer else { throw RPCStatus.unexpected(answer) }
+                guard let ids = found else {
+                    request.reportRefusal()
+                    throw RPCStatus.permissionDenied
+                }
                 var body = ByteWriter(capacity: 16 * ids.count)
                 for id in ids { body.nested(2) { $0.int64(1, id) } }
                 request.reply(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)

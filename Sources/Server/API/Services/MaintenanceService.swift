@@ -1,4 +1,4 @@
-// etcdserverpb.Maintenance, but for Snapshot.
+// etcdserverpb.Maintenance without Snapshot.
 
 import KVCodec
 import MVCC
@@ -10,11 +10,15 @@ import Storage
 import SwiftProtobuf
 import Wire
 
-/// The Maintenance service of one event loop. Nothing here is on a hot path; messages are generated code.
+/// The Maintenance service of one event loop. These calls are rare, so they use generated messages.
 final class MaintenanceService {
     private let context: LoopContext
+    private let gate: PolicyGate?
 
-    init(_ context: LoopContext) { self.context = context }
+    init(_ context: LoopContext, _ gate: PolicyGate?) {
+        self.context = context
+        self.gate = gate
+    }
 
     // MARK: Status
 
@@ -47,6 +51,8 @@ final class MaintenanceService {
         for alarm in alarms {
             reply.errors.append("memberID:\(alarm.member) alarm:\(alarm.type.wireName) ")
         }
+        // etcdctl does not show the warning of a request, but it shows these lines.
+        reply.errors += gate?.recentWarnings ?? []
         return reply
     }
 
@@ -54,19 +60,20 @@ final class MaintenanceService {
 
     func alarm(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         var alarm: Etcdserverpb_AlarmRequest = try decodeMessage(message)
-        // Unknown fields do not belong into the log: one with another wire type than its own would be malformed there.
+        // Drop unknown fields. They include known fields with a wrong wire type, which are malformed in a log entry.
         alarm.unknownFields = UnknownStorage()
         let body = encodeMessage(alarm)
         request.admit(.alarm, message) { request, _ in
             // The state machine refuses unknown actions and types, so that all members agree.
-            request.propose(Command.encode(kind: .alarm, body: body), asker: request.asker)
+            request.propose(Command.encode(kind: .alarm, body: body, caller: request.caller), asker: request.asker)
         }
     }
 
     // MARK: Hashes
 
-    /// How far the log was applied moves with every election and restart, and the time of leases runs on. Neither is
-    /// part of what members compare (etcd server/storage/schema/bucket.go, DefaultIgnores).
+    /// Returns the part of a value that members compare, or nil to skip the key. The applied index changes with every
+    /// election and restart, and the remaining time of leases changes all the time, so neither is compared (etcd
+    /// server/storage/schema/bucket.go, DefaultIgnores).
     private static func compared(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
     ) -> UnsafeRawBufferPointer? {
@@ -79,7 +86,7 @@ final class MaintenanceService {
         }
     }
 
-    /// The hash covers everything acknowledged: the backend commits first, as etcd's does.
+    /// Commits the backend first, as etcd does, so that the hash covers all acknowledged writes.
     func hash(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_HashRequest = try decodeMessage(message)
         request.admit(.hash, message) { [context] request, _ in
@@ -139,7 +146,7 @@ final class MaintenanceService {
 
     // MARK: Defragment
 
-    /// Goes on when the caller does not wait for its end.
+    /// The work continues even if the client does not wait for the reply.
     func defragment(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_DefragmentRequest = try decodeMessage(message)
         request.admit(.defragment, message) { [context] request, _ in
@@ -155,13 +162,14 @@ final class MaintenanceService {
 
     // MARK: MoveLeader
 
-    /// Answered once the other member leads, or when that has taken too long. Only the leader can do it.
+    /// Replies when the other member has become the leader, or with an error after a timeout. Only the leader can do
+    /// this.
     func moveLeader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let move: Etcdserverpb_MoveLeaderRequest = try decodeMessage(message)
         request.admit(.moveLeader, message) { [context] request, _ in
             request.ask({ context.node.transferLeadership(to: move.targetID, $0) }) { answer in
                 guard case .leadershipTransferred = answer else { throw RPCStatus.unexpected(answer) }
-                // As in etcd, this reply alone has no header.
+                // As in etcd, only this reply has no header.
                 request.reply(encodeMessage(Etcdserverpb_MoveLeaderResponse()))
             }
         }

@@ -1,7 +1,7 @@
 // KV.RangeStream: a range in chunks at one revision (new in etcd 3.7).
 //
-// The revision is pinned by the first chunk. The first chunk holds ten keys; later ones are sized
-// so that a chunk comes near the largest request. Header, more and count come with the last chunk.
+// The first chunk fixes the revision and holds ten keys. Later chunks grow to about the size of the largest request.
+// The last chunk also carries the header, `more` and `count`.
 
 import KVCodec
 import MVCC
@@ -22,7 +22,7 @@ final class RangeStreamCall: CallHandler {
     private var chunkKeys: Int64 = 10
     private var hasRequest = false
     private var isBusy = false
-    /// Set while the client has too much to read for another chunk.
+    /// Set while the client must read earlier data before it gets the next chunk.
     private var waitingCall: ServerCall?
     private var trail: AuditTrail?
 
@@ -43,16 +43,15 @@ final class RangeStreamCall: CallHandler {
                         .unimplemented,
                         "RangeStream does not support sort options or revision filters"))
             }
-            guard let gate = path.gate, gate.selects(.rangeStream, request.key, request.rangeEnd) else {
-                return begin([UInt8](bytes), call, false)
-            }
-            gate.admit(call, .rangeStream, bytes) { [self] admission in
+            let isSelected = path.gate?.selects(.rangeStream, request.key, request.rangeEnd) == true
+            guard isSelected || path.needsUser(.rangeStream) else { return begin([UInt8](bytes), call, false) }
+            path.admit(call, .rangeStream, bytes) { [self] admission, _ in
                 switch admission {
                 case .admitted(let message, let trail, let hasReadPoint):
                     self.trail = trail
                     begin([UInt8](message), call, hasReadPoint)
                 case .refused(let status, let trail):
-                    call.finish(status)
+                    call.finish(trail?.shown(status, on: call) ?? status)
                     trail?.completed(status, revision: 0, index: 0, term: 0)
                 }
             }
@@ -63,16 +62,16 @@ final class RangeStreamCall: CallHandler {
         }
     }
 
-    /// - Parameter hasReadPoint: whether the plugins have waited for a read point already.
+    /// - Parameter hasReadPoint: whether the plugins have already waited for a read index.
     private func begin(_ message: [UInt8], _ call: ServerCall, _ hasReadPoint: Bool) {
         self.message = message
-        // The limit too may have been changed by a plugin.
+        // A plugin may have changed the limit, too.
         let isSerializable = message.withUnsafeBytes { bytes in
             guard let request = try? RangeRequestView(bytes) else { return false }
             remaining = request.limit > 0 ? request.limit : nil
             return request.serializable
         }
-        // The trail is this call's alone: a refusal ends the call, and `closed` records that.
+        // This `Request` has no audit trail. If it is refused, the call ends, and `closed` completes the record.
         Request(call, path).whenReadable(serializable: isSerializable || hasReadPoint) { [self] in
             sendChunks(call)
         }
@@ -93,7 +92,7 @@ final class RangeStreamCall: CallHandler {
         completed(call.code == .ok ? .abandoned : call.status)
     }
 
-    /// Records the outcome, once.
+    /// Completes the audit record, once.
     private func completed(_ status: RPCStatus) {
         trail?.completed(status, revision: 0, index: 0, term: 0)
         trail = nil
@@ -122,7 +121,7 @@ final class RangeStreamCall: CallHandler {
         }
     }
 
-    /// Sends one chunk; true when it was the last.
+    /// Sends one chunk. Returns true if it was the last.
     private func sendChunk(_ call: ServerCall) throws(MVCCError) -> Bool {
         var body = ByteWriter(capacity: 4096)
         var outcome: Result<RangeResult, MVCCError>?
@@ -131,6 +130,8 @@ final class RangeStreamCall: CallHandler {
             var query = RangeQuery(request)
             if revision != 0 { query.revision = revision }
             query.limit = min(remaining ?? .max, chunkKeys)
+            // The next values may be much larger than those before. The first chunk has ten keys and must count all.
+            if nextKey != nil { query.maximumBytes = context.options.maxRequestBytes }
             outcome = Result { () throws(MVCCError) in
                 guard let nextKey else {
                     return try context.node.store.range(
@@ -168,7 +169,7 @@ final class RangeStreamCall: CallHandler {
         call.send(reply.bytes)
         if isLast { return true }
         nextKey = last + [0]
-        // Aim at a chunk of the largest request's size.
+        // Aim for chunks as large as the largest request.
         if body.count * 2 < context.options.maxRequestBytes {
             chunkKeys = min(chunkKeys * 2, 1 << 20)
         } else if body.count > context.options.maxRequestBytes {
@@ -186,7 +187,7 @@ final class RangeStreamCall: CallHandler {
         }
     }
 
-    /// How many records a run of field 2 holds, and the last one's key.
+    /// Returns the number of records in `records`, a sequence of fields 2, and the key of the last one.
     private static func keys(_ records: [UInt8]) -> (Int64, [UInt8]) {
         records.withUnsafeBytes { bytes in
             var count: Int64 = 0

@@ -1,8 +1,11 @@
-// Maintenance.Snapshot: a copy of the backend in pieces of 32 KiB, then SHA-256 of it (etcd
-// api/v3rpc/maintenance.go). etcdctl writes the pieces one behind the other and looks for the digest.
+// Maintenance.Snapshot: sends a copy of the backend in pieces of 32 KiB, then its SHA-256 digest (etcd
+// api/v3rpc/maintenance.go). etcdctl writes the pieces to a file and checks the digest.
 //
-// The copy is made and read on a thread of its own. It hands over a few pieces at a time and waits until
-// the call wants more, so a slow client costs a file on disk and no memory, and holds up nothing.
+// The copy is a database of etcd, so that etcd's tools can use the file. A client that sends the header
+// `moonraft-snapshot-format: moonraft` gets the backend's own file instead, which is made and restored faster.
+//
+// A separate thread makes and reads the copy. It hands over a few pieces at a time and waits until the call can send
+// more. So a slow client needs a file on disk but no memory, and it delays nobody else.
 
 import KVCodec
 import NIOCore
@@ -14,18 +17,27 @@ final class SnapshotStream: CallHandler {
     private let path: RequestPath
     private var context: LoopContext { path.context }
     private var hasRequest = false
+    private var format = BackendCopyFormat.etcd
     private var worker: SnapshotWorker?
     private var trail: AuditTrail?
-    /// The worker has sent pieces and waits to be told that they went out.
+    /// Whether the worker waits for permission to send more pieces.
     private var owesAnswer = false
+
+    private static let formatHeader: StaticString = "moonraft-snapshot-format"
 
     init(_ path: RequestPath) { self.path = path }
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard !hasRequest else { return }
         hasRequest = true
-        guard let gate = path.gate, gate.selects(.snapshot) else { return begin(call) }
-        gate.admit(call, .snapshot, message) { [self] admission in
+        if let name = call.metadata.string(Self.formatHeader) {
+            guard let chosen = BackendCopyFormat(rawValue: name) else {
+                return refuse(call, RPCStatus(.invalidArgument, "moonraft: there is no snapshot format \"\(name)\""))
+            }
+            format = chosen
+        }
+        guard path.isJudged(.snapshot) else { return begin(call) }
+        path.admit(call, .snapshot, message) { [self] admission, _ in
             switch admission {
             case .admitted(_, let trail, _):
                 self.trail = trail
@@ -37,7 +49,7 @@ final class SnapshotStream: CallHandler {
         }
     }
 
-    /// What is acknowledged is applied; the backend commits that first, as etcd's does.
+    /// Commits the backend first, as etcd does, so that the snapshot contains all acknowledged writes.
     private func begin(_ call: ServerCall) {
         let query = PendingQuery(loopIndex: context.loop.index) { [self] answer in
             switch answer {
@@ -50,7 +62,7 @@ final class SnapshotStream: CallHandler {
     }
 
     private func refuse(_ call: ServerCall, _ status: RPCStatus) {
-        call.finish(status)
+        call.finish(trail?.shown(status, on: call) ?? status)
         completed(status)
     }
 
@@ -59,11 +71,11 @@ final class SnapshotStream: CallHandler {
         let back = LoopReturn { [self] (output: SnapshotWorker.Output) in take(output, call) }
         let loop = context.loop
         let worker = SnapshotWorker(
-            monitoring: context.monitoring, directory: context.node.snapshotDirectory
+            monitoring: context.monitoring, directory: context.node.snapshotDirectory, format: format
         ) { output in
             loop.eventLoop.execute { loop.batch { back.body(output) } }
         }
-        // The backend is reached through its own thread, behind commits that wait there.
+        // Only the backend's thread may use the backend. It finishes waiting commits first.
         guard let worker, context.node.onBackend({ worker.start($0) }) else {
             worker?.giveUp()
             return refuse(call, .tooManyRequests)

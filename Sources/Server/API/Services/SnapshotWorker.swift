@@ -6,17 +6,17 @@ import RPC
 import Storage
 import Synchronization
 
-/// Makes and reads one copy, on a thread that ends with it.
+/// Makes and reads one copy, on a thread that ends afterwards.
 final class SnapshotWorker: Sendable {
     enum Output: Sendable {
-        /// Encoded responses, to be answered when there is room for more.
+        /// Encoded responses. The receiver calls ``answer(_:)`` when it can take more.
         case pieces([[UInt8]])
         case ended(RPCStatus)
     }
 
     enum Answer: Sendable { case more, stop }
 
-    /// Copies at a time; each takes disk space and a thread.
+    /// The most copies at a time. Each needs disk space and a thread.
     static let maxCopies = 4
     private static let pieceBytes = 32 << 10
     private static let piecesAtOnce = 8
@@ -24,20 +24,25 @@ final class SnapshotWorker: Sendable {
     private let answers = Mailbox<Answer>(capacity: 4)
     private let monitoring: Monitoring
     private let directory: String
+    private let format: BackendCopyFormat
     private let output: @Sendable (Output) -> Void
 
-    /// Nil when as many copies as allowed are under way.
-    init?(monitoring: Monitoring, directory: String, output: @escaping @Sendable (Output) -> Void) {
+    /// Returns nil if ``maxCopies`` copies are already in progress.
+    init?(
+        monitoring: Monitoring, directory: String, format: BackendCopyFormat,
+        output: @escaping @Sendable (Output) -> Void
+    ) {
         guard monitoring.beginCopy(limit: Self.maxCopies) else { return nil }
         self.monitoring = monitoring
         self.directory = directory
+        self.format = format
         self.output = output
     }
 
-    /// From the call's loop.
+    /// Called on the call's event loop.
     func answer(_ answer: Answer) { answers.post(answer) }
 
-    /// Instead of `start`.
+    /// Must be called if `start` will not be.
     func giveUp() { monitoring.endCopy() }
 
     func start(_ backend: Backend) {
@@ -51,7 +56,7 @@ final class SnapshotWorker: Sendable {
     private func run(_ backend: Backend) -> RPCStatus {
         do {
             let start = monotonicNanoseconds()
-            let copy = try BackendCopy(of: backend, in: directory)
+            let copy = try BackendCopy(of: backend, in: directory, format: format)
             monitoring.copied(nanoseconds: monotonicNanoseconds() &- start)
             return try send(copy)
         } catch let error as BackendCopyError {
@@ -78,7 +83,7 @@ final class SnapshotWorker: Sendable {
         return .ok
     }
 
-    /// SnapshotResponse {2 remaining_bytes, 3 blob, 4 version}; etcd leaves the header out, too.
+    /// SnapshotResponse {2 remaining_bytes, 3 blob, 4 version}. As in etcd, it has no header.
     private static func message(_ blob: [UInt8], remaining: UInt64) -> [UInt8] {
         var writer = ByteWriter(capacity: blob.count + 32)
         writer.uint64(2, remaining)
@@ -91,7 +96,7 @@ final class SnapshotWorker: Sendable {
         while true {
             var batch: [Answer] = []
             answers.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
-            // A stop comes before anything else.
+            // `stop` takes precedence.
             if batch.contains(.stop) { return .stop }
             if let answer = batch.first { return answer }
         }

@@ -1,51 +1,50 @@
-// The bytes of watch responses: a head per watcher, events shared by all who want the same ones.
+// Encodes watch responses. Each watcher gets its own head; watchers that want the same events share their encoding.
 
 import KVCodec
 import MVCC
 import RPC
 
-/// Field 1 of a response, encoded once per batch; the watch id follows per watcher.
+/// The header of a response (field 1), encoded once per batch. Each watcher's id is appended to it.
 struct BatchHead {
     private var bytes: [UInt8]
     private let headerCount: Int
+    /// Room for the longest watch id and the fragment flag, with their tags.
+    private static let suffixBytes = 11 + 2
 
     init(_ context: LoopContext, revision: Int64) {
-        var writer = ByteWriter(capacity: ResponseHeader.maximumSize + 16)
+        var writer = ByteWriter(capacity: ResponseHeader.maximumSize + Self.suffixBytes)
         context.header.append(to: &writer, revision: revision, term: context.term)
+        headerCount = writer.count
+        writer.bytes.append(contentsOf: repeatElement(0, count: Self.suffixBytes))
         bytes = writer.bytes
-        headerCount = bytes.count
     }
 
-    /// Header and watch id, and the fragment mark where it is wanted.
-    mutating func with<R>(
-        watchID: Int64, fragment: Bool = false, _ body: (UnsafeRawBufferPointer) -> R
-    ) -> R {
-        var writer = ByteWriter(reusing: bytes)
-        bytes = []
-        writer.int64(2, watchID)
-        writer.bool(7, fragment)
-        defer {
-            bytes = writer.bytes
-            bytes.removeLast(bytes.count - headerCount)
+    /// Calls `body` with the encoded header, the watch id and, if set, the fragment flag.
+    mutating func with(watchID: Int64, fragment: Bool = false, _ body: (UnsafeRawBufferPointer) -> Void) {
+        bytes.withUnsafeMutableBytes { [headerCount] all in
+            guard let start = all.baseAddress else { return }
+            var cursor = RawCursor(start + headerCount)
+            cursor.int64(2, watchID)
+            cursor.int64(7, fragment ? 1 : 0)
+            body(UnsafeRawBufferPointer(start: start, count: cursor.pointer - start))
         }
-        return writer.bytes.withUnsafeBytes(body)
     }
 }
 
-/// The events of one batch that a group's watchers get.
+/// The encoded events of one batch for a group of watchers.
 struct EventPayload {
     let shared: SharedBytes
     let eventCount: Int
-    /// Ends of the events in `shared`, ascending, for fragmenting.
+    /// The end offset of each event in `shared`, ascending. Large responses are split there.
     let ends: [Int]
 }
 
-/// The encodings of one batch for one group, made when first asked for.
+/// The encodings of one batch for one group. Each is made on first use.
 struct EventEncodings {
     private var made: [EventPayload?] = []
     private var isMade: UInt8 = 0
 
-    /// Nil when the variant wants none of the events.
+    /// Returns nil if the variant wants none of the events.
     mutating func payload(
         _ variant: EventVariant, batch: EventBatch, events: [Int], context: LoopContext
     ) -> EventPayload? {

@@ -1,10 +1,11 @@
 // All watchers of one event loop.
 //
-// The bus hands batches of events to the hub in revision order. For every batch the hub finds the
-// groups of watchers it concerns, encodes the events once per group and variant, and queues a
-// short private head and the shared events on each stream. Watchers that start in the past, or
-// whose client did not read, catch up from history in bounded steps and then join the others.
-// Everything here runs on one loop, so a watcher is in exactly one place at any time.
+// The event bus delivers batches of events in revision order. For each batch, the hub finds the matching groups of
+// watchers and encodes the events once per group and variant. Each stream gets a short head of its own and the shared
+// events.
+//
+// Watchers that start at an old revision, or whose client did not read, catch up from history in limited steps and then
+// join the others. Everything runs on one event loop, so a watcher is in exactly one state at any time.
 
 import Events
 import KVCodec
@@ -15,6 +16,7 @@ import RPC
 /// The watch hub of one event loop.
 final class WatchHub {
     private let context: LoopContext
+    private let access: AccessControl
     private let live = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
     private let behind = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
     private var behindWatchers: [ObjectIdentifier: Watcher] = [:]
@@ -22,21 +24,24 @@ final class WatchHub {
     private var subscriber: EventSubscriber?
     private var isActive = false
     private var isPassScheduled = false
-    /// Everything up to here was given to the synced watchers.
+    /// Synced watchers have received all events up to this revision.
     private(set) var deliveredRevision: Int64 = 0
     private(set) var streamCount = 0
-    /// Watchers in whatever state.
+    /// Watchers in any state.
     private(set) var watcherCount = 0
     private(set) var eventsSent: UInt64 = 0
     private var groups: [(group: WatcherGroup<Watcher>, events: [Int])] = []
 
-    /// Events read from history in one step, before other work of the loop gets its turn.
+    /// The most events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
     private static let bytesPerPass = 1 << 20
 
-    init(_ context: LoopContext) { self.context = context }
+    init(_ context: LoopContext, _ access: AccessControl) {
+        self.context = context
+        self.access = access
+    }
 
-    /// Joins the bus. Queueing begins with the first watcher.
+    /// Subscribes to the event bus. Events are queued only while there are watchers.
     func subscribe() {
         let loop = context.loop
         let handle = HubHandle(self)
@@ -48,14 +53,25 @@ final class WatchHub {
         context.node.bus.add(subscriber)
     }
 
-    /// Watchers that have not been told everything yet.
+    /// Watchers that have not received all events yet.
     var slowWatcherCount: Int { watcherCount - live.watcherCount }
 
-    /// Revisions that watchers have still to be told, summed over those that lag.
+    /// The number of revisions that lagging watchers have not received, summed over these watchers.
     var pendingRevisions: Int {
         allWatchers.values.reduce(0) { sum, watcher in
             watcher.state == .synced
                 ? sum : sum + Int(clamping: max(0, deliveredRevision - watcher.nextRevision + 1))
+        }
+    }
+
+    /// The watchers that lack the most revisions.
+    func slowest(_ limit: Int) -> [SlowWatcher] {
+        if slowWatcherCount == 0 { return [] }
+        let behind = allWatchers.values.filter { $0.state != .synced && $0.nextRevision <= deliveredRevision }
+        return behind.sorted { $0.nextRevision < $1.nextRevision }.prefix(limit).map { watcher in
+            SlowWatcher(
+                peer: watcher.stream.peer, key: watcher.key, rangeEnd: watcher.rangeEnd,
+                behind: deliveredRevision - watcher.nextRevision + 1)
         }
     }
 
@@ -64,15 +80,21 @@ final class WatchHub {
     func streamOpened() { streamCount += 1 }
     func streamClosed() { streamCount -= 1 }
 
-    /// Adds a watcher whose creation was just answered. `startsNow`: it wants only what comes.
-    func add(_ watcher: Watcher, startsNow: Bool) {
+    /// Adds a watcher after its creation has been confirmed to the client.
+    func add(_ watcher: Watcher) {
         activate()
         watcherCount += 1
         allWatchers[ObjectIdentifier(watcher)] = watcher
-        if startsNow || watcher.nextRevision > deliveredRevision {
+        // A change may have been published between the answer to the client and the start of the subscription. The watcher
+        // then reads it from history.
+        if watcher.nextRevision > deliveredRevision {
             join(watcher)
         } else {
             fallBehind(watcher)
+        }
+        // Users may have changed between the check of the request and the start of the subscription.
+        if let refusal = access.refusal(ofWatch: watcher.key, watcher.rangeEnd, by: watcher.caller) {
+            watcher.stream.refused(watcher, refusal)
         }
     }
 
@@ -83,7 +105,7 @@ final class WatchHub {
         if watcherCount == 0 { deactivate() }
     }
 
-    /// The stream takes output again: its stalled watchers go on.
+    /// Continues a stalled watcher once its stream is writable again.
     func resume(_ watcher: Watcher) {
         guard watcher.state == .stalled else { return }
         fallBehind(watcher)
@@ -138,26 +160,39 @@ final class WatchHub {
 
     // MARK: Live events
 
-    /// Takes what the bus has queued. Also called before a progress answer, so that the answer
-    /// covers everything that was acknowledged before it was asked for.
+    /// Delivers the events that the bus has queued. This also happens before each progress reply, so that the reply
+    /// covers everything that was acknowledged before the client asked.
     func drain() {
         guard isActive, let subscriber else { return }
         let delivery = subscriber.take()
         for event in delivery.events {
-            guard case .revision(let batch) = event else { continue }
-            deliver(batch, to: live)
-            deliveredRevision = max(deliveredRevision, batch.revision)
+            switch event {
+            case .revision(let batch):
+                deliver(batch, to: live)
+                deliveredRevision = max(deliveredRevision, batch.revision)
+            case .auth: endWithoutRight()
+            default: break
+            }
         }
         if let gap = delivery.gap {
-            // The queue was full. What was not queued is in the store: everybody catches up.
+            // The queue was full. The missing events are in the store, so the watchers catch up from there.
             for watcher in allWatchers.values
             where watcher.state == .synced && watcher.nextRevision <= gap.upperBound {
-                // It was told of everything before the gap, whether it concerned it or not.
+                // The watcher has received everything before the gap.
                 watcher.nextRevision = max(watcher.nextRevision, gap.lowerBound)
                 detach(watcher)
                 fallBehind(watcher)
             }
             deliveredRevision = max(deliveredRevision, gap.upperBound)
+        }
+    }
+
+    /// Ends all watchers whose users may no longer read what they watch. The event stands before the changes that came
+    /// after it, so no such watcher gets one of them.
+    private func endWithoutRight() {
+        for watcher in Array(allWatchers.values) {
+            let refusal = access.refusal(ofWatch: watcher.key, watcher.rangeEnd, by: watcher.caller)
+            if let refusal { watcher.stream.refused(watcher, refusal) }
         }
     }
 
@@ -167,7 +202,7 @@ final class WatchHub {
         var head = BatchHead(context, revision: batch.revision)
         for (group, events) in groups {
             var encodings = EventEncodings()
-            // Sending may stall a watcher and so change the group: go over a copy.
+            // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
             for watcher in watchers where watcher.nextRevision <= batch.revision {
                 guard
@@ -178,7 +213,7 @@ final class WatchHub {
                     continue
                 }
                 guard watcher.stream.isWritable else {
-                    // Everything before this batch has been offered to it.
+                    // The watcher has received everything before this batch.
                     watcher.nextRevision = batch.revision
                     stall(watcher)
                     continue
@@ -191,7 +226,7 @@ final class WatchHub {
         groups.removeAll(keepingCapacity: true)
     }
 
-    /// Finds the groups that a batch concerns, each with the positions of its events.
+    /// Finds the groups that match a batch, each with the positions of its events.
     private func collectGroups(_ batch: EventBatch, _ index: WatcherIndex<Watcher>) {
         groups.removeAll(keepingCapacity: true)
         for (position, event) in batch.events.enumerated() {
@@ -219,7 +254,7 @@ final class WatchHub {
         loop.eventLoop.execute { loop.batch { handle.hub?.pass() } }
     }
 
-    /// One step of catching up for all unsynced watchers together.
+    /// Reads one step of history for all unsynced watchers together.
     private func pass() {
         isPassScheduled = false
         guard let from = behindWatchers.values.map(\.nextRevision).min() else { return }
@@ -259,9 +294,9 @@ final class WatchHub {
     }
 }
 
-/// Lets the bus and the loop reach a hub without keeping it alive or sharing it.
+/// A weak reference to a hub that other threads can carry.
 private final class HubHandle: @unchecked Sendable {
-    // Unchecked: dereferenced on the hub's own loop only.
+    // Unchecked: dereferenced only on the hub's own loop.
     weak var hub: WatchHub?
 
     init(_ hub: WatchHub) { self.hub = hub }

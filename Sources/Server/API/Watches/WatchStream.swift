@@ -1,18 +1,19 @@
-// One Watch stream: creates, cancels and informs its watchers (etcd api/v3rpc/watch.go).
+// One Watch stream: creates and cancels watchers and sends their events (etcd api/v3rpc/watch.go).
 
 import KVCodec
 import MVCC
 import NIOCore
 import RPC
+import StateMachine
 
-/// The watchers of one stream, and what their client is told. Confined to its loop.
+/// The watchers of one stream, and the responses to its client. Confined to its loop.
 final class WatchStream: CallHandler, WatcherStream {
     private let context: LoopContext
     private let hub: WatchHub
-    private let gate: PolicyGate?
+    private let path: RequestPath
     private let call: ServerCall
     private var watchers: [Int64: Watcher] = [:]
-    /// Ids of watchers that a compaction ended. As in etcd they stay taken until the client cancels them.
+    /// Ids of watchers that a compaction ended. As in etcd, they stay reserved until the client cancels them.
     private var endedIDs: Set<Int64> = []
     private var stalledWatchers: [Watcher] = []
     private var nextID: Int64 = 0
@@ -20,17 +21,18 @@ final class WatchStream: CallHandler, WatcherStream {
     private var isClosed = false
     private var progressTask: RepeatedTask?
 
-    /// What a response too large to be sent at once is cut to, as etcd: max-request-bytes and
-    /// 512 KiB.
+    /// Larger responses are split. As in etcd, the limit is max-request-bytes plus 512 KiB.
     private var fragmentBytes: Int { context.options.maxRequestBytes + 512 * 1024 }
 
     init(_ path: RequestPath, _ hub: WatchHub, _ call: ServerCall) {
         context = path.context
-        gate = path.gate
+        self.path = path
         self.hub = hub
         self.call = call
         hub.streamOpened()
     }
+
+    var peer: String { "\(call.peer)" }
 
     // MARK: Requests
 
@@ -45,30 +47,28 @@ final class WatchStream: CallHandler, WatcherStream {
         } catch {
             call.finish(.undecodableMessage(error))
         }
-        // A client that asks but does not read is not heard until it does.
+        // Stop reading requests while the client does not read its responses.
         if !call.isWritable || order.count >= RequestOrder.limit { call.pauseReceiving() }
     }
 
     private func create(_ request: WatchCreateRequest, _ bytes: UnsafeRawBufferPointer) {
         let isSelected = request.key.withUnsafeBytes { key in
-            request.rangeEnd.withUnsafeBytes { gate?.selects(.watch, key, $0) == true }
+            request.rangeEnd.withUnsafeBytes { path.gate?.selects(.watch, key, $0) == true }
         }
-        if let gate, isSelected {
-            let place = order.enter()
-            return gate.admit(call, .watch, bytes) { [self] admission in
-                judged(place) { [self] in
-                    switch admission {
-                    case .admitted(_, let trail, _):
-                        create(request)
-                        trail?.completed(.ok, revision: 0, index: 0, term: 0)
-                    case .refused(let status, let trail):
-                        refuseCreation(status.description)
-                        trail?.completed(status, revision: 0, index: 0, term: 0)
-                    }
+        guard isSelected || path.needsUser(.watch) else { return order.next { [self] in create(request, for: nil) } }
+        let place = order.enter()
+        path.admit(call, .watch, bytes) { [self] admission, user in
+            judged(place) { [self] in
+                switch admission {
+                case .admitted(_, let trail, _):
+                    create(request, for: user?.caller)
+                    trail?.completed(.ok, revision: 0, index: 0, term: 0)
+                case .refused(let status, let trail):
+                    refuseCreation((trail?.shown(status) ?? status).description)
+                    trail?.completed(status, revision: 0, index: 0, term: 0)
                 }
             }
         }
-        order.next { [self] in create(request) }
     }
 
     private func judged(_ place: Int, _ effect: @escaping () -> Void) {
@@ -76,10 +76,13 @@ final class WatchStream: CallHandler, WatcherStream {
         if order.count < RequestOrder.limit && call.isWritable { call.resumeReceiving() }
     }
 
-    private func create(_ request: WatchCreateRequest) {
+    private func create(_ request: WatchCreateRequest, for caller: Caller?) {
         if isClosed { return }
-        // etcd turns the empty key into the first key.
-        let key = request.key.isEmpty ? [0] : request.key
+        // Plugins may have taken their time.
+        if let status = path.access.refusal(ofWatch: request.firstKey, request.rangeEnd, by: caller) {
+            return refuseCreation(status.description)
+        }
+        let key = request.firstKey
         if request.startRevision < 0 {
             return refuseCreation("etcdserver: mvcc: required revision has been compacted")
         }
@@ -103,7 +106,7 @@ final class WatchStream: CallHandler, WatcherStream {
         let startsNow = request.startRevision == 0 || request.startRevision > current
         let watcher = Watcher(
             id: id, stream: self, key: key, rangeEnd: request.rangeEnd, variant: request.variant,
-            notifiesProgress: request.progressNotify, fragments: request.fragment,
+            notifiesProgress: request.progressNotify, fragments: request.fragment, caller: caller,
             requestedRevision: request.startRevision,
             nextRevision: startsNow
                 ? max(current + 1, request.startRevision)
@@ -113,11 +116,11 @@ final class WatchStream: CallHandler, WatcherStream {
             writer.int64(2, id)
             writer.bool(3, true)
         }
-        hub.add(watcher, startsNow: startsNow)
+        hub.add(watcher)
         if request.progressNotify { startProgressTimer() }
     }
 
-    /// Creation fails without ending the stream: created and canceled at once, without an id.
+    /// Refuses a watcher but keeps the stream open. The response says `created` and `canceled` and has id −1.
     private func refuseCreation(_ reason: String) {
         reply(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, -1)
@@ -142,8 +145,8 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
-    /// Answers a request for progress, if every watcher of the stream has been told everything up
-    /// to the revision in the answer.
+    /// Answers a progress request if every watcher of the stream has received all events up to the revision in the
+    /// answer.
     private func progress() {
         hub.drain()
         let revision =
@@ -153,13 +156,13 @@ final class WatchStream: CallHandler, WatcherStream {
         reply(revision: revision) { $0.int64(2, -1) }
     }
 
-    /// Whether a watcher may be told that nothing up to `revision` is missing. One that waits for a
-    /// revision to come has made no progress to speak of.
+    /// Whether a watcher has received all events up to `revision`. A watcher that waits for a later start revision has
+    /// no progress to report.
     private func hasProgress(_ watcher: Watcher, _ revision: Int64) -> Bool {
         watcher.state == .synced && watcher.requestedRevision <= revision
     }
 
-    // MARK: What the hub tells
+    // MARK: Calls from the hub
 
     var isWritable: Bool { call.isWritable }
 
@@ -171,7 +174,7 @@ final class WatchStream: CallHandler, WatcherStream {
         head.with(watchID: watcher.id) { call.send(head: $0, shared: payload.shared) }
     }
 
-    /// Splits between events; one event is never cut, however large.
+    /// Splits a response between events. It never splits a single event, however large.
     private func sendFragments(
         _ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload
     ) {
@@ -195,16 +198,30 @@ final class WatchStream: CallHandler, WatcherStream {
 
     func stalled(_ watcher: Watcher) { stalledWatchers.append(watcher) }
 
-    /// History before `revision` is gone, and the watcher had not been told all of it.
+    /// Ends a watcher that still needed events from before `revision`, which have been compacted.
     func compacted(_ watcher: Watcher, _ revision: Int64) {
         watchers[watcher.id] = nil
         endedIDs.insert(watcher.id)
         hub.remove(watcher)
-        // etcd leaves the header's revision at 0 here.
+        // As in etcd, the header's revision is 0.
         reply(revision: 0) { writer in
             writer.int64(2, watcher.id)
             writer.bool(4, true)
             writer.int64(5, revision)
+        }
+    }
+
+    func refused(_ watcher: Watcher, _ status: RPCStatus) {
+        watchers[watcher.id] = nil
+        stalledWatchers.removeAll { $0 === watcher }
+        hub.remove(watcher)
+        path.report(
+            call, .watch, key: watcher.key, rangeEnd: watcher.rangeEnd, watcher.caller?.user,
+            rule: "the user has lost its right to this watch, or its session has ended")
+        reply(revision: context.node.store.currentRevision) { writer in
+            writer.int64(2, watcher.id)
+            writer.bool(4, true)
+            writer.string(6, status.description)
         }
     }
 
@@ -213,7 +230,7 @@ final class WatchStream: CallHandler, WatcherStream {
     private func startProgressTimer() {
         guard progressTask == nil else { return }
         let interval = context.options.progressNotifyNanoseconds
-        // Up to a tenth later, so that streams opened together do not tick together.
+        // Add up to 10 %, so that streams opened together do not send at the same time.
         let delay = TimeAmount.nanoseconds(
             Int64(clamping: interval &+ UInt64.random(in: 0...interval / 10)))
         let handle = StreamHandle(self)
@@ -244,7 +261,7 @@ final class WatchStream: CallHandler, WatcherStream {
         if order.count < RequestOrder.limit { call.resumeReceiving() }
     }
 
-    /// A client that has nothing more to ask is still told what it watches, as by etcd.
+    /// As in etcd, the client still receives events after it has closed its side.
     func halfClosed(_ call: ServerCall) {}
 
     func draining(_ call: ServerCall) {
@@ -271,9 +288,9 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 }
 
-/// Lets a timer reach a stream without keeping it alive.
+/// A weak reference to a stream, for its timer.
 private final class StreamHandle: @unchecked Sendable {
-    // Unchecked: dereferenced on the stream's own loop only.
+    // Unchecked: dereferenced only on the stream's own loop.
     weak var stream: WatchStream?
 
     init(_ stream: WatchStream) { self.stream = stream }

@@ -2,13 +2,15 @@
 
 import KVCodec
 import MVCC
+import RPC
+import StateMachine
 
-/// What a client watches, and how far it has been told.
+/// A range that a client watches, and its progress.
 ///
-/// A watcher is *synced* (in the hub's live index, told of every batch as it comes), *unsynced*
-/// (reads history until it has caught up), or *stalled* (its stream takes no more; it goes on as
-/// unsynced when the client reads again). In every state `nextRevision` is the first revision it
-/// has not been told of, so moving between states can neither lose nor repeat an event.
+/// A watcher is *synced* (in the hub's live index; gets every batch as it arrives), *unsynced* (reads history until it
+/// has caught up), or *stalled* (its stream accepts no more data; it becomes unsynced when the client reads again). In
+/// every state, `nextRevision` is the first revision that it has not received. So a change of state can neither lose
+/// nor repeat an event.
 final class Watcher {
     enum State { case synced, unsynced, stalled }
 
@@ -19,18 +21,20 @@ final class Watcher {
     let variant: EventVariant
     let notifiesProgress: Bool
     let fragments: Bool
-    /// As the client asked; 0 for what comes.
+    /// The user who created it, as it was then; nil if authentication was off.
+    let caller: Caller?
+    /// The start revision in the client's request; 0 means only new events.
     let requestedRevision: Int64
     var nextRevision: Int64
     var state = State.unsynced
-    /// Position in the index of its state; nil while stalled.
+    /// Its entry in the index for its state; nil while stalled.
     var token: WatcherToken?
     /// Whether something was sent since the last progress tick.
     var wasToldSinceTick = false
 
     init(
         id: Int64, stream: any WatcherStream, key: [UInt8], rangeEnd: [UInt8], variant: EventVariant,
-        notifiesProgress: Bool, fragments: Bool, requestedRevision: Int64, nextRevision: Int64
+        notifiesProgress: Bool, fragments: Bool, caller: Caller?, requestedRevision: Int64, nextRevision: Int64
     ) {
         self.id = id
         self.stream = stream
@@ -39,19 +43,33 @@ final class Watcher {
         self.variant = variant
         self.notifiesProgress = notifiesProgress
         self.fragments = fragments
+        self.caller = caller
         self.requestedRevision = requestedRevision
         self.nextRevision = nextRevision
     }
 }
 
-/// The client's end of its watchers. Everything runs on the loop of both.
+/// A watcher that has not received all events.
+struct SlowWatcher: Sendable {
+    var peer: String
+    var key: [UInt8]
+    var rangeEnd: [UInt8]
+    /// Revisions that it lacks.
+    var behind: Int64
+}
+
+/// Sends events to the client of a watcher. Confined to the event loop.
 protocol WatcherStream: AnyObject {
-    /// Whether the client has read enough for more.
+    /// The client's address.
+    var peer: String { get }
+    /// Whether the client can take more data.
     var isWritable: Bool { get }
     /// Sends the events of one revision.
     func send(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload)
-    /// The watcher waits until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
+    /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)
-    /// History before `revision` is gone, and the watcher had not been told all of it.
+    /// Called when a watcher still needs events from before `revision`, which have been compacted.
     func compacted(_ watcher: Watcher, _ revision: Int64)
+    /// Called when the user of a watcher may no longer read its range.
+    func refused(_ watcher: Watcher, _ status: RPCStatus)
 }

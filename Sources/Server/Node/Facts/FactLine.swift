@@ -80,6 +80,31 @@ package struct FactLine: Sendable {
             addChange("peer-urls", was.peerURLs, member.peerURLs)
             addChange("client-urls", was.clientURLs, member.clientURLs)
             add("by", by)
+        case .usersChanged(let change, let by):
+            self.init(.info, Self.text(change.kind))
+            switch change.kind {
+            case .authEnable: break
+            case .authDisable: add("reason", "all clients may read and write everything now")
+            case .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission: add("role", change.name.text)
+            default: add("user", change.name.text)
+            }
+            if !change.role.isEmpty { add("role", change.role.text) }
+            add("by", by)
+        case .pluginsProposed(let set, let by):
+            self.init(.info, "checking a plugin set")
+            add("set", count: set)
+            add("by", by)
+        case .pluginsDecided(let activation, let member):
+            self.init(
+                activation.reason.isEmpty ? .info : .warning,
+                activation.reason.isEmpty ? "plugin set in force" : "plugin set refused")
+            add("set", count: activation.set)
+            if activation.reason.isEmpty {
+                add("after-revision", count: activation.revision)
+            } else {
+                add("member", member)
+                add("reason", activation.reason)
+            }
         case .compacted(let revision, let records, let requests, let took, let by):
             self.init(.info, "compacted")
             add("compact-revision", count: revision)
@@ -110,6 +135,26 @@ package struct FactLine: Sendable {
             add("took", time: took)
             add("reason", "this member is new, or was too far behind")
 
+        // Scheduled backups.
+        case .backupSaved(let file, let revision, let bytes, let took, let removed):
+            self.init(.info, "backup saved")
+            add("file", file)
+            add("revision", count: revision)
+            add("size", size: Int64(clamping: bytes))
+            add("took", time: took)
+            if removed > 0 { add("removed-backups", count: removed) }
+        case .backupFailed(let folder, let reason):
+            self.init(.error, "backup failed")
+            add("folder", folder)
+            add("reason", reason)
+        case .backupsOfOtherData(let folder, let count, let newest):
+            self.init(.warning, "backups of other data")
+            add("folder", folder)
+            add("count", count: count)
+            add("newest", newest)
+            add("reason", "this cluster began anew or went back; these files may be all that is left of earlier data")
+            add("advice", "restore the newest one if data is missing; delete them when nobody needs them")
+
         // What is slow.
         case .slowSync(let took, let limit):
             self.init(.warning, "slow disk")
@@ -132,6 +177,15 @@ package struct FactLine: Sendable {
         case .slowRequest(let request):
             self.init(.warning, "slow request")
             add(request)
+        case .requestRefused(let request):
+            // The message of the lines about refusals by plugins.
+            self.init(.info, "request refused")
+            if !request.user.isEmpty { add("user", request.user) }
+            add("method", request.method)
+            if !request.key.isEmpty { add("key", Self.escaped(request.key)) }
+            if !request.rangeEnd.isEmpty { add("range-end", Self.escaped(request.rangeEnd)) }
+            add("rule", request.rule)
+            add("remote", request.client)
 
         // Other members.
         case .peerLost(let peer, let reason):
@@ -222,6 +276,21 @@ package struct FactLine: Sendable {
     }
 
     // MARK: Texts
+
+    private static func text(_ change: Command.Kind) -> String {
+        switch change {
+        case .authEnable: "authentication is on"
+        case .authDisable: "authentication is off"
+        case .userAdd: "user added"
+        case .userDelete: "user removed"
+        case .userChangePassword: "password changed"
+        case .userGrantRole: "role given to a user"
+        case .userRevokeRole: "role taken from a user"
+        case .roleAdd: "role added"
+        case .roleDelete: "role removed"
+        default: "permissions of a role changed"
+        }
+    }
 
     private static func text(_ loss: LeaderLoss) -> (NoteLevel, String) {
         func name(_ member: MemberName) -> String {

@@ -2,7 +2,7 @@
 // process is killed.
 
 import CSupport
-import Crypto
+import Cryptography
 import Glibc
 import StateMachine
 import Storage
@@ -23,6 +23,14 @@ package enum BackendCopyError: Error, Sendable, CustomStringConvertible {
     }
 }
 
+/// The format of a copy.
+package enum BackendCopyFormat: String, Sendable {
+    /// The file of the backend itself, without free pages. Faster to make and to restore.
+    case moonraft
+    /// A database of etcd (Node/Etcd/EtcdExport.swift).
+    case etcd
+}
+
 /// A consistent copy that can be read once from beginning to end. Used by one thread.
 package final class BackendCopy {
     private static let numbers = Atomic<UInt64>(0)
@@ -32,17 +40,19 @@ package final class BackendCopy {
     private let disk = PosixDisk()
     private let file: DiskFile
     private var offset: UInt64 = 0
-    private var hash = SHA256()
+    private let hash = RunningHash(.sha256)
 
     /// Copies the backend as of its last commit. Writes continue meanwhile.
     ///
     /// - Parameter directory: a directory on the backend's disk for the copy.
     package init(
-        of backend: Backend, in directory: String
+        of backend: Backend, in directory: String, format: BackendCopyFormat = .moonraft
     ) throws(BackendCopyError) {
         let needed: UInt64
         do throws(BackendError) {
-            needed = try backend.sizes().inUseBytes
+            let used = try backend.sizes().inUseBytes
+            // bbolt needs a few bytes more for each record.
+            needed = format == .etcd ? used + used / 4 : used
         } catch {
             throw .backend(error)
         }
@@ -61,20 +71,25 @@ package final class BackendCopy {
         } catch {
             throw .disk(error)
         }
-        var failure: BackendCopyError?
-        var size: UInt64 = 0
+        do throws(BackendCopyError) {
+            byteCount = try Self.fill(file, disk, from: backend, format)
+        } catch {
+            try? disk.close(file)
+            throw error
+        }
+    }
+
+    /// Returns the length of the copy.
+    private static func fill(
+        _ file: DiskFile, _ disk: PosixDisk, from backend: Backend, _ format: BackendCopyFormat
+    ) throws(BackendCopyError) -> UInt64 {
+        if format == .etcd { return try EtcdExport.write(backend, to: file, on: disk) }
         do throws(BackendError) {
             try backend.copy(toDescriptor: file.descriptor, compacting: true)
         } catch {
-            failure = .backend(error)
+            throw .backend(error)
         }
-        do throws(DiskError) {
-            size = try disk.size(file)
-        } catch {
-            failure = failure ?? .disk(error)
-        }
-        byteCount = size
-        if let failure { throw failure }
+        do throws(DiskError) { return try disk.size(file) } catch { throw .disk(error) }
     }
 
     deinit { try? disk.close(file) }
@@ -94,12 +109,12 @@ package final class BackendCopy {
             throw .disk(error)
         }
         offset += UInt64(count)
-        hash.update(data: bytes)
+        hash.update(bytes)
         return bytes
     }
 
     /// SHA-256 of all bytes that `next` has returned.
-    package var digest: [UInt8] { Array(hash.finalize()) }
+    package var digest: [UInt8] { hash.digest.bytes }
 }
 
 extension Backend {

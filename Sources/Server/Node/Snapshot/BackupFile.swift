@@ -2,17 +2,22 @@
 // and `moonctl snapshot save` write this from the Snapshot stream. The data file of a stopped node has the same
 // form without the digest.
 //
+// The data file is one of LMDB, as the backend uses it, or one of bbolt, as etcd uses it and as its tools want it.
+//
 // The file is untrusted. Our own code checks it, because LMDB does not check what it maps
 // (Storage/Backend/BackendFile.swift).
 
+import Bolt
 import CSupport
-import Crypto
+import Cryptography
 import Glibc
 import KVCodec
 import RaftCore
 import Replica
 import StateMachine
 import Storage
+import Synchronization
+import Text
 
 /// Why a backup cannot be used: one line that names the file, and the position where there is one.
 package struct SnapshotError: Error, Equatable, Sendable, CustomStringConvertible {
@@ -23,7 +28,7 @@ package struct SnapshotError: Error, Equatable, Sendable, CustomStringConvertibl
 
 /// The contents of a valid backup.
 package struct SnapshotReport: Equatable, Sendable {
-    /// CRC32C over all buckets, like `Backend.hash`.
+    /// CRC32C over all buckets, like `Backend.hash` and `etcdutl snapshot status`.
     package var hash: UInt32 = 0
     package var revision: Int64 = 1
     /// Keys that exist at that revision.
@@ -35,21 +40,35 @@ package struct SnapshotReport: Equatable, Sendable {
     package var pages: UInt64 = 0
     package var meta = StoredMeta()
     package var hasDigest = false
+    /// The version of the storage. etcd writes it since 3.6; empty before.
+    package var version = ""
+    /// Whether etcd wrote the file, or went on with one of ours.
+    package var isFromEtcd = false
+    /// Of the old cluster, if etcd wrote the file.
+    package var alarms: [Alarm] = []
 }
 
 /// An open backup. Used by one thread.
 package final class BackupFile {
+    private enum Form { case lmdb, bolt }
+
+    /// Gets to know how far a step is, in bytes of the file.
+    package typealias Progress = @Sendable (_ step: String, _ done: UInt64, _ total: UInt64) -> Void
+
     package static let digestBytes: UInt64 = 32
 
     package let path: String
     /// Length of the data in bytes, without the digest.
     package let dataBytes: UInt64
     package let hasDigest: Bool
+    private let progress: Progress?
+    private let position = Mutex((step: "", bytes: UInt64(0)))
     private let disk = PosixDisk()
     private let file: DiskFile
 
-    package init(_ path: String) throws(SnapshotError) {
+    package init(_ path: String, progress: Progress? = nil) throws(SnapshotError) {
         self.path = path
+        self.progress = progress
         // A backup may be a symbolic link, unlike the files of a data directory.
         let descriptor = moonraft_open(path, O_RDONLY, 0)
         guard descriptor >= 0 else {
@@ -67,6 +86,20 @@ package final class BackupFile {
 
     deinit { try? disk.close(file) }
 
+    // MARK: Progress
+
+    private func begin(_ step: String) { position.withLock { $0 = (step, 0) } }
+
+    private func advance(_ bytes: Int) {
+        guard let progress else { return }
+        let position = position.withLock { position in
+            position.bytes += UInt64(bytes)
+            return position
+        }
+        // Some pages are read twice, and records are smaller than their pages.
+        progress(position.step, min(position.bytes, dataBytes), dataBytes)
+    }
+
     // MARK: Checks
 
     /// Compares the data with the digest that follows it.
@@ -79,26 +112,39 @@ package final class BackupFile {
                 "\(path): snapshot missing hash but --skip-hash-check=false (a file cut short, or a data file "
                     + "that was not made by snapshot save)")
         }
-        var hash = SHA256()
+        begin("Checking the digest")
+        let hash = RunningHash(.sha256)
         var stored: [UInt8] = []
-        try forEachChunk { bytes throws(SnapshotError) in hash.update(bufferPointer: bytes) }
+        try forEachChunk { bytes throws(SnapshotError) in hash.update(bytes) }
         try read(at: dataBytes, count: Int(Self.digestBytes)) { bytes throws(SnapshotError) in
             stored = [UInt8](bytes)
         }
-        let found = Array(hash.finalize())
+        let found = hash.digest.bytes
         guard found == stored else {
             throw SnapshotError(
-                "\(path): expected sha256 \(Hex.text(stored)), got \(Hex.text(found)): the file is damaged")
+                "\(path): expected sha256 \(Hex.encode(stored)), got \(Hex.encode(found)): the file is damaged")
         }
     }
 
-    /// Checks every page and every record, and throws the first fault with its position. Keeps all keys in memory.
-    package func inspect() throws(SnapshotError) -> SnapshotReport {
-        var inspection = SnapshotInspection()
+    /// Checks every page and every record, and throws the first fault with its position.
+    ///
+    /// - Parameter countsKeys: needs memory for all keys. Without it, `totalKeys` is 0.
+    package func inspect(countsKeys: Bool = true) throws(SnapshotError) -> SnapshotReport {
+        begin("Checking the records")
+        var inspection = SnapshotInspection(countsKeys: countsKeys)
         do throws(BackendFileFault) {
+            if try form() == .bolt {
+                let data = try BoltFile(self)
+                let contents = try EtcdImport.read(data) { bucket, key, value throws(BackendFileFault) in
+                    try inspection.check(bucket.name, key, value)
+                }
+                inspection.report.pages = data.pageCount
+                return try inspection.finish(contents, dataBytes: dataBytes, hasDigest: hasDigest)
+            }
             let data = try BackendFile(disk: disk, file: file, byteCount: dataBytes)
             try data.walk { bucket, key, value throws(BackendFileFault) in
                 try inspection.take(bucket, key, value)
+                advance(key.count + value.count)
             }
             inspection.report.pages = data.lastPage + 1
             return try inspection.finish(dataBytes: dataBytes, hasDigest: hasDigest)
@@ -107,10 +153,37 @@ package final class BackupFile {
         }
     }
 
+    /// A damaged first page does not change the answer, because both formats repeat their mark on the second.
+    private func form() throws(BackendFileFault) -> Form {
+        var start = [UInt8](repeating: 0, count: Int(min(dataBytes, 2 * 4096)))
+        do throws(DiskError) {
+            try start.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
+                try read(at: 0, into: UnsafeMutableRawBufferPointer(buffer))
+            }
+        } catch {
+            throw BackendFileFault("file", "\(error)")
+        }
+        for page in [start[...], start.dropFirst(4096)] {
+            if BoltFile.isBolt([UInt8](page.prefix(64))) { return .bolt }
+            if BackendFile.isBackend([UInt8](page.prefix(64))) { return .lmdb }
+        }
+        throw BackendFileFault("file", "is neither a backup of Moonraft nor a snapshot of etcd")
+    }
+
     // MARK: Reading
 
+    /// Makes a backend with the contents in a directory, which must be empty. Call ``inspect()`` first.
+    package func install(in directory: String, _ configuration: BackendConfiguration) throws {
+        begin("Writing the database")
+        switch try form() {
+        case .lmdb: try copyData(to: BackendFiles.data(directory))
+        case .bolt:
+            try EtcdInstallation.fill(Backend(path: directory, configuration: configuration), from: BoltFile(self))
+        }
+    }
+
     /// Writes the data without the digest to a new file and syncs it.
-    package func copyData(to target: String) throws(SnapshotError) {
+    func copyData(to target: String) throws(SnapshotError) {
         let output = try onDisk { () throws(DiskError) in try disk.open(target, .createNew) }
         defer { try? disk.close(output) }
         var offset: UInt64 = 0
@@ -139,6 +212,7 @@ package final class BackupFile {
             let count = min(Self.chunkBytes, dataBytes - offset)
             try read(at: offset, count: Int(count), body)
             offset += count
+            advance(Int(count))
         }
     }
 
@@ -156,5 +230,16 @@ package final class BackupFile {
         try bytes.withUnsafeBufferPointer { buffer throws(SnapshotError) in
             try body(UnsafeRawBufferPointer(buffer))
         }
+    }
+}
+
+extension BackupFile: ByteSource {
+    package var byteCount: UInt64 { dataBytes }
+
+    package func read(at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer) throws(DiskError) {
+        guard try disk.read(file, at: offset, into: buffer) == buffer.count else {
+            throw DiskError(.read, path: path, .unexpectedEnd)
+        }
+        advance(buffer.count)
     }
 }

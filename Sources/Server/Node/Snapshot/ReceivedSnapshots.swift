@@ -49,7 +49,7 @@ struct ReceivedSnapshots: Sendable {
     }
 
     private static func name(index: UInt64, term: UInt64) -> String {
-        "\(Hex.sortable(term))-\(Hex.sortable(index)).snapshot"
+        "\(SortableNumber.text(term))-\(SortableNumber.text(index)).snapshot"
     }
 }
 

@@ -5,25 +5,39 @@ import RaftCore
 import Replica
 import StateMachine
 import Storage
+import Text
 
 /// Takes the pairs in the order of the file.
 struct SnapshotInspection {
+    let countsKeys: Bool
     var report = SnapshotReport()
     private var hash = BackendHash()
     private var keys: Set<[UInt8]> = []
     private var newest: Int64 = 0
     private var format: UInt32?
 
+    init(countsKeys: Bool = true) { self.countsKeys = countsKeys }
+
     mutating func take(
         _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
     ) throws(BackendFileFault) {
         hash.add(bucket: bucket, key: key, value: value)
-        let name = String(decoding: bucket, as: UTF8.self)
+        try check(String(decoding: bucket, as: UTF8.self), key, value)
+    }
+
+    /// Checks a pair that does not count for the hash in this form.
+    mutating func check(
+        _ name: String, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    ) throws(BackendFileFault) {
         switch name {
         case BackendBucket.key.name: try takeRecord(key, value)
         case BackendBucket.meta.name:
             if key.elementsEqual(Backend.formatKey.utf8), value.count == 4 {
                 format = value.reduce(0) { $0 << 8 | UInt32($1) }
+            }
+            guard !key.elementsEqual(StateKey.importing.utf8) else {
+                throw BackendFileFault(
+                    "bucket meta", "was saved while data was moving in from etcd, so it is incomplete")
             }
             guard report.meta.read(key, value) else { throw Self.fault(name, key) }
         default:
@@ -34,7 +48,7 @@ struct SnapshotInspection {
 
     private static func fault(_ bucket: String, _ key: UnsafeRawBufferPointer) -> BackendFileFault {
         BackendFileFault(
-            "bucket \(bucket), key 0x\(Hex.text(key.prefix(32)))", "the value is not valid in this version")
+            "bucket \(bucket), key 0x\(Hex.encode(Array(key.prefix(32))))", "the value is not valid in this version")
     }
 
     /// A record is an encoded KeyValue. It must meet the same rules as when the store restores it.
@@ -51,7 +65,7 @@ struct SnapshotInspection {
         }
         guard view.key.count > 0 else { throw BackendFileFault(place, "the record has no key") }
         if revision.isTombstone {
-            keys.remove([UInt8](view.key))
+            if countsKeys { keys.remove([UInt8](view.key)) }
         } else {
             guard view.modRevision == revision.main, view.version > 0, view.createRevision > 0,
                 view.createRevision <= view.modRevision
@@ -61,7 +75,7 @@ struct SnapshotInspection {
                     "the record has version \(view.version), create revision \(view.createRevision) and modify "
                         + "revision \(view.modRevision)")
             }
-            keys.insert([UInt8](view.key))
+            if countsKeys { keys.insert([UInt8](view.key)) }
         }
         // The page walk has checked that keys ascend, and keys sort like revisions.
         newest = revision.main
@@ -72,19 +86,52 @@ struct SnapshotInspection {
     mutating func finish(
         dataBytes: UInt64, hasDigest: Bool
     ) throws(BackendFileFault) -> SnapshotReport {
-        let meta = report.meta
+        try checkOwnMeta()
+        try checkRevisions()
+        report.hash = hash.finish()
+        report.version = ProductVersion.storage
+        return finished(dataBytes, hasDigest)
+    }
+
+    /// The same for a database in etcd's form.
+    mutating func finish(
+        _ contents: EtcdContents, dataBytes: UInt64, hasDigest: Bool
+    ) throws(BackendFileFault) -> SnapshotReport {
+        if contents.isOwn { try checkOwnMeta() }
+        report.meta = contents.meta
+        try checkRevisions()
+        report.hash = contents.hash
+        report.version = contents.isOwn ? ProductVersion.storage : contents.storageVersion
+        report.isFromEtcd = !contents.isOwn
+        report.alarms = contents.alarms
+        return finished(dataBytes, hasDigest)
+    }
+
+    private mutating func finished(_ dataBytes: UInt64, _ hasDigest: Bool) -> SnapshotReport {
+        report.revision = report.meta.currentRevision
+        report.totalKeys = keys.count
+        report.totalBytes = dataBytes
+        report.hasDigest = hasDigest
+        return report
+    }
+
+    private func checkOwnMeta() throws(BackendFileFault) {
         guard let format else { throw BackendFileFault("bucket meta", "has no format version") }
         guard format >= 1, format <= Backend.formatVersion else {
             throw BackendFileFault(
                 "bucket meta",
                 "has format version \(format); this release reads up to \(Backend.formatVersion)")
         }
-        guard meta.appliedIndex > 0 else {
+        guard report.meta.appliedIndex > 0 else {
             throw BackendFileFault("bucket meta", "has no applied index")
         }
-        guard ConfState(stored: meta.confState) != nil else {
+        guard ConfState(stored: report.meta.confState) != nil else {
             throw BackendFileFault("bucket meta", "the membership cannot be read")
         }
+    }
+
+    private func checkRevisions() throws(BackendFileFault) {
+        let meta = report.meta
         guard meta.currentRevision >= max(1, newest) else {
             throw BackendFileFault(
                 "bucket meta", "the revision is \(meta.currentRevision), but a record has \(newest)")
@@ -94,11 +141,5 @@ struct SnapshotInspection {
                 "bucket meta",
                 "is compacted at \(meta.compactRevision), after its revision \(meta.currentRevision)")
         }
-        report.hash = hash.finish()
-        report.revision = meta.currentRevision
-        report.totalKeys = keys.count
-        report.totalBytes = dataBytes
-        report.hasDigest = hasDigest
-        return report
     }
 }

@@ -1,4 +1,5 @@
-// Restores a backup into the data directory of one member of a new cluster.
+// Restores a backup into the data directory of one member of a new cluster. A backup can also be a snapshot of etcd, or
+// the data folder of a stopped etcd.
 //
 // Every member of the new cluster is restored from the same file. The flags are the same except for the name, so
 // all members start equal. The new cluster gets its own ids, so no member of the old cluster can talk to it. Its
@@ -9,6 +10,7 @@
 // restore therefore raises the revision far above every number that was given out and marks everything below as
 // compacted. A client that asks for an old revision gets the "compacted" error and reads again.
 
+import Bolt
 import CSupport
 import Glibc
 import RaftCore
@@ -21,6 +23,7 @@ package struct SnapshotRestore {
     /// More revisions than a busy cluster writes in years. Leaves room for nine billion restores.
     package static let defaultRevisionBump: UInt64 = 1_000_000_000
 
+    /// A backup, or a data folder of etcd.
     package var snapshot: String
     /// Must be empty or not exist.
     package var dataDirectory: String
@@ -28,11 +31,13 @@ package struct SnapshotRestore {
     /// All members of the new cluster by name, including this one.
     package var members: [(name: String, peerURLs: [String])]
     package var clusterToken: String
-    /// Added to the revision; the result is marked as compacted. 0 changes neither.
-    package var revisionBump = Self.defaultRevisionBump
+    /// Added to the revision; the result is marked as compacted. 0 changes neither. Nil: the default for our own
+    /// backups, and 0 for a file from etcd. A cluster that moves in continues with its own numbers, as with etcdutl.
+    package var revisionBump: UInt64?
     package var skipsDigest = false
     package var wal = WALConfiguration()
     package var backend = BackendConfiguration()
+    package var progress: BackupFile.Progress?
 
     package init(
         snapshot: String, dataDirectory: String, name: String,
@@ -51,6 +56,10 @@ package struct SnapshotRestore {
         package let memberID: UInt64
         package let revision: Int64
         package let totalKeys: Int
+        package let revisionBump: UInt64
+        package let isFromEtcd: Bool
+        /// Entries of etcd's log that are not in its database. The first start applies them.
+        package let laterEntries: Int
     }
 
     /// Checks the backup, then makes the data directory. A node refuses to start from the directory until it is
@@ -68,25 +77,45 @@ package struct SnapshotRestore {
             throw SnapshotError("two members of the initial cluster have the same peer URLs")
         }
         try checkTarget()
-        let file = try BackupFile(snapshot)
-        if !skipsDigest { try file.checkDigest() }
+        let folder = EtcdDataFolder(snapshot)
+        if folder?.isInUse == true {
+            throw SnapshotError(
+                "etcd is running on \"\(snapshot)\". Stop it first, or save a snapshot with etcdctl and restore that")
+        }
+        let file = try BackupFile(folder?.database ?? snapshot, progress: progress)
+        // The database in a data folder has no digest.
+        if !skipsDigest, folder == nil { try file.checkDigest() }
         let report = try file.inspect()
-        let meta = try foundingMeta(report.meta, voters: voters.map(\.id))
+        let commands = try Self.laterCommands(folder, report)
+        if folder != nil, let revisionBump, revisionBump > 0 {
+            throw SnapshotError("--bump-revision is for snapshots. A data folder lacks no revision, so none is skipped")
+        }
+        let bump = revisionBump ?? (report.isFromEtcd ? 0 : Self.defaultRevisionBump)
+        let meta = try foundingMeta(report.meta, voters: voters.map(\.id), revisionBump: bump)
 
-        let clusterID = Identity.clusterID(memberIDs: voters.map(\.id))
+        var clusterID = Identity.clusterID(memberIDs: voters.map(\.id))
+        if folder != nil, voters.count > 1 {
+            // The folders of an etcd cluster differ in their last entries. Members made from different ones would not be
+            // equal, so they get different clusters, and refuse each other.
+            clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
+        }
         do {
             let disk = PosixDisk()
             let directory = try DataDirectory(root: dataDirectory, disk: disk)
             try directory.beginRestore()
             try disk.createDirectory(directory.database)
-            try file.copyData(to: BackendFiles.data(directory.database))
-            try rewrite(directory.database, report.totalBytes, meta, voters)
+            // The map must hold the whole file whatever the setting says. LMDB can need more pages than bbolt.
+            var configuration = backend
+            configuration.mapBytes = max(configuration.mapBytes, 2 * report.totalBytes + (64 << 20))
+            try file.install(in: directory.database, configuration)
+            try rewrite(directory.database, configuration, meta, voters)
             let log = try WAL.create(
                 disk: disk, directory: directory.wal, configuration: wal,
                 metadata: WALMetadata(
                     clusterID: clusterID, memberID: own.id,
                     salt: UInt64.random(in: .min ... .max)),
                 base: WALSnapshot(index: meta.appliedIndex, term: meta.appliedTerm))
+            try Self.append(commands, to: log, after: meta)
             try log.close()
             try disk.synchronizeDirectory(directory.database)
             try directory.endRestore()
@@ -98,7 +127,39 @@ package struct SnapshotRestore {
         }
         return Outcome(
             clusterID: clusterID, memberID: own.id, revision: meta.currentRevision,
-            totalKeys: report.totalKeys)
+            totalKeys: report.totalKeys, revisionBump: bump, isFromEtcd: report.isFromEtcd, laterEntries: commands.count
+        )
+    }
+
+    private static func laterCommands(
+        _ folder: EtcdDataFolder?, _ report: SnapshotReport
+    ) throws(SnapshotError) -> [[UInt8]] {
+        do {
+            return try folder?.commands(after: report.meta, alarms: report.alarms) ?? []
+        } catch {
+            throw (error as? SnapshotError) ?? SnapshotError("\(error)")
+        }
+    }
+
+    private static func checksum(_ commands: [[UInt8]], _ hash: UInt32) -> UInt32 {
+        commands.reduce(hash) { moonraft_crc32c($0, $1, $1.count) }
+    }
+
+    /// All members get the same entries, so they count as committed.
+    private static func append(_ commands: [[UInt8]], to log: WAL, after meta: StoredMeta) throws(WALError) {
+        if commands.isEmpty { return }
+        var index = meta.appliedIndex
+        let state = WALHardState(term: meta.appliedTerm, commit: index + UInt64(commands.count))
+        try log.append(hardState: state) { () throws(WALError) in
+            for command in commands {
+                index += 1
+                try command.withRawBytes { payload throws(WALError) in
+                    try log.append(
+                        WALEntry(
+                            index: index, term: meta.appliedTerm, kind: EntryKind.normal.rawValue, payload: payload))
+                }
+            }
+        }
     }
 
     /// - Throws: etcd's message when the directory is not empty.
@@ -113,7 +174,7 @@ package struct SnapshotRestore {
 
     /// The `meta` of a member that has applied only the founding entry.
     private func foundingMeta(
-        _ old: StoredMeta, voters: [NodeID]
+        _ old: StoredMeta, voters: [NodeID], revisionBump: UInt64
     ) throws(SnapshotError) -> StoredMeta {
         var meta = old
         meta.appliedIndex = RaftLog.founding.snapshotIndex
@@ -135,11 +196,8 @@ package struct SnapshotRestore {
     }
 
     private func rewrite(
-        _ path: String, _ bytes: UInt64, _ meta: StoredMeta, _ voters: [Member]
+        _ path: String, _ configuration: BackendConfiguration, _ meta: StoredMeta, _ voters: [Member]
     ) throws(BackendError) {
-        var configuration = backend
-        // The map must hold the whole file whatever the setting says, and some pages are about to change.
-        configuration.mapBytes = max(configuration.mapBytes, bytes + (16 << 20))
         let backend = try Backend(path: path, configuration: configuration)
         try backend.update { transaction throws(BackendError) in
             for bucket in [BackendBucket.members, .membersRemoved, .alarm] {

@@ -16,7 +16,9 @@ package enum SnapshotSave {
 
     /// Copies the backend of a closed data directory to a file with mode 0600. The file appears only when it is
     /// complete and durable.
-    package static func run(_ options: NodeOptions, to path: String) throws(SnapshotError) -> Outcome {
+    package static func run(
+        _ options: NodeOptions, to path: String, format: BackendCopyFormat = .moonraft
+    ) throws(SnapshotError) -> Outcome {
         do {
             let disk = PosixDisk()
             let directory = try DataDirectory(root: options.dataDirectory, disk: disk)
@@ -25,29 +27,34 @@ package enum SnapshotSave {
                 throw SnapshotError("\"\(options.dataDirectory)\" contains no member")
             }
             let backend = try Backend(path: directory.database, configuration: options.backend)
-            let applied = max(try backend.committedIndex(), RaftLog.founding.snapshotIndex)
-            let (log, replay) = try WAL.open(
-                disk: disk, directory: directory.wal, configuration: options.wal,
-                replayFrom: applied + 1
-            ) { _ in }
-            try log.close()
-            let bytes = try write(backend, directory.snapshots, to: path, disk)
-            return Outcome(
-                missingEntries: replay.lastIndex > applied ? replay.lastIndex - applied : 0,
-                byteCount: bytes)
+            let missing = try missingEntries(backend, directory, options.wal)
+            let bytes = try write(backend, directory.snapshots, to: path, disk, format)
+            return Outcome(missingEntries: missing, byteCount: bytes)
         } catch {
             throw SnapshotError("\(error)")
         }
     }
 
+    /// The number of log entries that the backend does not contain.
+    static func missingEntries(
+        _ backend: Backend, _ directory: DataDirectory, _ configuration: WALConfiguration
+    ) throws -> UInt64 {
+        let applied = max(try backend.committedIndex(), RaftLog.founding.snapshotIndex)
+        let (log, replay) = try WAL.open(
+            disk: PosixDisk(), directory: directory.wal, configuration: configuration, replayFrom: applied + 1
+        ) { _ in }
+        try log.close()
+        return replay.lastIndex > applied ? replay.lastIndex - applied : 0
+    }
+
     private static func write(
-        _ backend: Backend, _ scratch: String, to path: String, _ disk: PosixDisk
+        _ backend: Backend, _ scratch: String, to path: String, _ disk: PosixDisk, _ format: BackendCopyFormat
     ) throws -> UInt64 {
         let part = path + ".part"
         try? disk.remove(part)
         let file = try disk.open(part, .createNew)
         defer { try? disk.close(file) }
-        let copy = try BackendCopy(of: backend, in: scratch)
+        let copy = try BackendCopy(of: backend, in: scratch, format: format)
         var offset: UInt64 = 0
         while true {
             let bytes = try copy.next(1 << 20)

@@ -1,36 +1,37 @@
-// Streams that asked for a leader (`hasleader: true`) are ended when there has been none for a while, so
-// that their clients try another member (etcd api/v3rpc/interceptor.go, monitorLeader).
+// Ends streams that require a leader (`hasleader: true`) when there has been none for a while. Their clients then try
+// another member (etcd api/v3rpc/interceptor.go, monitorLeader).
 //
-// Streams that begin without a leader are refused, but not at once: Kubernetes opens a refused watch again without a
-// pause, which costs it a core and fills its log. If a leader appears in the meantime, they are served instead.
+// Streams that begin without a leader are held for a moment before they are refused. Kubernetes reopens a refused watch
+// without a pause, which uses a whole core and fills its log. If a leader appears in time, the streams are served.
 
 import NIOCore
 import RPC
 
-/// The streams of one event loop that asked for a leader. Confined to that loop.
+/// The streams of one event loop that require a leader. Confined to that loop.
 final class LeaderWatch {
     private let context: LoopContext
     private var streams: [ObjectIdentifier: ServerCall] = [:]
     private var timer: RepeatedTask?
-    /// Election timeouts in a row that ended without a leader.
+    /// Consecutive election timeouts without a leader.
     private var timeoutsWithoutLeader = 0
-    /// A stream costs more to make again than a call, so it is given more time.
+    /// Streams get more time than unary calls, because it is more expensive to open them again.
     private static let maxTimeoutsWithoutLeader = 3
 
-    /// Streams that began without a leader, with the time at which they are refused.
+    /// Streams that wait for a leader, and the time at which each is refused.
     private var held: [ObjectIdentifier: (call: ServerCall, until: NIODeadline)] = [:]
     private var holdTimer: RepeatedTask?
-    /// Further streams are refused at once.
+    /// The most held streams. Further ones are refused at once.
     private static let maxHeld = 4096
-    /// How soon the held streams notice a leader.
+    /// How often held streams are checked.
     private static let holdInterval = TimeAmount.milliseconds(50)
-    /// An election is usually over after its timeout. Where that is set long, clients learn after a second that this
-    /// member knows no leader.
+    /// An election usually ends within its timeout. If that timeout is long, clients still learn after one second that
+    /// this member knows no leader.
     private var holdTime: TimeAmount { min(electionTimeout, .seconds(1)) }
 
     init(_ context: LoopContext) { self.context = context }
 
-    /// The handler to use for a stream: itself, or one that ends with the leader.
+    /// Returns the handler for a stream. If the stream requires a leader, the handler is wrapped and the stream is
+    /// watched.
     func guarding(_ call: ServerCall, _ handler: any CallHandler) -> any CallHandler {
         guard context.requiresLeader(call) else { return handler }
         if context.node.status.hasLeader { follow(call) } else { hold(call) }
@@ -42,10 +43,10 @@ final class LeaderWatch {
         startTimer()
     }
 
-    /// Whether a stream may begin without a leader.
+    /// Whether another stream can be held until there is a leader.
     var canHold: Bool { held.count < Self.maxHeld }
 
-    /// The handler hears nothing until there is a leader.
+    /// Pauses a stream until there is a leader.
     private func hold(_ call: ServerCall) {
         call.pauseReceiving()
         held[ObjectIdentifier(call)] = (call, .now() + holdTime)
@@ -117,7 +118,7 @@ final class LeaderWatch {
     }
 }
 
-/// Passes everything on and tells the watch when the stream is over.
+/// Forwards everything to the handler and tells the watch when the stream closes.
 private final class LeaderBoundStream: CallHandler {
     private let handler: any CallHandler
     private unowned let watch: LeaderWatch

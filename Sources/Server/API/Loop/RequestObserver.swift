@@ -1,28 +1,30 @@
-// What operators want to know about requests: slow ones, in one line each, without values.
+// Reports slow requests, one log line each, without values.
 
 import NIOCore
 import RPC
 import Replica
 
-/// Looks at finished calls of one loop.
+/// Checks the finished calls of one event loop.
 final class RequestObserver {
     private let tell: FactHandler
     private let slow: UInt64
-    /// The loop's time is that of its last turn, which is close enough except for a very low limit.
+    /// Whether to read the clock. The loop's cached time is precise enough unless the limit is very low.
     private let isFine: Bool
     private static let fineNanoseconds: UInt64 = 5_000_000
     private(set) var slowRequests: UInt64 = 0
+    /// The names of the codes by number, because Swift takes long to build them.
+    private static let codeNames = RPCCode.allCases.map { "\($0)" }
 
-    /// - Parameter slowNanoseconds: requests that take longer are reported; `.max`: none.
+    /// - Parameter slowNanoseconds: requests that take longer are reported; `.max` turns reports off.
     init(report: @escaping FactHandler, slowNanoseconds: UInt64) {
         tell = report
         slow = slowNanoseconds
         isFine = slowNanoseconds < Self.fineNanoseconds
     }
 
-    /// Called once when a unary call was answered, on its loop.
+    /// Called once for each answered unary call, on its loop.
     ///
-    /// - Parameter about: describes the request; asked only when it was slow.
+    /// - Parameter about: describes the request; evaluated only if it was slow.
     @inline(__always)
     func finished(_ call: ServerCall, _ about: @autoclosure () -> SlowRequest = SlowRequest()) {
         let now = (isFine ? NIODeadline.now() : call.loop.now).uptimeNanoseconds
@@ -32,12 +34,14 @@ final class RequestObserver {
     }
 
     private func report(_ call: ServerCall, _ nanoseconds: UInt64, _ about: SlowRequest) {
-        guard let method = Method(call), method.flow == .unary, !method.waitsForOthers else { return }
+        guard let method = Method(call), method.flow == .unary, !method.waitsForOthers, !method.hashesPassword else {
+            return
+        }
         slowRequests &+= 1
         var request = about
         request.method = method.path
         request.client = call.peer.description
-        request.status = "\(call.code)"
+        request.status = Self.codeNames[Int(call.code.rawValue)]
         request.took = nanoseconds
         tell(.slowRequest(request))
     }

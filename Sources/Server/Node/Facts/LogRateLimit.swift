@@ -4,7 +4,7 @@ import Replica
 
 /// Allows a burst of facts on one topic. After that it allows one line a minute: the newest fact, with the number
 /// of facts it stands for. After a minute without facts the topic may burst again.
-struct LineBudget {
+struct LogRateLimit {
     /// Lines on one topic in a period.
     static let linesPerPeriod = 10
     /// Length of a period in nanoseconds.

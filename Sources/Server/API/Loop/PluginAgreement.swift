@@ -1,14 +1,14 @@
-// Whether the members run the same plugins.
+// Checks whether all members run the same plugins.
 
 import Logging
 import Plugins
 import Synchronization
 
-/// Compares the plugins of this member with what the others tell of theirs.
+/// Compares the plugins of this member with those that the other members report.
 ///
-/// A difference means that who may do what depends on the member a client happens to ask. That is so for a while whenever
-/// plugins are changed member by member, so it is told (log, `/readyz`, metric) and stops nothing: a cluster that lost its
-/// quorum over it would be the greater harm.
+/// If they differ, permissions depend on the member that a client uses. This happens whenever plugins are updated one
+/// member at a time. So a difference is only reported (log, `/readyz`, metric). To stop members because of it could
+/// cost the cluster its quorum, which is worse.
 package final class PluginAgreement: Sendable {
     private struct Peer {
         let name: String
@@ -23,7 +23,7 @@ package final class PluginAgreement: Sendable {
 
     private let state: Mutex<State>
     private let logger: Logger
-    /// Plugins that one line names; the rest are counted.
+    /// The most plugins that one line names. It only counts the others.
     private static let shownPlugins = 8
 
     package init(_ own: PluginSet, logger: Logger) {
@@ -31,7 +31,7 @@ package final class PluginAgreement: Sendable {
         self.logger = logger
     }
 
-    /// Takes the plugins that run here after a reload.
+    /// Sets the plugins of this member after a reload.
     package func changed(_ own: PluginSet) {
         let own = own.fingerprints
         state.withLock { state in
@@ -40,7 +40,7 @@ package final class PluginAgreement: Sendable {
         }
     }
 
-    /// Takes what another member tells of its plugins (`PluginSet.fingerprints`).
+    /// Sets the plugins that another member reports (`PluginSet.fingerprints`).
     package func told(by id: UInt64, name: String, _ plugins: [String]) {
         state.withLock { state in
             let known = state.peers[id]?.differences ?? []
@@ -49,7 +49,7 @@ package final class PluginAgreement: Sendable {
         }
     }
 
-    /// Forgets those who are no members any more.
+    /// Forgets members that have left the cluster.
     package func keep(_ members: some Sequence<UInt64>) {
         let members = Set(members)
         state.withLock { state in state.peers = state.peers.filter { members.contains($0.key) } }
@@ -62,14 +62,14 @@ package final class PluginAgreement: Sendable {
         }
     }
 
-    /// What differs, in one line; nil when nothing does.
+    /// All differences in one line; nil if there are none.
     var summary: String? {
         let lines = differences.filter { !$0.plugins.isEmpty }
             .map { "member \($0.name) (\(String($0.id, radix: 16))): \(Self.shown($0.plugins))" }
         return lines.isEmpty ? nil : lines.joined(separator: " | ")
     }
 
-    /// Compares one member's plugins, and logs what has changed.
+    /// Compares one member's plugins and logs if the differences have changed.
     private func compare(_ id: UInt64, _ state: inout State) {
         guard let peer = state.peers[id] else { return }
         let found = PluginComparison.differences(here: state.own, there: peer.plugins)

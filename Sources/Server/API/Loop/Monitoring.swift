@@ -1,10 +1,11 @@
-// Counters of the API that belong to no single loop or call.
+// API counters that do not belong to one event loop or call.
 
 import KVCodec
 import Metrics
 import Synchronization
 
-/// Health probes and slow operator calls. Shared by all loops; nothing here is on a hot path.
+/// Counts health probes and slow administrative calls. All event loops share it. These calls are rare, so it uses
+/// locks.
 final class Monitoring: Sendable {
     private struct Probes {
         var healthy: UInt64 = 0
@@ -13,10 +14,10 @@ final class Monitoring: Sendable {
         var checks: [String: (isOK: Bool, successes: UInt64, failures: UInt64)] = [:]
     }
 
-    /// Promotions that clients asked this member for.
+    /// Learner promotions that clients requested from this member.
     private struct Promotions {
         var successes: UInt64 = 0
-        /// By the text of the refusal, of which there are few.
+        /// Counts by error text. There are only a few different texts.
         var failures: [String: UInt64] = [:]
     }
 
@@ -63,7 +64,7 @@ final class Monitoring: Sendable {
         hashes.withLock { _ in hashDurations.observe(nanoseconds: nanoseconds) }
     }
 
-    /// Counts a copy of the backend for a client; false when as many as allowed are under way.
+    /// Counts a backend copy that begins. Returns false if `limit` copies are already in progress.
     func beginCopy(limit: Int) -> Bool {
         copies.withLock { count in
             if count >= limit { return false }
@@ -122,7 +123,7 @@ final class Monitoring: Sendable {
         }
     }
 
-    /// A family without samples is not written, as etcd's library does.
+    /// Omits a family without samples, like etcd's metrics library.
     private func healthchecks(_ now: Probes, _ out: inout Exposition) {
         if now.checks.isEmpty { return }
         let checks = now.checks.sorted { $0.key < $1.key }

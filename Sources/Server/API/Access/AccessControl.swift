@@ -1,0 +1,207 @@
+// Users and roles in front of requests, as one event loop sees them.
+//
+// The loop keeps its own copy of the users and roles and renews it when one word of the node's status has changed. So a
+// request without authentication costs one load, and one with a known token costs a comparison of its bytes.
+
+import KVCodec
+import Node
+import Plugins
+import RPC
+import StateMachine
+
+/// Finds the user of each call and decides whether it may make its request. Confined to one event loop.
+final class AccessControl {
+    enum Judgement {
+        case allowed(SignedInUser)
+        case refused(RPCStatus, SignedInUser?)
+        /// This member may not know the newest users, roles and logins. Judge again after a read index.
+        case undecided
+    }
+
+    /// Most tokens whose users this loop remembers. At the limit it forgets all and looks them up again.
+    private static let maximumRemembered = 4096
+    /// How long a token is remembered. Looking it up again shows that its session is still used.
+    private static let rememberedNanoseconds: UInt64 = 1_000_000_000
+
+    private struct Remembered {
+        let token: [UInt8]
+        let user: SignedInUser
+        let until: UInt64
+    }
+
+    private let node: Node
+    /// Checks tokens that the cluster signs. Nil if it gives out simple tokens.
+    private let signer: SignedTokens?
+    private let askPlugins: PluginLogin
+    private var auth = AuthState()
+    /// `AuthState.activeRevision` of `auth`.
+    private var revision: UInt64 = 0
+    private var users: [AuthName: SignedInUser] = [:]
+    private var byToken: [[UInt8]: Remembered] = [:]
+    private var last: Remembered?
+
+    /// Asks the plugins about a token that the cluster has not given out. The flag says whether they may read the store.
+    /// Returns the name of the user, empty if no plugin knows the token, or nil if a plugin needs to read the store.
+    typealias PluginLogin = (_ call: ServerCall, _ isCurrent: Bool) -> String?
+
+    init(_ node: Node, _ signer: SignedTokens?, askPlugins: @escaping PluginLogin) {
+        self.node = node
+        self.signer = signer
+        self.askPlugins = askPlugins
+    }
+
+    /// Whether requests need a user.
+    @inline(__always)
+    var isOn: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
+
+    /// Judges a request.
+    ///
+    /// A refusal is final only on a member that is up to date: it might not know yet that the user has logged in or got
+    /// a role. A request that leads to a command may go on without that, because its user is checked again when the
+    /// command is applied.
+    ///
+    /// - Parameter isCurrent: whether this member has applied everything that was acknowledged before the request.
+    func judge(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
+    ) -> Judgement {
+        refresh()
+        if !isCurrent && method.command(message) == nil { return .undecided }
+        switch find(call, isCurrent: isCurrent, usesKeys: method.usesKeys) {
+        case .success(let user): return judge(user, method, message, isCurrent: isCurrent)
+        case .failure(let error): return isCurrent ? .refused(error, nil) : .undecided
+        case nil: return .undecided
+        }
+    }
+
+    /// Judges a request that the server makes for a user whose call may have ended.
+    ///
+    /// - Parameter caller: the user as it was at its first request.
+    func judge(
+        for caller: Caller, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
+    ) -> Judgement {
+        refresh()
+        guard let user = user(caller) else { return isCurrent ? .refused(.invalidToken, nil) : .undecided }
+        return judge(user, method, message, isCurrent: isCurrent)
+    }
+
+    private func judge(
+        _ user: SignedInUser, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
+    ) -> Judgement {
+        do throws(ApplyError) {
+            try user.check(method, message)
+            return .allowed(user)
+        } catch {
+            return isCurrent ? .refused(RPCStatus(error), user) : .undecided
+        }
+    }
+
+    /// Whether a watch may go on. The rights of its user may have changed since it began.
+    ///
+    /// - Parameter caller: the user who began it, as it was then; nil if authentication was off.
+    /// - Returns: why it must end; nil if it may go on.
+    func refusal(ofWatch key: [UInt8], _ rangeEnd: [UInt8], by caller: Caller?) -> RPCStatus? {
+        guard isOn else { return nil }
+        guard let caller else { return RPCStatus(ApplyError.userNameEmpty) }
+        guard let user = user(caller) else { return .invalidToken }
+        return user.mayRead(key, rangeEnd) ? nil : .permissionDenied
+    }
+
+    /// The user of an earlier request with its present rights; nil if its session has ended since, because the user was
+    /// deleted or got another password.
+    func user(_ caller: Caller) -> SignedInUser? {
+        guard let user = user(caller.user), user.sessionsSince <= caller.revision else { return nil }
+        return user
+    }
+
+    /// A user with its present rights; nil if there is no such user.
+    func user(_ name: AuthName) -> SignedInUser? {
+        refresh()
+        if let known = users[name] { return known }
+        guard let user = SignedInUser(name, auth) else { return nil }
+        if users.count >= Self.maximumRemembered { users = [:] }
+        users[name] = user
+        return user
+    }
+
+    private func refresh() {
+        let newest = node.status.authRevision.load(ordering: .acquiring)
+        if newest == revision { return }
+        auth = node.auth
+        revision = auth.activeRevision
+        users = [:]
+        byToken = [:]
+        last = nil
+    }
+
+    // MARK: The user of a call
+
+    /// The user of a call that needs none.
+    func userIfKnown(_ call: ServerCall) -> SignedInUser? {
+        refresh()
+        return try? find(call, isCurrent: false)?.get()
+    }
+
+    /// - Returns: nil if a plugin must read the store first.
+    private func find(_ call: ServerCall, isCurrent: Bool, usesKeys: Bool = false) -> Result<SignedInUser, RPCStatus>? {
+        let now = call.loop.now.uptimeNanoseconds
+        if call.metadata.isEmpty { return certified(call) }
+        let isLast = Self.withToken(call) { token in
+            last.map { $0.until > now && $0.token.withUnsafeBytes { KeyRange.compare($0, token) == 0 } } == true
+        }
+        guard let isLast else { return certified(call) }
+        if isLast, let last { return .success(last.user) }
+        return Self.withToken(call) { find([UInt8]($0), call, now, isCurrent, usesKeys) } ?? certified(call)
+    }
+
+    private func find(
+        _ token: [UInt8], _ call: ServerCall, _ now: UInt64, _ isCurrent: Bool, _ usesKeys: Bool
+    ) -> Result<SignedInUser, RPCStatus>? {
+        if let known = byToken[token], known.until > now {
+            last = known
+            return .success(known.user)
+        }
+        let name: AuthName
+        if let found = node.tokens.user(of: token, now: now) {
+            name = found
+        } else if let signed = signer?.verify(token) {
+            name = AuthName(signed.user)
+            if signed.revision != auth.revision {
+                // As in etcd, a change of users and roles ends signed tokens for all keys, and clients log in again. They
+                // still serve to manage users and the cluster.
+                if usesKeys { return .failure(RPCStatus(ApplyError.authRevisionOld)) }
+                let user = user(Caller(user: name, revision: signed.revision))
+                return user.map { .success($0) } ?? .failure(.invalidToken)
+            }
+        } else {
+            guard let found = askPlugins(call, isCurrent) else { return nil }
+            if found.isEmpty { return .failure(.invalidToken) }
+            // Not remembered here: the answer may hold for this call alone. Plugins have a cache of their own.
+            return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
+        }
+        guard let user = user(name) else { return .failure(.permissionDenied) }
+        let remembered = Remembered(token: token, user: user, until: now &+ Self.rememberedNanoseconds)
+        if byToken.count >= Self.maximumRemembered { byToken = [:] }
+        byToken[token] = remembered
+        last = remembered
+        return .success(user)
+    }
+
+    /// Without a token, the common name of a verified certificate names the user. A gateway uses its own certificate
+    /// for all its clients, so its name means nothing.
+    private func certified(_ call: ServerCall) -> Result<SignedInUser, RPCStatus> {
+        guard let name = call.certificateName, !name.isEmpty, !call.metadata.contains("grpcgateway-accept") else {
+            return .failure(RPCStatus(ApplyError.userNameEmpty))
+        }
+        return user(AuthName(name)).map { .success($0) } ?? .failure(.permissionDenied)
+    }
+
+    /// The token of a call. As in etcd, `token` wins over `authorization`, and "Bearer " may stand before it.
+    private static func withToken<Result>(_ call: ServerCall, _ body: (UnsafeRawBufferPointer) -> Result) -> Result? {
+        func withoutScheme(_ value: UnsafeRawBufferPointer) -> Result {
+            let scheme = "Bearer ".utf8
+            return body(value.starts(with: scheme) ? UnsafeRawBufferPointer(rebasing: value[scheme.count...]) : value)
+        }
+        return call.metadata.withValue("token", withoutScheme)
+            ?? call.metadata.withValue("authorization", withoutScheme)
+    }
+}

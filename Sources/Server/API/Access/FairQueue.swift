@@ -1,0 +1,50 @@
+/// A queue that serves its senders in turn, so that one sender's flood does not keep the others waiting.
+struct FairQueue<Sender: Hashable, Job> {
+    enum Outcome {
+        case added
+        /// The queue was full. This job of the sender with the most jobs was dropped for the new one.
+        case replaced(Job)
+        case refused
+    }
+
+    private var jobs: [Sender: [Job]] = [:]
+    /// The senders with jobs, in the order in which they are served.
+    private var senders: [Sender] = []
+    private(set) var count = 0
+    private let limit: Int
+    private let limitForEach: Int
+
+    /// - Parameters:
+    ///   - limit: most jobs that may wait.
+    ///   - limitForEach: most jobs of one sender.
+    init(limit: Int, limitForEach: Int) {
+        self.limit = limit
+        self.limitForEach = limitForEach
+    }
+
+    mutating func add(_ job: Job, from sender: Sender) -> Outcome {
+        let waiting = jobs[sender]?.count ?? 0
+        if waiting >= limitForEach { return .refused }
+        var dropped: Job?
+        if count >= limit {
+            guard let most = jobs.max(by: { $0.value.count < $1.value.count }), most.value.count > waiting + 1 else {
+                return .refused
+            }
+            dropped = jobs[most.key]?.removeLast()
+            count -= 1
+        }
+        if waiting == 0 { senders.append(sender) }
+        jobs[sender, default: []].append(job)
+        count += 1
+        return dropped.map { .replaced($0) } ?? .added
+    }
+
+    mutating func next() -> Job? {
+        guard !senders.isEmpty else { return nil }
+        let sender = senders.removeFirst()
+        guard let job = jobs[sender]?.removeFirst() else { return nil }
+        count -= 1
+        if jobs[sender]?.isEmpty == true { jobs[sender] = nil } else { senders.append(sender) }
+        return job
+    }
+}

@@ -1,0 +1,131 @@
+// What each request needs of its user. This is the only place that decides it, so no method can be forgotten.
+
+import KVCodec
+import RPC
+import StateMachine
+import Wire
+
+extension Method {
+    /// Whether the method needs a user while authentication is on. These four never do, as in etcd.
+    var needsUser: Bool {
+        switch self {
+        case .authStatus, .authenticate, .healthCheck, .healthWatch: false
+        default: true
+        }
+    }
+
+    /// Whether the user needs rights to keys.
+    var usesKeys: Bool {
+        switch self {
+        case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
+            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign:
+            true
+        default: false
+        }
+    }
+
+    /// Whether the method is useful on a member that has no leader. Such a member judges by the users and roles that it
+    /// knows.
+    func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {
+        switch self {
+        case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity:
+            true
+        case .range, .rangeStream: (try? RangeRequestView(message))?.serializable == true
+        case .txn: (try? TxnRequestView(message)).map { isReadOnly($0) && isSerializable($0) } == true
+        default: false
+        }
+    }
+
+    /// The command to which the method leads. The state machine checks the user again when it applies the command.
+    ///
+    /// - Returns: nil if the request is served without a command.
+    func command(_ message: UnsafeRawBufferPointer) -> Command.Kind? {
+        switch self {
+        case .put: .put
+        case .deleteRange: .deleteRange
+        case .txn: (try? TxnRequestView(message)).map(isReadOnly) == true ? nil : .txn
+        case .compact: .compact
+        case .leaseGrant: .leaseGrant
+        case .leaseRevoke: .leaseRevoke
+        case .alarm: .alarm
+        case .memberUpdate: .memberURLs
+        case .authEnable: .authEnable
+        case .authDisable: .authDisable
+        case .userAdd: .userAdd
+        case .userDelete: .userDelete
+        case .userChangePassword: .userChangePassword
+        case .userGrantRole: .userGrantRole
+        case .userRevokeRole: .userRevokeRole
+        case .roleAdd: .roleAdd
+        case .roleDelete: .roleDelete
+        case .roleGrantPermission: .roleGrantPermission
+        case .roleRevokePermission: .roleRevokePermission
+        case .importData: .importData
+        default: nil
+        }
+    }
+}
+
+extension SignedInUser {
+    /// Checks a request. Leases are not judged here, because that takes their keys.
+    ///
+    /// - Throws: `permissionDenied`. Errors of a message that cannot be decoded are left to its service.
+    func check(_ method: Method, _ message: UnsafeRawBufferPointer) throws(ApplyError) {
+        if rights.isRoot { return }
+        // Decoded like in the service: two decoders could disagree about a strange message.
+        if method == .alarm {
+            let request: Etcdserverpb_AlarmRequest? = try? decodeMessage(message)
+            if let request, request.action != .get { throw .permissionDenied }
+            return
+        }
+        if let command = method.command(message) { return try checkCommand(command, message) }
+        switch method {
+        case .range, .rangeStream:
+            if let range = try? RangeRequestView(message) { try rights.check(range) }
+        case .txn:
+            if let txn = try? TxnRequestView(message) { try rights.check(txn) }
+        case .watch: try checkWatch(message)
+        // Every user may make these. Leases belong to those who may write their keys.
+        case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures: return
+        // These consist of ranges and transactions, which are checked one by one.
+        case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign: return
+        // Every user may see itself and its roles.
+        case .userGet:
+            let request: Etcdserverpb_AuthUserGetRequest? = try? decodeMessage(message)
+            if request.map({ AuthName($0.name) }) != name { throw .permissionDenied }
+        case .roleGet:
+            let request: Etcdserverpb_AuthRoleGetRequest? = try? decodeMessage(message)
+            guard let role = request?.role, roles.contains(AuthName(role)) else { throw .permissionDenied }
+        default: throw .permissionDenied
+        }
+    }
+
+    /// The same, with the status of a refusal; nil if the user may make the request.
+    func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        do throws(ApplyError) {
+            try check(method, message)
+            return nil
+        } catch {
+            return RPCStatus(error)
+        }
+    }
+
+    private func checkCommand(_ kind: Command.Kind, _ message: UnsafeRawBufferPointer) throws(ApplyError) {
+        do throws(ApplyError) {
+            try rights.check(kind, message)
+        } catch {
+            if error != .malformed { throw error }
+        }
+    }
+
+    private func checkWatch(_ message: UnsafeRawBufferPointer) throws(ApplyError) {
+        guard let request = try? WatchCreateRequest(message) else { return }
+        if !mayRead(request.firstKey, request.rangeEnd) { throw .permissionDenied }
+    }
+
+    func mayRead(_ key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
+        key.withUnsafeBytes { key in
+            rangeEnd.withUnsafeBytes { rights.allows(.read, key: key, rangeEnd: $0) }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+// Hashes and checks passwords beside the event loops. bcrypt takes tens of milliseconds by design.
+
+import CSupport
+import Node
+import RPC
+import Synchronization
+
+/// One thread for the passwords of the cluster's users.
+final class PasswordThread: Sendable {
+    /// bcrypt ignores the rest of longer passwords, so they are refused, as in etcd.
+    static let maximumPasswordBytes = Int(MOONRAFT_BCRYPT_PASSWORD_BYTES)
+
+    /// Passwords that may wait, of all clients and of one. A proxy may have many users behind it.
+    private static let maximumWaiting = 1024
+    private static let maximumWaitingOfOne = 256
+
+    private struct Job {
+        let work: @Sendable (PasswordThread) -> Void
+        /// Called instead if other clients need the place.
+        let drop: @Sendable () -> Void
+    }
+
+    private enum Signal { case job, stop }
+
+    private let jobs = Mutex(FairQueue<String, Job>(limit: maximumWaiting, limitForEach: maximumWaitingOfOne))
+    /// Wakes the thread.
+    private let signals = Mailbox<Signal>(capacity: maximumWaiting)
+    private let isStopping = Atomic<Bool>(false)
+    private let thread = Mutex<OwnedThread?>(nil)
+    private let cost: Int
+    /// Compared with the passwords of unknown users, so that the time of the answer does not tell who exists.
+    private let decoy = Mutex<String?>(nil)
+
+    /// - Parameter cost: the cost of new hashes, from 4 to 31.
+    init(cost: Int) {
+        self.cost = cost
+        let handle = OwnedThread(name: "passwords") { [self] in run() }
+        thread.withLock { $0 = handle }
+    }
+
+    /// Hashes a password for a client. `done` gets an error if bcrypt cannot hash it or too many passwords wait. It runs
+    /// on any thread.
+    func hash(
+        _ password: [UInt8], for client: PeerAddress, _ done: @escaping @Sendable (Result<String, RPCStatus>) -> Void
+    ) {
+        add(for: client) { thread in
+            done(Self.hash(password, cost: thread.cost).map { .success($0) } ?? .failure(.unusablePassword))
+        } drop: {
+            done(.failure(.tooManyRequests))
+        }
+    }
+
+    /// Checks a client's password. `done` gets an error if too many passwords wait. It runs on any thread.
+    ///
+    /// - Parameter hash: nil for a user who does not exist or has no password. The answer is then always false.
+    func check(
+        _ password: [UInt8], against hash: String?, for client: PeerAddress,
+        _ done: @escaping @Sendable (Result<Bool, RPCStatus>) -> Void
+    ) {
+        add(for: client) { thread in
+            let isRight = Self.isRight(password, hash ?? thread.decoyHash())
+            done(.success(isRight && hash != nil))
+        } drop: {
+            done(.failure(.tooManyRequests))
+        }
+    }
+
+    private func add(
+        for client: PeerAddress, work: @escaping @Sendable (PasswordThread) -> Void,
+        drop: @escaping @Sendable () -> Void
+    ) {
+        // Programs on this machine share an address, so there each connection counts by itself.
+        let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
+        switch jobs.withLock({ $0.add(Job(work: work, drop: drop), from: sender) }) {
+        case .added: signals.post(.job)
+        case .replaced(let other): other.drop()
+        case .refused: drop()
+        }
+    }
+
+    func stop() {
+        // The calls of the passwords that still wait have ended.
+        isStopping.store(true, ordering: .relaxed)
+        signals.post(.stop)
+        thread.withLock { $0 }?.join()
+    }
+
+    private func run() {
+        var signals: [Signal] = []
+        while !isStopping.load(ordering: .relaxed) {
+            signals.removeAll(keepingCapacity: true)
+            self.signals.take(into: &signals, deadline: .max)
+            while !isStopping.load(ordering: .relaxed), let job = jobs.withLock({ $0.next() }) { job.work(self) }
+        }
+    }
+
+    private func decoyHash() -> String {
+        decoy.withLock { decoy in
+            let hash = decoy ?? Self.hash([], cost: cost) ?? ""
+            decoy = hash
+            return hash
+        }
+    }
+
+    private static func hash(_ password: [UInt8], cost: Int) -> String? {
+        if password.count > maximumPasswordBytes { return nil }
+        var random = SystemRandomNumberGenerator()
+        let salt = (0..<Int(MOONRAFT_BCRYPT_SALT_BYTES)).map { _ in UInt8.random(in: 0...255, using: &random) }
+        var hash = [CChar](repeating: 0, count: Int(MOONRAFT_BCRYPT_HASH_BYTES))
+        guard moonraft_bcrypt_hash(password, password.count, Int32(cost), salt, &hash) == 0 else { return nil }
+        return String(decoding: hash.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    }
+
+    /// Whether a text has the form of a bcrypt hash.
+    static func isHash(_ text: String) -> Bool {
+        text.utf8.count == Int(MOONRAFT_BCRYPT_HASH_BYTES) - 1
+            && ["$2a$", "$2b$", "$2y$"].contains { text.hasPrefix($0) }
+    }
+
+    private static func isRight(_ password: [UInt8], _ hash: String) -> Bool {
+        moonraft_bcrypt_verify(password, password.count, hash) == 1
+    }
+}

@@ -1,0 +1,42 @@
+// The user behind a call.
+
+import StateMachine
+
+/// A user with the rights that it has at one revision of the users and roles. Shared by its requests on one event loop.
+final class SignedInUser {
+    let name: AuthName
+    let roles: [AuthName]
+    let roleNames: [String]
+    let rights: UserRights
+    /// Sessions that began at an earlier revision have ended.
+    let sessionsSince: UInt64
+    /// For log entries: members check the rights again only if users or roles have changed since.
+    let caller: Caller
+
+    /// Nil if there is no such user.
+    init?(_ name: AuthName, _ auth: AuthState) {
+        guard let user = auth.users[name], let rights = auth.rights(of: name) else { return nil }
+        self.name = name
+        self.rights = rights
+        roles = user.roles
+        roleNames = user.roles.map(\.text)
+        sessionsSince = user.sessionsSince
+        caller = Caller(user: name, revision: auth.revision)
+    }
+}
+
+/// Signs and checks tokens that members accept without having learnt them (etcd's `--auth-token=jwt`).
+package struct SignedTokens: Sendable {
+    /// Nil if this member has only the public key.
+    package let sign: @Sendable (_ user: String, _ revision: UInt64) -> String?
+    /// Nil if the token is not valid.
+    package let verify: @Sendable (_ token: [UInt8]) -> (user: String, revision: UInt64)?
+
+    package init(
+        sign: @escaping @Sendable (String, UInt64) -> String?,
+        verify: @escaping @Sendable ([UInt8]) -> (user: String, revision: UInt64)?
+    ) {
+        self.sign = sign
+        self.verify = verify
+    }
+}

@@ -1,0 +1,113 @@
+// Who does what on this member: decisions of plugins, audit records, slow watchers, ending leases.
+
+import FoundationEssentials
+import KVCodec
+import Node
+import Plugins
+import Replica
+import StateMachine
+import Synchronization
+import Wire
+
+/// Builds the messages of `Console.Activity`. Confined to the thread of the feed.
+final class ConsoleActivity {
+    static let shownWatchers = 10
+    private static let shownLeases = 10
+    /// Decisions and lines that a new viewer gets.
+    private static let keptDecisions = 100
+    private static let keptRecords = 100
+
+    private let node: Node
+    private let policy: PolicyEngine?
+    private let leases = NextLeases()
+    private var tail: AuditTail?
+    private var isWatched = false
+    private var state = Moonraftpb_ConsoleActivityResponse()
+    private var sentState = Moonraftpb_ConsoleActivityResponse()
+    private var decisions: [Moonraftpb_ConsoleDecision] = []
+    private var records: [String] = []
+    /// What has happened since the last message; nil if nothing has.
+    private(set) var changes: [UInt8]?
+
+    init(node: Node, policy: PolicyEngine?) {
+        self.node = node
+        self.policy = policy
+    }
+
+    /// Called when somebody begins to watch.
+    func begin() {
+        if isWatched { return }
+        isWatched = true
+        policy?.decisions.watch(true)
+        tail = policy.map { AuditTail(directory: $0.sinkDirectory) }
+        update([])
+    }
+
+    /// Called when nobody watches any more.
+    func end() {
+        guard isWatched else { return }
+        isWatched = false
+        policy?.decisions.watch(false)
+        (tail, decisions, records, changes) = (nil, [], [], nil)
+    }
+
+    func update(_ watchers: [SlowWatcher]) {
+        guard isWatched else { return }
+        state.watchers = watchers.sorted { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in
+            var row = Moonraftpb_ConsoleWatcher()
+            row.peer = watcher.peer
+            row.key = Data(watcher.key)
+            row.rangeEnd = Data(watcher.rangeEnd)
+            row.behind = UInt64(clamping: watcher.behind)
+            return row
+        }
+        state.leases = leases.latest.map { lease in
+            var row = Moonraftpb_ConsoleLease()
+            row.id = lease.id
+            row.ttl = lease.remainingSeconds
+            row.grantedTtl = lease.grantedTTLSeconds
+            row.keys = UInt64(clamping: lease.keyCount)
+            return row
+        }
+        // The answer comes on another thread, and is shown with the next message.
+        _ = node.nextLeases(Self.shownLeases, leases)
+        state.plugins = policy?.listJSON ?? "[]"
+        let made = policy?.decisions.take() ?? RecentDecisions.Batch()
+        let written = tail?.read() ?? AuditTail.Lines()
+        decisions = Array((decisions + made.decisions).suffix(Self.keptDecisions))
+        records = Array((records + written.lines).suffix(Self.keptRecords))
+        if state == sentState && made.decisions.isEmpty && written.lines.isEmpty {
+            changes = nil
+            return
+        }
+        var message = state
+        if state.plugins == sentState.plugins { message.plugins = "" }
+        message.decisions = made.decisions
+        message.moreDecisions = made.more
+        message.records = written.lines
+        message.moreRecords = written.isCut
+        sentState = state
+        changes = encodeMessage(message)
+    }
+
+    /// For a new viewer: the present state, and what happened lately.
+    var everything: [UInt8] {
+        var message = state
+        message.decisions = decisions
+        message.records = records
+        return encodeMessage(message)
+    }
+}
+
+/// Keeps the leader's latest answer about leases. Empty on other members.
+private final class NextLeases: ReplyWaiter {
+    let loopIndex = 0
+    private let leases = Mutex<[EndingLease]>([])
+
+    var latest: [EndingLease] { leases.withLock { $0 } }
+
+    func replicaAnswered(_ answer: ReplicaAnswer) {
+        guard case .nextLeases(let found) = answer else { return }
+        leases.withLock { $0 = found ?? [] }
+    }
+}

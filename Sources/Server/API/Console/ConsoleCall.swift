@@ -1,0 +1,84 @@
+// moonraftpb.Console: what the console shows beyond etcd's API.
+
+import RPC
+import StateMachine
+
+/// One call of a console. Users and roles decide about it, then the plugins, as about every request.
+final class ConsoleCall: CallHandler {
+    private let path: RequestPath
+    /// Nil while the console is switched off.
+    private let feed: ConsoleFeed?
+    private let method: Method
+    private var hasRequest = false
+    private var isClosed = false
+    private var viewer: ConsoleFeed.ViewerID?
+    private var caller: Caller?
+
+    init(_ path: RequestPath, _ feed: ConsoleFeed?, _ method: Method) {
+        self.path = path
+        self.feed = feed
+        self.method = method
+    }
+
+    func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
+        guard !hasRequest else { return }
+        hasRequest = true
+        guard let feed else {
+            return call.finish(
+                RPCStatus(.unimplemented, "moonraft: the console is switched off; see clients.console"))
+        }
+        path.admit(call, method, message) { [self] admission, user in
+            switch admission {
+            case .admitted(_, let trail, _):
+                let problem = refusal(user, call)
+                trail?.completed(problem ?? .ok, revision: 0, index: 0, term: 0)
+                if let problem { return call.finish(problem) }
+                caller = user?.caller
+                follow(feed, call)
+            case .refused(let status, let trail):
+                call.finish(trail?.shown(status, on: call) ?? status)
+                trail?.completed(status, revision: 0, index: 0, term: 0)
+            }
+        }
+    }
+
+    /// Without users there is no root who could see what others do. Then only clients on this machine may, as with the
+    /// pages under /plugins.
+    private func refusal(_ user: SignedInUser?, _ call: ServerCall) -> RPCStatus? {
+        guard method == .consoleActivity, user == nil, !call.peer.isLocal else { return nil }
+        return RPCStatus(
+            .permissionDenied, "moonraft: without users, the activity is only shown on the member's own machine")
+    }
+
+    private func follow(_ feed: ConsoleFeed, _ call: ServerCall) {
+        if isClosed { return }
+        let back = LoopReturn { [weak self] (message: [UInt8]) in self?.send(message, call) }
+        let loop = path.context.loop
+        viewer = feed.join(method == .consoleActivity ? .activity : .figures) { message in
+            loop.eventLoop.execute { loop.batch { back.body(message) } }
+        }
+        if viewer == nil {
+            call.finish(RPCStatus(.resourceExhausted, "moonraft: too many consoles are open"))
+        }
+    }
+
+    private func send(_ message: [UInt8], _ call: ServerCall) {
+        guard call.isOpen else { return }
+        // Rights may have changed since the call began.
+        if path.access.isOn {
+            guard let caller, let user = path.access.user(caller) else { return call.finish(.invalidToken) }
+            let refusal = user.refusal(method, UnsafeRawBufferPointer(start: nil, count: 0))
+            if let refusal { return call.finish(refusal) }
+        }
+        // A browser that does not read misses messages. The next one has the present state.
+        if call.isWritable { call.send(message) }
+    }
+
+    func draining(_ call: ServerCall) { call.finish(.serverStopped) }
+
+    func closed(_ call: ServerCall) {
+        isClosed = true
+        if let viewer { feed?.leave(viewer) }
+        viewer = nil
+    }
+}

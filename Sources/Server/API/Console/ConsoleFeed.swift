@@ -1,0 +1,159 @@
+// Collects what consoles show, once for all of them.
+
+import NIOCore
+import Node
+import Peering
+import RPC
+import Synchronization
+
+/// Sends the state of this member to all open consoles. Its thread exists only while there are any.
+final class ConsoleFeed: @unchecked Sendable {
+    // Unchecked: `loops` is set once, before the server listens.
+    var loops: [ServerLoop] = []
+
+    enum Topic { case figures, activity }
+    typealias ViewerID = UInt64
+
+    private struct Viewer {
+        let id: ViewerID
+        let topic: Topic
+        /// Called on the thread of the feed.
+        let deliver: @Sendable ([UInt8]) -> Void
+        /// Whether it has not received anything yet.
+        var isNew = true
+    }
+
+    private struct State {
+        var viewers: [Viewer] = []
+        var newestID: ViewerID = 0
+        /// Nil while nobody watches.
+        var thread: OwnedThread?
+        var isStopped = false
+    }
+
+    private static let maximumViewers = 200
+    private static let intervalNanoseconds: UInt64 = 2_000_000_000
+
+    private let node: Node
+    private let options: APIOptions
+    private let policy: PolicyEngine?
+    private let peers: @Sendable () -> [PeerCounters]
+    private let state = Mutex(State())
+    private let wake = Mailbox<Void>(capacity: 1)
+
+    init(
+        node: Node, options: APIOptions, policy: PolicyEngine?, peers: @escaping @Sendable () -> [PeerCounters]
+    ) {
+        self.node = node
+        self.options = options
+        self.policy = policy
+        self.peers = peers
+    }
+
+    /// - Returns: nil if there are too many viewers.
+    func join(_ topic: Topic, _ deliver: @escaping @Sendable ([UInt8]) -> Void) -> ViewerID? {
+        let id = state.withLock { state -> ViewerID? in
+            if state.isStopped || state.viewers.count >= Self.maximumViewers { return nil }
+            state.newestID += 1
+            state.viewers.append(Viewer(id: state.newestID, topic: topic, deliver: deliver))
+            if state.thread == nil { state.thread = OwnedThread(name: "console") { [self] in run() } }
+            return state.newestID
+        }
+        _ = wake.offer(())
+        return id
+    }
+
+    func leave(_ id: ViewerID) { state.withLock { state in state.viewers.removeAll { $0.id == id } } }
+
+    /// Ends the thread. Call it before the event loops stop.
+    func stop() {
+        let thread = state.withLock { state -> OwnedThread? in
+            state.isStopped = true
+            state.viewers = []
+            return state.thread
+        }
+        _ = wake.offer(())
+        thread?.join()
+    }
+
+    // MARK: The thread
+
+    private func run() {
+        var figures = ConsoleFigures(node: node, options: options, peers: peers)
+        let activity = ConsoleActivity(node: node, policy: policy)
+        var nextSample: UInt64 = 0
+        var woken: [Void] = []
+        while true {
+            let topics = state.withLock { Set($0.viewers.map(\.topic)) }
+            // Before another thread can begin, because both switch the collection of decisions.
+            if !topics.contains(.activity) { activity.end() }
+            if topics.isEmpty && isOver() { return }
+            let now = monotonicNanoseconds()
+            if now >= nextSample {
+                nextSample = now &+ Self.intervalNanoseconds
+                let samples = sampleLoops()
+                figures.update(samples.map(\.statistics), now: now)
+                deliver(.figures, toNew: false) { figures.latest }
+                if topics.contains(.activity) {
+                    activity.update(samples.flatMap(\.slowest))
+                    deliver(.activity, toNew: false) { activity.changes }
+                }
+            }
+            deliver(.figures, toNew: true) { figures.latest }
+            deliver(.activity, toNew: true) {
+                activity.begin()
+                return activity.everything
+            }
+            wake.take(into: &woken, deadline: nextSample)
+            woken.removeAll(keepingCapacity: true)
+        }
+    }
+
+    /// Gives up the thread if nobody watches. It must end then.
+    private func isOver() -> Bool {
+        state.withLock { state in
+            guard state.viewers.isEmpty else { return false }
+            // `stop` joins the thread itself.
+            if !state.isStopped {
+                state.thread?.detach()
+                state.thread = nil
+            }
+            return true
+        }
+    }
+
+    /// - Parameter message: nil if there is nothing to tell.
+    private func deliver(_ topic: Topic, toNew isNew: Bool, _ message: () -> [UInt8]?) {
+        let receivers = state.withLock { state -> [Viewer] in
+            let found = state.viewers.filter { $0.topic == topic && $0.isNew == isNew }
+            if isNew {
+                for index in state.viewers.indices where state.viewers[index].topic == topic {
+                    state.viewers[index].isNew = false
+                }
+            }
+            return found
+        }
+        if receivers.isEmpty { return }
+        guard let message = message() else { return }
+        for receiver in receivers { receiver.deliver(message) }
+    }
+
+    /// What one event loop knows.
+    struct LoopSample: Sendable {
+        var statistics: LoopStatistics
+        var slowest: [SlowWatcher] = []
+    }
+
+    private func sampleLoops() -> [LoopSample] {
+        loops.compactMap { loop in
+            try? loop.eventLoop.submit { () -> LoopSample in
+                var sample = LoopSample(statistics: LoopStatistics(rpc: loop.statistics))
+                if let served = loop.userState as? APILoop {
+                    served.report(into: &sample.statistics)
+                    sample.slowest = served.slowestWatchers(ConsoleActivity.shownWatchers)
+                }
+                return sample
+            }.wait()
+        }
+    }
+}

@@ -1,0 +1,122 @@
+// etcd's JSON gateway: the API as JSON over HTTP. A request becomes a call of the same method that gRPC clients use, so
+// users, limits, plugins and metrics are the same.
+
+import Cryptography
+import ProtoJSON
+import RPC
+import Text
+
+/// The gateway of one event loop.
+final class Gateway {
+    private let path: RequestPath
+    private let routes: RouteTable
+    private let text = TextBuffer()
+
+    init(_ path: RequestPath, _ routes: RouteTable) {
+        self.path = path
+        self.routes = routes
+    }
+
+    /// - Parameter route: the path after `/v3`.
+    func serve(_ route: Substring, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
+        guard let route = GatewayRoute.all[String(route)] else {
+            return refuse(RPCStatus(.notFound, "Not Found"), responder)
+        }
+        if route.method.isForOwnPages, !HTTPAccess.isOwnPage(request) {
+            return refuse(RPCStatus(.permissionDenied, "moonraft: only the console of this server may ask"), responder)
+        }
+        // Browsers send simple requests without asking first, and would hide only the answer.
+        guard path.context.options.http.mayCall(request) else {
+            return refuse(RPCStatus(.permissionDenied, "moonraft: this origin is not in clients.cors"), responder)
+        }
+        if request.method == "GET", request.header("upgrade")?.lowercased() == "websocket" {
+            return upgrade(route, request, loop, responder)
+        }
+        guard request.method == "POST" else {
+            return refuse(RPCStatus(.unimplemented, "Method Not Allowed"), responder)
+        }
+        let metadata = Self.metadata(request)
+        if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }
+        let call = call(.http(responder), route, request, metadata, loop)
+        call.serve(request.body, responder)
+    }
+
+    private func call(
+        _ transport: GatewayCall.Transport, _ route: GatewayRoute, _ request: HTTPRequest,
+        _ metadata: [(name: [UInt8], value: [UInt8])], _ loop: ServerLoop
+    ) -> GatewayCall {
+        // Without the request, whose body is no longer needed then.
+        let (timeout, peer) = (request.timeoutNanoseconds, request.peer)
+        return GatewayCall(transport, route, text) { [routes] carrier in
+            ServerCall.begin(
+                route.method.id, routes, on: loop, carrier: carrier, metadata: metadata, timeoutNanoseconds: timeout,
+                peer: peer)
+        }
+    }
+
+    private func refuse(_ status: RPCStatus, _ responder: HTTPResponder) {
+        text.clear()
+        status.writeJSON(to: text)
+        responder.respond(status.httpStatus, headers: GatewayCall.jsonHeaders, body: text.copy)
+    }
+
+    /// As in etcd, the name in a certificate makes nobody a user here. Who expects it should learn why.
+    private func isCertificateMisleading(
+        _ route: GatewayRoute, _ request: HTTPRequest, _ metadata: [(name: [UInt8], value: [UInt8])]
+    ) -> Bool {
+        guard let name = request.peer.certificateName, !name.isEmpty, path.needsUser(route.method) else { return false }
+        return metadata.isEmpty
+    }
+
+    /// The metadata of the call: the token, and headers that begin with `Grpc-Metadata-`.
+    private static func metadata(_ request: HTTPRequest) -> [(name: [UInt8], value: [UInt8])] {
+        var metadata: [(name: [UInt8], value: [UInt8])] = []
+        for (name, value) in request.headers {
+            // Most requests have neither, so the length decides first.
+            if name.utf8.count == 13, name.lowercased() == "authorization" {
+                metadata.append((Array("authorization".utf8), Array(value.utf8)))
+            } else if name.utf8.count > 14, name.utf8.first.map({ $0 | 0x20 }) == UInt8(ascii: "g") {
+                let name = name.lowercased()
+                guard name.hasPrefix("grpc-metadata-") else { continue }
+                metadata.append((Array(name.utf8.dropFirst(14)), Array(value.utf8)))
+            }
+        }
+        return metadata
+    }
+
+    // MARK: WebSocket
+
+    private func upgrade(
+        _ route: GatewayRoute, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder
+    ) {
+        var metadata = Self.metadata(request)
+        if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }
+        guard let key = request.header("sec-websocket-key"), request.header("sec-websocket-version") == "13" else {
+            responder.respond(400, headers: [("Sec-WebSocket-Version", "13")])
+            return
+        }
+        // RFC 6455, section 1.3.
+        let accept = HashFunction.sha1.hash(Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
+        var headers = [("Sec-WebSocket-Accept", Base64.encode(accept.bytes))]
+        // A browser cannot set headers here, so its token comes as a protocol: "Bearer, TOKEN".
+        let protocols = (request.header("sec-websocket-protocol") ?? "").split(separator: ",").map {
+            $0.filter { $0 != " " }
+        }
+        if protocols.first == "Bearer", protocols.count == 2 {
+            metadata.append((Array("authorization".utf8), Array("Bearer \(protocols[1])".utf8)))
+            headers.append(("Sec-WebSocket-Protocol", "Bearer"))
+        }
+        guard let webSocket = responder.upgrade(headers: headers) else {
+            return refuse(RPCStatus(.unimplemented, "moonraft: a WebSocket needs HTTP/1.1"), responder)
+        }
+        let call = call(.webSocket(webSocket), route, request, metadata, loop)
+        call.serve(webSocket)
+    }
+}
+
+extension RPCStatus {
+    /// etcd's text (server/embed/serve.go).
+    fileprivate static let ignoredCertificate = RPCStatus(
+        .invalidArgument,
+        "CommonName of client sending a request against gateway will be ignored and not used as expected")
+}

@@ -1,0 +1,92 @@
+// Which web pages and which names of this server are let in. It stands before all pages of the client port, as in etcd
+// (server/embed/serve.go, accessController).
+
+import RPC
+
+/// Rules for requests over HTTP.
+package struct HTTPAccess: Sendable {
+    /// Whether `/v3/…` is served (`clients.json-gateway`).
+    package var hasGateway = true
+    /// Whether `/console` is served (`clients.console`).
+    package var hasConsole = false
+    /// Origins whose pages may read answers (`clients.cors`). Empty, or with `*`: all.
+    package var origins: Set<String> = [] { didSet { allowsAllOrigins = Self.allows("*", origins) } }
+    /// Names by which this server may be asked without TLS (`clients.hosts`). Empty, or with `*`: all.
+    package var hosts: Set<String> = [] { didSet { allowsAllHosts = Self.allows("*", hosts) } }
+    // Nearly always true, and then a request costs nothing here.
+    private var allowsAllOrigins = true
+    private var allowsAllHosts = true
+
+    package init() {}
+
+    private static func allows(_ text: String, _ allowed: Set<String>) -> Bool {
+        allowed.isEmpty || allowed.contains("*") || allowed.contains(text)
+    }
+
+    private static let corsHeaders = [
+        ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
+        ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
+    ]
+    private static let openHeaders = corsHeaders + [("Access-Control-Allow-Origin", "*")]
+
+    /// Whether the page that makes a request may use the gateway. Programs that are no browsers name no origin.
+    func mayCall(_ request: HTTPRequest) -> Bool {
+        if allowsAllOrigins { return true }
+        guard let origin = request.header("origin") else { return true }
+        return origins.contains(origin) || Self.isOwnPage(request)
+    }
+
+    /// Whether a request comes from a page of this server, or from no page at all.
+    static func isOwnPage(_ request: HTTPRequest) -> Bool {
+        guard let origin = request.header("origin") else { return true }
+        guard let host = request.header("host"), let scheme = origin.firstRange(of: "://") else { return false }
+        // Not the scheme, because a proxy may stand in between and do TLS.
+        return origin[scheme.upperBound...].lowercased() == host.lowercased()
+    }
+
+    /// Answers a request itself if it goes no further.
+    ///
+    /// - Returns: whether the request goes on.
+    func admit(_ request: HTTPRequest, _ responder: HTTPResponder) -> Bool {
+        if !request.isSecure, !allowsAllHosts, !Self.allows(Self.hostName(request), hosts) {
+            responder.respond(
+                421, headers: [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")],
+                body: Array(Self.unknownHost(Self.hostName(request)).utf8))
+            return false
+        }
+        // No page of another site may manage this node, so its browser gets no permission for these.
+        if request.uri.utf8.starts(with: "/plugins".utf8) || request.uri.utf8.starts(with: "/console".utf8) {
+            return true
+        }
+        if allowsAllOrigins {
+            responder.commonHeaders = Self.openHeaders
+        } else if let origin = request.header("origin"), origins.contains(origin) {
+            responder.commonHeaders =
+                Self.corsHeaders + [("Access-Control-Allow-Origin", origin), ("Vary", "Origin")]
+        }
+        guard request.method == "OPTIONS" else { return true }
+        responder.respond(200)
+        return false
+    }
+
+    /// The `Host` header without its port.
+    private static func hostName(_ request: HTTPRequest) -> String {
+        let host = request.header("host") ?? ""
+        if host.hasPrefix("[") { return String(host.dropFirst().prefix { $0 != "]" }) }
+        guard let colon = host.lastIndex(of: ":"), host.firstIndex(of: ":") == colon else { return host }
+        return String(host[..<colon])
+    }
+
+    private static func unknownHost(_ host: String) -> String {
+        """
+
+        moonraft received your request, but the Host header was unrecognized.
+
+        To fix this, choose one of the following options:
+        - Enable TLS, then any HTTPS request will be allowed.
+        - Add the hostname you want to use to the whitelist in settings.
+          - e.g. moonraft --host-whitelist \(host.debugDescription)
+
+        """
+    }
+}

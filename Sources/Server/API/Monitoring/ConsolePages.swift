@@ -1,0 +1,53 @@
+// The files of the console: plain HTML, styles and scripts (Sources/System/CConsole/pages).
+
+import CConsole
+import RPC
+
+/// Serves `/console`. The files say nothing about this server, so anybody may load them. What they show comes from the
+/// JSON gateway, which asks for a user.
+enum ConsolePages {
+    private struct File {
+        let type: String
+        let body: [UInt8]
+    }
+
+    private static let files: [String: File] = {
+        var files: [String: File] = [:]
+        var position = 0
+        while true {
+            let file = moonraft_console_file_at(position)
+            guard let path = file.path, let type = file.content_type else { return files }
+            files[String(cString: path)] = File(
+                type: String(cString: type), body: Array(UnsafeBufferPointer(start: file.bytes, count: file.count)))
+            position += 1
+        }
+    }()
+
+    /// Browsers run only scripts of this server, connect only to it, and show the console in no frame.
+    private static let headers = [
+        (
+            "Content-Security-Policy",
+            """
+            default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+            form-action 'none'; frame-ancestors 'none'
+            """
+        ),
+        ("Cache-Control", "no-cache"),
+        ("Referrer-Policy", "no-referrer"),
+        ("X-Content-Type-Options", "nosniff"),
+        ("X-Frame-Options", "DENY"),
+    ]
+
+    static func serve(_ request: HTTPRequest, _ responder: HTTPResponder) {
+        guard request.method == "GET" || request.method == "HEAD" else {
+            return responder.respond(405, headers: [("Allow", "GET, HEAD")])
+        }
+        // The files name each other relative to the folder.
+        if request.path == "/console" { return responder.respond(308, headers: [("Location", "console/")]) }
+        guard let file = files[String(request.path.dropFirst("/console/".utf8.count))] else {
+            return responder.respond(
+                404, headers: [("Content-Type", "text/plain; charset=utf-8")], body: Array("404 page not found\n".utf8))
+        }
+        responder.respond(200, headers: headers + [("Content-Type", file.type)], body: file.body)
+    }
+}

@@ -1,0 +1,55 @@
+import Plugins
+
+/// Statistics of one feed, for metrics and `/readyz`.
+struct FeedStatistics: Sendable {
+    let id: String
+    let isCritical: Bool
+    /// Revisions that the plugin has not received yet.
+    var behind: Int64 = 0
+    /// For how many seconds the feed has been behind.
+    var secondsBehind = 0.0
+    var skipped: UInt64 = 0
+    var gaps: UInt64 = 0
+    var retries: UInt64 = 0
+    /// Why the feed is stuck; nil if it is not.
+    var problem: String?
+
+    /// The feed's line in `/readyz?verbose`.
+    var line: String {
+        let lag = behind == 0 ? "up to date" : "\(behind) revisions and \(Int(secondsBehind)) s behind"
+        return "    feed \(id): \(lag)\(problem.map { ": \($0)" } ?? "")\n"
+    }
+}
+
+/// What the events of one `on_event` hook have come to, see ``EventDeliveries``.
+struct ChangeFeed {
+    let index: Int
+    var statistics: FeedStatistics
+    var position: FeedPosition
+    /// The saved revision, from which a restart continues.
+    var durable: Int64
+    /// Sinks whose lines go to other systems. While one is full, the feed waits.
+    let remotes: [SinkDelivery]
+    /// Whether only the leader delivers.
+    let isShared: Bool
+    /// A revision that becomes durable when other systems have received the lines about those before it.
+    var underway: (revision: Int64, ticket: SinkTicket)?
+    /// The number of the next event without a revision.
+    var fact: UInt64
+    /// A notice about events that the plugin will not get. It is delivered before anything else.
+    var record: HookEvent?
+    var pace = FeedPace()
+    var behindSince: UInt64?
+    var isStopLogged = false
+
+    /// The first revision that a restart must deliver again.
+    var unfinished: Int64 { record.map { min($0.revision, position.revision) } ?? position.revision }
+    var isHeldUp: Bool { remotes.contains { $0.state.isFull } }
+
+    /// Delivers again what may not have arrived.
+    mutating func rewind() {
+        position = FeedPosition(revision: durable)
+        record = nil
+        underway = nil
+    }
+}

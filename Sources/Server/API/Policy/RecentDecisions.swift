@@ -1,0 +1,77 @@
+// The decisions of plugins as they are made, for the console.
+
+import FoundationEssentials
+import Node
+import Plugins
+import Synchronization
+import Wire
+
+/// Collects decisions from all event loops while somebody watches. Otherwise it costs one load for each judged request.
+final class RecentDecisions: Sendable {
+    struct Batch {
+        var decisions: [Moonraftpb_ConsoleDecision] = []
+        /// How many more there were.
+        var more: UInt64 = 0
+    }
+
+    /// A busy member decides thousands of times a second, and nobody can read that. Refusals have places of their own,
+    /// since they are what people look for.
+    private static let maximumAllowed = 25
+    private static let maximumOthers = 75
+    private static let maximumTextBytes = 512
+
+    private struct State {
+        var batch = Batch()
+        var allowed = 0
+    }
+
+    private let isWatched = Atomic<Bool>(false)
+    private let state = Mutex(State())
+
+    /// Starts or ends the collection.
+    func watch(_ isOn: Bool) {
+        isWatched.store(isOn, ordering: .relaxed)
+        if !isOn { state.withLock { $0 = State() } }
+    }
+
+    @inline(__always)
+    func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
+        if isWatched.load(ordering: .relaxed), !decisions.isEmpty { add(decisions, request, identity) }
+    }
+
+    private func add(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
+        let time = Int64(clamping: wallClockNanoseconds() / 1_000_000)
+        state.withLock { state in
+            for decision in decisions {
+                let isAllowed = decision.verdict == .allow
+                let others = state.batch.decisions.count - state.allowed
+                guard isAllowed ? state.allowed < Self.maximumAllowed : others < Self.maximumOthers else {
+                    state.batch.more += 1
+                    continue
+                }
+                if isAllowed { state.allowed += 1 }
+                var row = Moonraftpb_ConsoleDecision()
+                row.time = time
+                row.plugin = decision.pluginID
+                row.hook = decision.hook.name
+                row.verdict = decision.verdict.name
+                let text = decision.detail?.text ?? ""
+                row.text = String(decoding: text.utf8.prefix(Self.maximumTextBytes), as: UTF8.self)
+                row.call = "\(request.rpc.name)"
+                row.key = request.ops.first.map { Data($0.key.prefix(Self.maximumTextBytes)) } ?? Data()
+                row.user = identity.user
+                row.peer = identity.peer
+                row.microseconds = UInt64(decision.microseconds)
+                state.batch.decisions.append(row)
+            }
+        }
+    }
+
+    /// The decisions since the last call.
+    func take() -> Batch {
+        state.withLock { state in
+            defer { state = State() }
+            return state.batch
+        }
+    }
+}

@@ -1,0 +1,55 @@
+import Synchronization
+
+/// How far the feeds have come that only the leader delivers.
+///
+/// The leader tells its peers once a second. The others keep their own positions there, so whichever of them leads next
+/// repeats a second of events, but leaves none out. A report is a fact about the past, so it does not matter if one is
+/// lost or late.
+package final class SharedFeeds: Sendable {
+    /// What one member has reported.
+    private struct Report {
+        var term: UInt64 = 0
+        var positions: [String: Int64] = [:]
+    }
+
+    private let reports = Mutex([UInt64: Report]())
+    private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
+    private let told = Mutex([String]())
+
+    package init() {}
+
+    /// Sets how lines reach the other members.
+    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
+
+    /// Takes the lines of another member: `TERM ID REVISION`.
+    package func received(_ lines: [String], from member: UInt64) {
+        var report = Report()
+        for line in lines {
+            let parts = line.split(separator: " ")
+            guard parts.count == 3, let term = UInt64(parts[0]), let revision = Int64(parts[2]), revision > 0 else {
+                continue
+            }
+            report.term = term
+            report.positions[String(parts[1])] = revision
+        }
+        reports.withLock { $0[member] = report }
+    }
+
+    /// The first revisions that the leader has not delivered, by the id of the binding.
+    func positions(of leader: UInt64, term: UInt64) -> [String: Int64] {
+        reports.withLock { reports in
+            guard let report = reports[leader], report.term == term else { return [:] }
+            return report.positions
+        }
+    }
+
+    /// Tells the other members, if something has changed.
+    func share(_ positions: [(id: String, revision: Int64)], term: UInt64) {
+        let lines = positions.map { "\(term) \($0.id) \($0.revision)" }
+        let isNew = told.withLock { told in
+            defer { told = lines }
+            return told != lines
+        }
+        if isNew { sender.withLock { $0 }?(lines) }
+    }
+}

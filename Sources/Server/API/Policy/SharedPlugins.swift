@@ -1,0 +1,218 @@
+// This member's part in the plugins that the whole cluster shares.
+//
+// An activation has two steps. First every member checks, tests and loads the set beside the present one, and answers
+// through the log. Then one log entry puts the set in force, and a member that has loaded it switches in the turn that
+// applies this entry. A member that was away finds the set in its state. Until it has loaded it, its clients wait.
+
+import Glibc
+import Logging
+import Node
+import Plugins
+import StateMachine
+import Synchronization
+
+/// Keeps the plugins of this member in step with those of the cluster.
+package final class SharedPlugins: Sendable {
+    private struct State {
+        /// The replicated state as of the last turn.
+        var cluster: PluginState
+        /// The set of the activation under way, if this member has agreed to it.
+        var prepared: PolicyEngine.Loaded?
+        /// Why the plugin thread could not switch to the set in force.
+        var failure: String?
+        /// Why the set in force could not be loaded the last time.
+        var problem: String?
+        var isStopping = false
+    }
+
+    private let engine: PolicyEngine
+    private let node: Node
+    private let logger: Logger
+    private let state: Mutex<State>
+    private let wakeUps = Mailbox<Void>(capacity: 1)
+    private let thread = Mutex<OwnedThread?>(nil)
+    /// Called with each set that is in use, on the thread of this object.
+    private let changed: @Sendable (PluginSet) -> Void
+
+    private static let tickNanoseconds: UInt64 = 1_000_000_000
+    /// The pause before a set that does not load is tried again. The reason may lie outside, such as a missing file.
+    private static let retryNanoseconds: UInt64 = 5_000_000_000
+
+    /// - Parameter changed: called with each new set that is in use.
+    package init(
+        _ engine: PolicyEngine, _ node: Node, logger: Logger, changed: @escaping @Sendable (PluginSet) -> Void
+    ) {
+        self.engine = engine
+        self.node = node
+        self.logger = logger
+        self.changed = changed
+        state = Mutex(State(cluster: node.status.plugins.withLock { $0 }))
+    }
+
+    /// Loads the set that was in force when this member stopped, then follows the cluster.
+    package func start() {
+        let work = Work(self)
+        engine.required.store(state.withLock { $0.cluster.activation }, ordering: .releasing)
+        work.round()
+        let handle = OwnedThread(name: "shared-plugins") { [self] in
+            var items: [Void] = []
+            while true {
+                wakeUps.take(into: &items, deadline: monotonicNanoseconds() &+ Self.tickNanoseconds)
+                items.removeAll()
+                if state.withLock({ $0.isStopping }) { return }
+                work.round()
+            }
+        }
+        thread.withLock { $0 = handle }
+    }
+
+    package func stop() {
+        state.withLock { $0.isStopping = true }
+        wakeUps.post(())
+        thread.withLock { $0 }?.join()
+    }
+
+    /// Waits until the plugins in force are loaded. Returns false when they cannot be, or when that takes longer than
+    /// `seconds`.
+    package func waitUntilLoaded(seconds: Int) -> Bool {
+        let deadline = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
+        while (engine.holder.current.shared?.activation ?? 0) < engine.required.load(ordering: .acquiring) {
+            if monotonicNanoseconds() > deadline || state.withLock({ $0.problem }) != nil { return false }
+            usleep(1_000)
+        }
+        return true
+    }
+
+    /// Takes the replicated state in the turn that changed it, before that turn's answers.
+    package func follow(_ cluster: PluginState) {
+        let ready = state.withLock { state -> PolicyEngine.Loaded? in
+            let isNew = cluster.activation != state.cluster.activation
+            state.cluster = cluster
+            guard isNew else { return nil }
+            state.failure = nil
+            state.problem = nil
+            engine.isStuck.store(false, ordering: .relaxed)
+            defer { state.prepared = nil }
+            return state.prepared?.set.shared?.activation == cluster.activation ? state.prepared : nil
+        }
+        // From here on, clients wait until the set is in use. With a prepared one that is at once.
+        if engine.required.load(ordering: .relaxed) < cluster.activation {
+            engine.required.store(cluster.activation, ordering: .releasing)
+        }
+        if let ready {
+            _ = engine.adopt(ready) { [self] problem in
+                state.withLock { $0.failure = problem }
+                engine.required.store(.max, ordering: .releasing)
+                wakeUps.post(())
+            }
+        }
+        wakeUps.post(())
+    }
+
+    // MARK: The thread
+
+    /// The work beside the turns. Confined to one thread at a time.
+    private final class Work: @unchecked Sendable {
+        // Unchecked: the starting thread makes the first round, all others run on the thread of `owner`.
+        private unowned let owner: SharedPlugins
+        private var told: UInt64
+        private var retry: (activation: UInt64, at: UInt64) = (0, 0)
+        /// This member's answer to an activation: why it refuses, or an empty text.
+        private var answer: (activation: UInt64, refusal: String)?
+        /// Digests of packages whose tests have passed here.
+        private var tested: Set<String> = []
+
+        init(_ owner: SharedPlugins) {
+            self.owner = owner
+            told = owner.engine.holder.generation
+        }
+
+        func round() {
+            let (cluster, failure, problem) = owner.state.withLock { ($0.cluster, $0.failure, $0.problem) }
+            catchUp(cluster, failure, problem)
+            if let pending = cluster.pending { judge(pending, cluster) }
+            let generation = owner.engine.holder.generation
+            if generation != told {
+                told = generation
+                owner.changed(owner.engine.holder.current)
+            }
+        }
+
+        /// Loads the set in force if this member has another one.
+        private func catchUp(_ cluster: PluginState, _ failure: String?, _ problem: String?) {
+            let engine = owner.engine
+            let own = engine.holder.current.shared?.activation ?? 0
+            guard own != cluster.activation || failure != nil else { return }
+            let now = monotonicNanoseconds()
+            if cluster.activation == retry.activation, now < retry.at { return }
+            do {
+                if let failure, problem == nil { throw PolicyError(description: failure) }
+                let shared = try SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
+                try engine.reload(shared: shared)
+                owner.state.withLock { state in
+                    state.failure = nil
+                    state.problem = nil
+                }
+                // Another activation may have followed.
+                _ = engine.required.compareExchange(
+                    expected: .max, desired: cluster.activation, ordering: .acquiringAndReleasing)
+                engine.isStuck.store(false, ordering: .relaxed)
+                retry = (0, 0)
+                owner.logger.info("plugins of the cluster loaded", metadata: ["set": "\(cluster.active)"])
+            } catch {
+                retry = (cluster.activation, now &+ SharedPlugins.retryNanoseconds)
+                owner.state.withLock { $0.problem = "\(error)" }
+                engine.isStuck.store(true, ordering: .relaxed)
+                if problem == "\(error)" { return }
+                owner.logger.error(
+                    "the plugins of the cluster cannot be loaded; requests are refused",
+                    metadata: ["set": "\(cluster.active)", "reason": "\(error)"])
+            }
+        }
+
+        /// Checks the set of an activation and answers. The answer is repeated until it is in the log.
+        private func judge(_ pending: PluginActivation, _ cluster: PluginState) {
+            let hasAnswered = pending.agreed.contains(owner.node.memberID)
+            // The member's own bindings may have changed after it had agreed.
+            let isPrepared = owner.state.withLock { state in
+                state.prepared.map {
+                    $0.set.shared?.activation == pending.id && $0.generation == owner.engine.holder.generation
+                } ?? false
+            }
+            if answer?.activation != pending.id || (answer?.refusal == "" && !isPrepared) {
+                answer = (pending.id, prepare(pending, cluster))
+            } else if hasAnswered {
+                return
+            }
+            guard let answer, !hasAnswered || !answer.refusal.isEmpty else { return }
+            let command = Command.pluginVote(pending.id, by: owner.node.memberID, refusal: answer.refusal)
+            _ = owner.node.propose(command, waiter: nil)
+        }
+
+        /// - Returns: why this member cannot use the set; an empty text if it can.
+        private func prepare(_ pending: PluginActivation, _ cluster: PluginState) -> String {
+            do {
+                let shared = try SharedBindings(cluster, activation: pending.id, set: pending.set)
+                let loaded = try owner.engine.load(shared: shared)
+                try owner.engine.tryOut(shared)
+                let folder = owner.node.options.dataDirectory + "/plugin-tests"
+                for package in shared.packages.values.sorted(by: { $0.name < $1.name })
+                where !tested.contains(package.digest) {
+                    let failures = try PluginTestRunner.run(package, in: folder).failures
+                    if let first = failures.first {
+                        return "\(failures.count) tests of \(package.name) fail, first \"\(first.name)\": "
+                            + (first.failure ?? "")
+                    }
+                    tested.insert(package.digest)
+                }
+                owner.state.withLock { state in
+                    // The activation may have ended while this member was busy.
+                    if state.cluster.pending?.id == pending.id { state.prepared = loaded }
+                }
+                return ""
+            } catch {
+                return "\(error)"
+            }
+        }
+    }
+}

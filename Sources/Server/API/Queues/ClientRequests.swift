@@ -1,0 +1,223 @@
+// Runs the requests that the Lock and Election services make for their clients. These services consist of transactions,
+// ranges and leases (etcd api/v3lock, api/v3election over client/v3/concurrency). Plugins check each of them as if the
+// client had sent it, so that a lock cannot bypass a policy.
+
+import KVCodec
+import NIOCore
+import Node
+import Plugins
+import RPC
+import Replica
+import StateMachine
+
+/// The client for whom the service makes requests. Its identity is read while the call is open, because a closed call
+/// no longer has it.
+final class Client {
+    let call: ServerCall
+    /// What plugins see while authentication is off. Nil without plugins.
+    fileprivate let identity: CallerIdentity?
+    /// The cluster's user as it was at the first request; nil while authentication is off.
+    fileprivate var caller: Caller?
+
+    init(_ call: ServerCall, _ path: RequestPath) {
+        self.call = call
+        path.gate?.refreshIfReloaded()
+        identity = path.access.isOn ? nil : path.gate?.identity(call)
+    }
+}
+
+/// The result of a request made for a client.
+enum ClientOutcome {
+    case applied(ApplyResult)
+    case refused(RPCStatus)
+}
+
+extension RequestPath {
+    /// Runs a transaction, deletion or lease grant for a client: the plugins check it, then it is proposed and applied.
+    ///
+    /// - Parameter method: `txn`, `deleteRange` or `leaseGrant`, depending on the type of `message`.
+    func carryOut(
+        _ method: Method, _ kind: Command.Kind, _ message: [UInt8], for client: Client,
+        _ then: @escaping (ClientOutcome) -> Void
+    ) {
+        gate?.refreshIfReloaded()
+        let activation = gate?.activation ?? 0
+        judge(method, message, for: client, refuse: { then(.refused($0)) }) { [self] final, user, trail in
+            if method == .txn, final != message, !Self.haveSameKeys(final, message) {
+                then(.refused(.changedKeys))
+                trail?.completed(.changedKeys, revision: 0, index: 0, term: 0)
+                return
+            }
+            propose(kind, final, for: client, user, trail, activation) { [self] outcome in
+                // The cluster has activated other plugins before this command, which had no effect.
+                if case .refused(let status) = outcome, status == RPCStatus(ApplyError.pluginsChanged) {
+                    return carryOut(method, kind, message, for: client, then)
+                }
+                then(outcome)
+            }
+        }
+    }
+
+    /// Runs the plugins. Then calls `proceed` with the message, which they may have changed, or `refuse`.
+    private func judge(
+        _ method: Method, _ message: [UInt8], for client: Client,
+        refuse: @escaping (RPCStatus) -> Void,
+        _ proceed: @escaping ([UInt8], SignedInUser?, AuditTrail?) -> Void
+    ) {
+        func askPlugins(_ message: UnsafeRawBufferPointer, _ user: SignedInUser?) {
+            if gate?.isOutdated == true {
+                return whenCurrent(message) { status, message in
+                    if let status { refuse(status) } else { askPlugins(message, user) }
+                }
+            }
+            guard let gate, gate.selects(method) else { return proceed([UInt8](message), user, nil) }
+            let identity = user.map { .known(gate.identity(of: $0, client.call)) } ?? client.identity
+            gate.admit(client.call, method, message, from: identity, outlivesCall: true) { admission in
+                switch admission {
+                case .admitted(let message, let trail, _):
+                    // A plugin may have changed the keys.
+                    if let status = user?.refusal(method, message) {
+                        refuse(status)
+                        trail?.completed(status, revision: 0, index: 0, term: 0)
+                        return
+                    }
+                    proceed([UInt8](message), user, trail)
+                case .refused(let status, let trail):
+                    refuse(trail?.shown(status, on: client.call) ?? status)
+                    trail?.completed(status, revision: 0, index: 0, term: 0)
+                }
+            }
+        }
+        func decided(_ decision: AccessDecision, _ message: UnsafeRawBufferPointer) {
+            switch decision {
+            case .allowed(let user, _):
+                client.caller = client.caller ?? user?.caller
+                askPlugins(message, user)
+            case .refused(let status, let user):
+                report(client.call, method, message, status, user)
+                refuse(status)
+            }
+        }
+        message.withUnsafeBytes { message in
+            if let caller = client.caller {
+                decide(for: caller, method, message, decided)
+            } else {
+                decide(client.call, method, message, decided)
+            }
+        }
+    }
+
+    /// Whether a client may still hold its place in a queue.
+    ///
+    /// - Returns: why it must leave; nil if it may stay.
+    func refusal(of client: Client, holding key: [UInt8]) -> RPCStatus? {
+        guard access.isOn else { return nil }
+        guard let caller = client.caller else { return RPCStatus(ApplyError.userNameEmpty) }
+        guard let user = access.user(caller) else { return .invalidToken }
+        return key.withUnsafeBytes { user.rights.allows(.write, key: $0) } ? nil : .permissionDenied
+    }
+
+    /// Whether two transactions have the same keys. The client gets the key of its place in the reply, so plugins must
+    /// not change it.
+    private static func haveSameKeys(_ left: [UInt8], _ right: [UInt8]) -> Bool {
+        func keys(_ txn: [UInt8]) -> [[[UInt8]]]? {
+            let request = txn.withUnsafeBytes { try? RequestOps.request(.txn, .txn, $0) }
+            return request?.ops.map { [$0.key, $0.rangeEnd] }
+        }
+        return keys(left) == keys(right)
+    }
+
+    private func propose(
+        _ kind: Command.Kind, _ message: [UInt8], for client: Client, _ user: SignedInUser?, _ trail: AuditTrail?,
+        _ activation: UInt64,
+        _ then: @escaping (ClientOutcome) -> Void
+    ) {
+        func refuse(_ status: RPCStatus) {
+            then(.refused(trail?.shown(status, on: client.call) ?? status))
+            trail?.completed(status, revision: 0, index: 0, term: 0)
+        }
+        // Commands without a cost, such as an unlock, are allowed even if there is no space.
+        let cost = cost(kind, message)
+        if cost > 0 && !context.hasSpace(cost: cost) { return refuse(Self.asClientsSee(.noSpace)) }
+        let waiter = PendingQuery(loopIndex: context.loop.index) { answer in
+            switch answer {
+            case .applied(let result, let index, let term):
+                let denial = result.unmet.isEmpty ? nil : trail?.failed(result.unmet, client.call)
+                let status = denial ?? result.error.map { Self.asClientsSee($0) }
+                then(status.map { .refused(trail?.shown($0, on: client.call) ?? $0) } ?? .applied(result))
+                trail?.completed(status ?? .ok, revision: result.revision, index: index, term: term)
+            case .refused(let error): refuse(trail?.status(of: error) ?? RPCStatus(error))
+            default: preconditionFailure("a command was answered with \(answer)")
+            }
+        }
+        let command = message.withUnsafeBytes {
+            Command.encode(kind: kind, body: $0, caller: user?.caller, activation: activation)
+        }
+        if let error = context.offer(trail?.withRequirements(command) ?? command, waiter) {
+            refuse(RPCStatus(error))
+        }
+    }
+
+    private func cost(_ kind: Command.Kind, _ message: [UInt8]) -> Int64 {
+        switch kind {
+        case .leaseGrant: QuotaCost.lease
+        case .txn: message.withUnsafeBytes { (try? TxnRequestView($0)).map(QuotaCost.txn) ?? 0 }
+        default: 0
+        }
+    }
+
+    /// As in etcd, these services return the text of such an error but not its code.
+    private static func asClientsSee(_ error: ApplyError) -> RPCStatus {
+        error == .permissionDenied || error == .sessionEnded || error == .pluginsChanged
+            ? RPCStatus(error) : RPCStatus(.unknown, RPCStatus(error).message)
+    }
+
+    /// Passes the client's lease to `then`. If it is 0, grants a new lease of 60 s that nobody renews, as etcd does.
+    func withLease(
+        _ lease: Int64, for client: Client, _ then: @escaping (Result<Int64, RPCStatus>) -> Void
+    ) {
+        if lease != 0 { return then(.success(lease)) }
+        let id = Int64.random(in: 1 ... .max)
+        let seconds: Int64 = 60
+        var grant = ByteWriter(capacity: 16)
+        grant.int64(1, seconds)
+        grant.int64(2, id)
+        carryOut(.leaseGrant, .leaseGrant, grant.bytes, for: client) { outcome in
+            switch outcome {
+            case .applied: then(.success(id))
+            case .refused(let status): then(.failure(status))
+            }
+        }
+    }
+
+    // MARK: Places
+
+    /// The attempts are one second apart. After the last one, the key stays until its lease ends.
+    private static let maxAttemptsToGiveUp = 10
+
+    /// Deletes a key that a call created for a client that never got the reply. Plugins are not asked: the deletion
+    /// follows from a request that they allowed, like the end of a lease. A refused deletion is tried again, because a
+    /// client that is still alive renews the lease, and everybody behind the key would wait forever.
+    ///
+    /// - Parameter txn: deletes the key only if it is still the one that the call created. So it can be repeated.
+    func giveUp(_ txn: [UInt8], attempts: Int = maxAttemptsToGiveUp) {
+        // The waiter also makes the replica pass the command on to the next leader.
+        let waiter = PendingQuery(loopIndex: context.loop.index) { [weak self] answer in
+            if case .refused(let error) = answer, error != .stopped { self?.giveUpLater(txn, attempts - 1) }
+        }
+        let command = Command.encode(kind: .txn, origin: .core, body: txn)
+        if !context.node.propose(command, waiter: waiter, context.turns) { giveUpLater(txn, attempts - 1) }
+    }
+
+    private func giveUpLater(_ txn: [UInt8], _ attempts: Int) {
+        guard attempts > 0 else { return }
+        let loop = context.loop
+        let again = LoopReturn { [weak self] (_: Void) in self?.giveUp(txn, attempts: attempts) }
+        loop.eventLoop.scheduleTask(in: .seconds(1)) { loop.batch { again.body(()) } }
+    }
+}
+
+extension RPCStatus {
+    static let changedKeys = RPCStatus(
+        .failedPrecondition, "moonraft: a plugin changed a key of a lock or an election")
+}

@@ -1,0 +1,19 @@
+// moonraftpb.Migration: data moves in from a running etcd. The message is the command (StateMachine/Import/ImportStep.swift).
+
+import KVCodec
+import Node
+import RPC
+import StateMachine
+
+enum Migration {
+    /// Plugins judge it like a snapshot: whoever may take all data may also bring it. They do not see the data, because
+    /// the rules of a cluster are for new writes.
+    static func step(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let step = [UInt8](message)
+        // Data that does not fit must be refused now, not after the cut-over.
+        let cost = try ImportStep(message).action == .records ? step.count : 0
+        request.admit(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0)) { request, _ in
+            step.withUnsafeBytes { request.propose(.importData, $0, cost: Int64(cost)) }
+        }
+    }
+}

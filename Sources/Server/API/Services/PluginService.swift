@@ -1,0 +1,123 @@
+// moonraftpb.Plugins: the plugins that all members share. Plugins are not asked about these calls, so none can prevent
+// its own removal.
+
+import FoundationEssentials
+import KVCodec
+import Node
+import RPC
+import StateMachine
+import Wire
+
+/// The Plugins service of one event loop.
+final class PluginService {
+    private let context: LoopContext
+
+    init(_ context: LoopContext) { self.context = context }
+
+    /// While authentication is on, only root gets here. Otherwise only clients on this machine may use the service, as
+    /// with the pages under /plugins: a plugin sees all requests, and its configuration can hold secrets.
+    private func check(_ request: Request) throws(RPCStatus) {
+        if request.user == nil, !request.call.peer.isLocal {
+            throw RPCStatus(
+                .permissionDenied,
+                "moonraft: without users, the plugins of the cluster can only be managed on a member's own machine")
+        }
+    }
+
+    func putPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        try check(request)
+        let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message)
+        request.propose(
+            Command.pluginPiece(
+                [UInt8](piece.data), Int(piece.index), of: Int(piece.count), digest: piece.digest,
+                caller: request.caller))
+    }
+
+    func putSet(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        try check(request)
+        let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message)
+        let set = PluginSetRecord(
+            bindings: new.set.bindings,
+            packages: new.set.packages.map {
+                PluginPackageRecord(name: $0.name, version: $0.version, digest: $0.digest)
+            }, created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000))
+        request.propose(
+            Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller), asker: request.asker)
+    }
+
+    func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        try check(request)
+        let wanted: Moonraftpb_PluginActivateRequest = try decodeMessage(message)
+        let target: PluginState.Target
+        switch wanted.target {
+        case .set: target = wanted.set == 0 ? .head : .set(wanted.set)
+        case .previous: target = .previous
+        case .none: target = .none
+        case .UNRECOGNIZED: throw ApplyError.malformed
+        }
+        request.propose(Command.pluginActivate(target, caller: request.caller), asker: request.asker)
+    }
+
+    func list(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        try check(request)
+        let _: Moonraftpb_PluginListRequest = try decodeMessage(message)
+        request.whenReadable(serializable: false) { [context] in
+            let plugins = context.node.status.plugins.withLock { $0 }
+            var reply = Moonraftpb_PluginListResponse()
+            reply.header = context.generatedHeader()
+            reply.sets = plugins.sortedSets.map(Moonraftpb_PluginSet.init)
+            reply.head = plugins.head
+            reply.active = plugins.active
+            reply.activation = plugins.activation
+            if let pending = plugins.pending { reply.pending = Moonraftpb_PluginActivation(pending) }
+            reply.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
+            reply.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()
+            request.reply(encodeMessage(reply))
+        }
+    }
+
+    func getPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        try check(request)
+        let wanted: Moonraftpb_PluginGetPieceRequest = try decodeMessage(message)
+        request.whenReadable(serializable: false) { [context] in
+            let package = context.node.status.plugins.withLock { $0.packages[wanted.digest] }
+            guard let package, package.isComplete, package.pieces.indices.contains(Int(wanted.index)) else {
+                throw ApplyError.pluginPackageMissing
+            }
+            var reply = Moonraftpb_PluginGetPieceResponse()
+            reply.header = context.generatedHeader()
+            reply.count = UInt32(package.pieces.count)
+            reply.data = Data(package.pieces[Int(wanted.index)] ?? [])
+            request.reply(encodeMessage(reply))
+        }
+    }
+}
+
+extension Moonraftpb_PluginSet {
+    init(_ set: PluginSetRecord) {
+        self.init()
+        number = set.number
+        bindings = set.bindings
+        created = set.created
+        packages = set.packages.map { package in
+            var entry = Moonraftpb_PluginPackage()
+            entry.name = package.name
+            entry.version = package.version
+            entry.digest = package.digest
+            return entry
+        }
+    }
+}
+
+extension Moonraftpb_PluginActivation {
+    init(_ activation: PluginActivation) {
+        self.init()
+        id = activation.id
+        set = activation.set
+        rollback = activation.isRollback
+        agreed = activation.agreed
+        member = activation.member
+        reason = activation.reason
+        revision = activation.revision
+    }
+}

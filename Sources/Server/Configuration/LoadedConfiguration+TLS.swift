@@ -1,0 +1,92 @@
+// Rules between the settings of TLS and the URLs that use it. Texts follow etcd's `server/embed/etcd.go`, `config.go` and
+// `client/pkg/transport/listener.go` where etcd has the rule.
+
+extension LoadedConfiguration {
+    mutating func checkTLS() throws(ConfigurationError) {
+        try checkVersions()
+        let clients = configuration.clients
+        try checkFiles("client-tls", configuration.clientTLS, clients.listen + clients.listenHTTP)
+        try checkMetrics()
+        try checkFiles("peer-tls", configuration.peerTLS, configuration.peers.listen)
+        for (key, urls) in [
+            ("peers.listen", configuration.peers.listen), ("peers.advertise", configuration.peers.advertise),
+        ] {
+            if let url = urls.first(where: \.isUnixSocket) {
+                throw failure(key, "members connect by TCP only, use http:// or https:// (\(url))")
+            }
+        }
+    }
+
+    private func checkVersions() throws(ConfigurationError) {
+        let tls = configuration.tls
+        if tls.minimumVersion == .tls13, tls.maximumVersion == .tls12 {
+            throw failure("tls.max-version", "min version (TLS1.3) is greater than max version (TLS1.2)")
+        }
+        if tls.minimumVersion == .tls13, !tls.cipherSuites.isEmpty {
+            throw failure("tls.cipher-suites", "cipher suites cannot be configured when only TLS1.3 is enabled")
+        }
+    }
+
+    /// - Parameter urls: the addresses that the files are for.
+    private mutating func checkFiles(
+        _ section: String, _ files: NodeConfiguration.TLSFiles, _ urls: [EndpointURL]
+    ) throws(ConfigurationError) {
+        if !files.allowedNames.isEmpty, !files.allowedHosts.isEmpty {
+            throw failure(
+                "\(section).allowed-hostnames", "allowed common names and allowed host names are mutually exclusive")
+        }
+        try checkPair(section, "client-cert-file", files.clientCertificate, "client-key-file", files.clientKey)
+        if files.isAutomatic, files.isGiven {
+            warnings.append("\(flag(section, "auto")) has no effect, since \(flag(section, "cert-file")) is given")
+        }
+        if files != NodeConfiguration.TLSFiles() {
+            for url in urls where !url.isSecure {
+                warnings.append(
+                    "\(url) is without TLS: certificates and \(flag(section, "client-cert-auth")) are ignored")
+            }
+        }
+        guard let secure = urls.first(where: \.isSecure) else { return }
+        try checkPair(section, "cert-file", files.certificate, "key-file", files.key)
+        guard files.isGiven || files.isAutomatic else {
+            throw failure(
+                section == "peer-tls" ? "peers.listen" : "clients.listen",
+                """
+                TLS key/cert (\(flag(section, "cert-file")), \(flag(section, "key-file"))) must be provided for \
+                \(section == "peer-tls" ? "peer" : "client") url \(secure) with HTTPS scheme
+                """)
+        }
+        if !files.asksForCertificates,
+            !(files.revocations.isEmpty && files.allowedHosts.isEmpty && files.allowedNames.isEmpty)
+        {
+            warnings.append(
+                """
+                nobody is asked for a certificate, so revocations and allowed names have no effect: set \
+                \(flag(section, "trusted-ca-file"))
+                """)
+        }
+    }
+
+    private func checkPair(
+        _ section: String, _ firstName: String, _ first: String, _ secondName: String, _ second: String
+    ) throws(ConfigurationError) {
+        guard first.isEmpty != second.isEmpty else { return }
+        let (given, missing) = first.isEmpty ? (secondName, firstName) : (firstName, secondName)
+        throw failure("\(section).\(given)", "needs \(flag(section, missing)) as well: a certificate and its key")
+    }
+
+    private func checkMetrics() throws(ConfigurationError) {
+        let files = configuration.clientTLS
+        guard let url = configuration.metrics.listen.first(where: \.isSecure), !files.isGiven, !files.isAutomatic else {
+            return
+        }
+        throw failure(
+            "metrics.listen",
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url \(url)")
+    }
+
+    /// The flag of a setting, as messages name it.
+    private func flag(_ section: String, _ name: String) -> String {
+        let key = "\(section).\(name)"
+        return "--" + (Setting.all.first { $0.key == key }?.flagName ?? key)
+    }
+}

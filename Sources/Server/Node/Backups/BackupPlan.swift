@@ -1,0 +1,116 @@
+// Decides who makes a scheduled backup, when, and which old ones go. Pure.
+
+import RaftCore
+
+/// The settings of scheduled backups.
+package struct BackupOptions: Equatable, Sendable {
+    /// Empty: this member makes none.
+    package var folder = ""
+    package var intervalSeconds: Int64 = 3600
+    /// How many backups of the same data stay in the folder; at least 1.
+    package var keep = 24
+    /// Every member makes backups, not only one.
+    package var everyMember = false
+
+    package init() {}
+}
+
+/// What a look into the folder leads to.
+package struct BackupPlan: Sendable {
+    /// The histories that belong to the data of this cluster. There are several when members began without knowing of
+    /// each other's backups.
+    ///
+    /// If the cluster goes back to an older state, a history ends, and the next number follows it. Ended ones are in the
+    /// set too, so that nobody takes them up again.
+    package let histories: Set<UInt32>
+    /// How many members come before this one; nil if it never makes a backup.
+    package let place: Int?
+    /// Those that have not ended.
+    private let current: Set<UInt32>
+    /// The backups of this data that count for this member.
+    private let names: [BackupName]
+    /// Backups under the same cluster id that hold other data.
+    private let strangers: [BackupName]
+    private let view: BackupView
+    private let options: BackupOptions
+
+    /// - Parameters:
+    ///   - files: the names in the folder. Files of other clusters, and all others, do not count.
+    ///   - known: histories that earlier looks have found. The member that proved them may be gone.
+    package init(
+        _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [], options: BackupOptions
+    ) {
+        let all = files.compactMap { BackupName($0) }.filter { $0.cluster == cluster }
+        let proven = all.filter { view.writers.contains($0.writer) }
+        let histories = known.union(view.told.map(\.history)).union(proven.map(\.history))
+        let current = histories.filter { !histories.contains($0 &+ 1) }
+        self.histories = histories
+        self.current = current
+        names = all.filter { current.contains($0.history) && (!options.everyMember || $0.writer == view.writer) }
+        strangers = all.filter { !current.contains($0.history) }
+        place = options.everyMember ? 0 : view.place
+        self.view = view
+        self.options = options
+    }
+
+    // MARK: When
+
+    /// The newest backup in the folder. A time in the future comes from a clock that was wrong, and would stop the
+    /// backups until then.
+    package func newest(at now: Int64) -> BackupName? {
+        names.filter { $0.time <= now + Self.clockTolerance }.max { $0.time < $1.time }
+    }
+
+    /// Seconds until this member makes the next backup; 0 when it is due. Nil if it never does.
+    ///
+    /// A member waits for each one that comes before it, and takes over if there is still no backup.
+    ///
+    /// - Parameter since: when it got its place.
+    package func secondsLeft(at now: Int64, since: Int64) -> Int64? {
+        guard let place else { return nil }
+        let told = options.everyMember ? [] : view.told.map(\.time)
+        let newest = (told + [newest(at: now)?.time].compactMap(\.self)).map { min($0, now) }.max()
+        var due = newest.map { $0 + options.intervalSeconds } ?? min(since, now)
+        if place > 0 { due = max(due, min(since, now)) + Int64(place) * patience }
+        return max(0, due - now)
+    }
+
+    /// How long a member waits for one that comes before it, in seconds.
+    private var patience: Int64 { min(max(options.intervalSeconds, Self.leastPatience), Self.mostPatience) }
+
+    // MARK: What stays
+
+    /// A new backup of this member. `revision` is that of the cluster's data after this look.
+    package func name(cluster: UInt64, at time: Int64, revision: Int64) -> BackupName {
+        var history = current.min() ?? view.writer
+        if hasGoneBack(to: revision) { history &+= 1 }
+        return BackupName(cluster: cluster, time: time, revision: revision, history: history, writer: view.writer)
+    }
+
+    /// Whether the cluster has lost revisions that are in a backup, for example because all members run on old copies of
+    /// their disks. The backup existed before the cluster told its revision, so there is no other reason.
+    private func hasGoneBack(to revision: Int64) -> Bool { names.contains { $0.revision > revision } }
+
+    /// The backups beyond `keep`, oldest first. The one that was just made and checked always stays, and so does
+    /// everything with a later revision.
+    ///
+    /// Revisions tell the order, because a clock can be wrong. Among equal ones, a time in the future counts as the
+    /// oldest: such files must not push out those with a true time.
+    package func surplus(after made: BackupName) -> [BackupName] {
+        func age(_ name: BackupName) -> (Int64, Int, Int64) {
+            (name.revision, name.time > made.time + Self.clockTolerance ? 0 : 1, name.time)
+        }
+        let others = names.filter { $0 != made && $0.revision <= made.revision }.sorted { age($0) < age($1) }
+        return Array(others.prefix(max(0, others.count + 1 - max(1, options.keep))))
+    }
+
+    /// Backups of other data, which rotation leaves alone. `revision` is that of the cluster's data after this look.
+    package func otherData(at revision: Int64) -> [BackupName] {
+        strangers + (hasGoneBack(to: revision) ? names : [])
+    }
+
+    /// How far the clocks of members that share a folder may differ, in seconds.
+    private static let clockTolerance: Int64 = 60
+    private static let leastPatience: Int64 = 10
+    private static let mostPatience: Int64 = 600
+}

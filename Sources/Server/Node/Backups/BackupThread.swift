@@ -1,0 +1,293 @@
+// Makes backups on a schedule (`backup.folder`).
+
+import Cryptography
+import Glibc
+import RaftCore
+import Replica
+import StateMachine
+import Storage
+import Synchronization
+
+/// What `/metrics` tells about scheduled backups.
+package struct BackupStatistics: Sendable {
+    /// When the newest good backup was made, in seconds since 1970; 0 if there is none.
+    package var lastTime: Int64 = 0
+    /// Of the last backup that this process made.
+    package var lastBytes: UInt64 = 0
+    package var lastNanoseconds: UInt64 = 0
+    package var successes: UInt64 = 0
+    package var failures: UInt64 = 0
+}
+
+/// Why no backup was made.
+private struct BackupFault: Error, CustomStringConvertible {
+    let description: String
+}
+
+/// The thread that makes the backups of this member.
+package final class BackupThread: Sendable {
+    fileprivate enum Answer: Sendable {
+        case replica(ReplicaAnswer)
+        case backend(Backend)
+    }
+
+    private enum Item: Sendable {
+        case answer(to: UInt64, Answer)
+        case stop
+    }
+
+    /// The thread must end.
+    private struct Stopped: Error {}
+
+    /// What the thread remembers between two looks into the folder.
+    private struct Memory {
+        var histories: Set<UInt32> = []
+        var place: Int?
+        /// When this member got its place, in seconds since 1970.
+        var since: Int64 = 0
+        /// Backups of other data that the log has mentioned.
+        var mentioned = 0
+    }
+
+    /// How often the thread checks whether a backup is due and its task, in seconds.
+    private static let checkSeconds: Int64 = 10
+    /// Longest pause after a failure, in seconds.
+    private static let retrySeconds: Int64 = 300
+    /// Longest time for this member to catch up with the cluster, in seconds.
+    private static let answerSeconds: UInt64 = 60
+    private static let chunkBytes = 1 << 20
+
+    package let options: BackupOptions
+    private let node: Node
+    private let view: @Sendable () -> BackupView
+    private let shared: SharedBackups
+    private let items = Mailbox<Item>(capacity: 4)
+    private let questions = Atomic<UInt64>(0)
+    private let state = Mutex(BackupStatistics())
+    private let disk = PosixDisk()
+
+    /// - Parameters:
+    ///   - shared: gets to know the newest backup in the folder.
+    ///   - view: what this member knows about its cluster now. Any thread.
+    package init(
+        _ options: BackupOptions, node: Node, shared: SharedBackups, view: @escaping @Sendable () -> BackupView
+    ) {
+        self.options = options
+        self.node = node
+        self.shared = shared
+        self.view = view
+    }
+
+    package var statistics: BackupStatistics { state.withLock { $0 } }
+
+    package func start() {
+        // Nobody waits for the end of a copy: a stop leaves the unfinished file behind, and the next run removes it.
+        OwnedThread(name: "backup", nice: OwnedThread.bulkNice) { [self] in
+            removeUnfinished()
+            var memory = Memory()
+            var pause: Int64 = 0
+            while wait(seconds: pause) { pause = step(&memory) }
+        }.detach()
+    }
+
+    package func stop() { items.post(.stop) }
+
+    /// Returns false when the thread must end.
+    private func wait(seconds: Int64) -> Bool {
+        var batch: [Item] = []
+        let end = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
+        repeat {
+            // An answer that comes too late must not end the pause.
+            items.take(into: &batch, deadline: end)
+            if batch.contains(where: { if case .stop = $0 { true } else { false } }) { return false }
+            batch.removeAll()
+        } while monotonicNanoseconds() < end
+        return true
+    }
+
+    /// Makes a backup if it is due. Returns the seconds until the next look.
+    private func step(_ memory: inout Memory) -> Int64 {
+        do {
+            let now = Int64(time(nil))
+            let plan = try look(memory)
+            memory.histories = plan.histories
+            if memory.place != plan.place { (memory.place, memory.since) = (plan.place, now) }
+            let newest = plan.newest(at: now)
+            state.withLock { $0.lastTime = newest?.time ?? 0 }
+            shared.tell(newest.map { BackupNews(time: $0.time, history: $0.history) })
+            // While members differ, this one may have the wrong data, which must not replace good backups.
+            guard let left = plan.secondsLeft(at: now, since: memory.since), !node.status.hasCorruptAlarm
+            else { return Self.checkSeconds }
+            // A copy of data that is still moving in from etcd could not be restored.
+            if node.store.isSealed { return min(options.intervalSeconds, Self.checkSeconds) }
+            if left > 0 { return min(left, Self.checkSeconds) }
+            try make(plan, at: now, &memory)
+            return 1
+        } catch is Stopped {
+            return 0
+        } catch {
+            state.withLock { $0.failures += 1 }
+            node.report(.backupFailed(folder: options.folder, reason: "\(error)"))
+            return min(options.intervalSeconds, Self.retrySeconds)
+        }
+    }
+
+    private func look(_ memory: Memory) throws -> BackupPlan {
+        // Only the folder itself is made: a missing parent is probably a disk that is not mounted.
+        if mkdir(options.folder, 0o700) != 0, errno != EEXIST {
+            throw DiskError(.createDirectory, path: options.folder, .system(errno))
+        }
+        return BackupPlan(
+            try disk.list(options.folder), cluster: node.clusterID, view: view(), known: memory.histories,
+            options: options)
+    }
+
+    // MARK: Data that is up to date
+
+    /// The backend with everything that the cluster had acknowledged before this call.
+    ///
+    /// A member that was away has old data until it has caught up. It would save that under the present time. So the
+    /// leader must confirm, as for a linearizable read, how far this member has to be.
+    private func levelBackend() throws -> (backend: Backend, revision: Int64) {
+        if !node.status.readsNeedNoRound.load(ordering: .acquiring) {
+            try ask { [node] in node.confirmRead(BackupWaiter($0)) }
+        }
+        let revision = node.store.currentRevision
+        try ask { [node] in node.commitToBackend(BackupWaiter($0)) }
+        guard let backend = try ask({ [node] answer in node.onBackend { answer(.backend($0)) } }) else {
+            throw BackupFault(description: "the database is busy")
+        }
+        return (backend, revision)
+    }
+
+    /// Waits for an answer. Returns the backend if the answer is one.
+    @discardableResult
+    private func ask(_ request: (@escaping @Sendable (Answer) -> Void) -> Bool) throws -> Backend? {
+        let number = questions.wrappingAdd(1, ordering: .relaxed).newValue
+        guard request({ [items] in items.post(.answer(to: number, $0)) }) else {
+            throw BackupFault(description: "this member is too busy")
+        }
+        let deadline = monotonicNanoseconds() &+ Self.answerSeconds &* 1_000_000_000
+        while monotonicNanoseconds() < deadline {
+            var batch: [Item] = []
+            items.take(into: &batch, deadline: deadline)
+            var found: Answer?
+            for item in batch {
+                switch item {
+                case .answer(let question, let answer): if question == number { found = answer }
+                case .stop:
+                    items.post(.stop)
+                    throw Stopped()
+                }
+            }
+            switch found {
+            case .backend(let backend): return backend
+            case .replica(.refused(let error)): throw Self.behind("\(error)")
+            case .replica: return nil
+            case nil: continue
+            }
+        }
+        throw Self.behind("no answer within \(Self.answerSeconds) s")
+    }
+
+    private static func behind(_ reason: String) -> BackupFault {
+        BackupFault(
+            description: "this member may lack recent writes, because it has not caught up with a leader: \(reason)")
+    }
+
+    // MARK: One backup
+
+    private func make(_ plan: BackupPlan, at time: Int64, _ memory: inout Memory) throws {
+        let begun = monotonicNanoseconds()
+        let (backend, revision) = try levelBackend()
+        // A member that was away learns only now of an alarm that was raised meanwhile.
+        if node.status.hasCorruptAlarm { return }
+        var name = plan.name(cluster: node.clusterID, at: time, revision: revision)
+        let part = "\(options.folder)/\(name.text)\(Self.unfinished)"
+        let path: String
+        try DiskSpace.check(options.folder, for: try backend.sizes().inUseBytes)
+        let report: SnapshotReport
+        do {
+            try backend.copy(toFile: part, compacting: true, durable: false)
+            try appendDigest(part)
+            let file = try BackupFile(part)
+            try file.checkDigest()
+            report = try file.inspect(countsKeys: false)
+            guard report.revision >= revision else {
+                throw BackupFault(description: "the copy ends at revision \(report.revision), but \(revision) exists")
+            }
+            name.revision = report.revision
+            path = "\(options.folder)/\(name.text)"
+            try disk.rename(part, to: path)
+            try disk.synchronizeDirectory(options.folder)
+        } catch {
+            try? disk.remove(part)
+            throw error
+        }
+        let took = monotonicNanoseconds() &- begun
+        state.withLock {
+            $0.lastTime = time
+            $0.lastBytes = report.totalBytes
+            $0.lastNanoseconds = took
+            $0.successes += 1
+        }
+        // Only now, with a good file in place, may older ones go.
+        memory.histories.insert(name.history)
+        let surplus = try look(memory).surplus(after: name)
+        node.report(
+            .backupSaved(
+                file: path, revision: report.revision, bytes: report.totalBytes, took: took, removed: surplus.count))
+        let others = plan.otherData(at: revision)
+        if others.count > memory.mentioned, let best = others.max(by: { $0.revision < $1.revision }) {
+            node.report(.backupsOfOtherData(folder: options.folder, count: others.count, newest: best.text))
+        }
+        memory.mentioned = others.count
+        for old in surplus { try disk.remove("\(options.folder)/\(old.text)") }
+    }
+
+    /// Adds the SHA-256 that `snapshot verify` and `snapshot restore` expect, and makes the file durable.
+    private func appendDigest(_ path: String) throws {
+        let file = try disk.open(path, .readWrite)
+        defer { try? disk.close(file) }
+        let size = try disk.size(file)
+        let hash = RunningHash(.sha256)
+        var chunk = [UInt8](repeating: 0, count: Self.chunkBytes)
+        var offset: UInt64 = 0
+        while offset < size {
+            let count = try chunk.withUnsafeMutableBytes { bytes in
+                let count = try disk.read(file, at: offset, into: bytes)
+                hash.update(UnsafeRawBufferPointer(rebasing: bytes.prefix(count)))
+                return count
+            }
+            guard count > 0 else { throw DiskError(.read, path: path, .unexpectedEnd) }
+            offset += UInt64(count)
+        }
+        try disk.write(file, at: size, hash.digest.bytes)
+        try disk.synchronize(file)
+        // The check that follows then reads the disk, not this machine's memory.
+        posix_fadvise(file.descriptor, 0, 0, POSIX_FADV_DONTNEED)
+    }
+
+    private static let unfinished = ".part"
+
+    /// Removes what a run of this member left behind when it was stopped.
+    private func removeUnfinished() {
+        let writer = view().writer
+        for file in (try? disk.list(options.folder)) ?? [] where file.hasSuffix(Self.unfinished) {
+            guard let name = BackupName(String(file.dropLast(Self.unfinished.count))),
+                name.cluster == node.clusterID, name.writer == writer
+            else { continue }
+            try? disk.remove("\(options.folder)/\(file)")
+        }
+    }
+}
+
+/// Hands an answer of the replica to the thread.
+private final class BackupWaiter: ReplyWaiter {
+    let loopIndex = 0
+    private let body: @Sendable (BackupThread.Answer) -> Void
+
+    init(_ body: @escaping @Sendable (BackupThread.Answer) -> Void) { self.body = body }
+
+    func replicaAnswered(_ answer: ReplicaAnswer) { body(.replica(answer)) }
+}

@@ -1,0 +1,44 @@
+import RaftCore
+import Replica
+
+/// What a member knows about its cluster when it decides whether a backup is its task.
+package struct BackupView: Sendable {
+    package var member: NodeID
+    /// 0 when none is known.
+    package var leader: NodeID
+    package var voters: [NodeID]
+    /// The members to which this one has a connection.
+    package var reachable: Set<NodeID>
+    /// The number of this member's data folder.
+    package var writer: UInt32
+    /// The numbers of the data folders of all members that this one has met, and its own.
+    package var writers: Set<UInt32>
+    /// The newest backups that the other members know.
+    package var told: [BackupNews]
+
+    package init(
+        member: NodeID, leader: NodeID, voters: [NodeID], reachable: Set<NodeID>, standing: Standing,
+        told: [BackupNews] = []
+    ) {
+        self.member = member
+        self.leader = leader
+        self.voters = voters
+        self.reachable = reachable
+        self.told = told
+        writer = Self.number(standing.instance)
+        writers = Set(standing.roster.entries.map { Self.number($0.instance) }).union([writer])
+    }
+
+    /// Half of the random number of a data folder. It keeps names short and still tells folders apart.
+    private static func number(_ instance: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: instance) }
+
+    /// How many members come before this one when a backup is due. Nil if this one never makes it.
+    ///
+    /// The voter after the leader in the order of ids comes first, and the leader last. A copy keeps the disk busy, and a
+    /// slow follower delays nobody, because the others are a majority. Members that cannot be reached do not count.
+    package var place: Int? {
+        guard leader != 0, voters.contains(member) else { return nil }
+        let line = voters.filter { $0 > leader }.sorted() + voters.filter { $0 <= leader }.sorted()
+        return line.prefix { $0 != member }.count { reachable.contains($0) }
+    }
+}

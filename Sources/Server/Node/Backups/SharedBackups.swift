@@ -1,0 +1,71 @@
+import RaftCore
+import Synchronization
+
+/// The newest backup that a member knows.
+package struct BackupNews: Hashable, Sendable {
+    /// Seconds since 1970.
+    package var time: Int64
+    package var history: UInt32
+
+    package init(time: Int64, history: UInt32) {
+        self.time = time
+        self.history = history
+    }
+
+    /// Nil unless the line is `TIME HISTORY`, with the history in hexadecimal.
+    init?(_ line: String) {
+        let parts = line.split(separator: " ")
+        guard parts.count == 2, let time = Int64(parts[0]), time > 0, let history = UInt32(parts[1], radix: 16)
+        else { return nil }
+        self.init(time: time, history: history)
+    }
+
+    var line: String { "\(time) \(String(history, radix: 16))" }
+}
+
+/// What members tell each other about their newest backups.
+///
+/// So a member whose folder is its own knows that another one has made the backup, and takes over when nobody does. It
+/// does not matter if a report is lost or late: then there is one backup more.
+package final class SharedBackups: Sendable {
+    private struct Report {
+        var line: String
+        var news: BackupNews
+    }
+
+    private let reports = Mutex([NodeID: Report]())
+    private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
+    private let told = Mutex<BackupNews?>(nil)
+
+    package init() {}
+
+    /// Sets how lines reach the other members.
+    package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
+
+    /// Takes the lines of another member. Its clock may be ahead, so nothing counts as newer than its arrival.
+    package func received(_ lines: [String], from member: NodeID, at now: Int64) {
+        reports.withLock { reports in
+            guard let line = lines.first, var news = BackupNews(line) else { return reports[member] = nil }
+            if reports[member]?.line == line { return }
+            news.time = min(news.time, now)
+            reports[member] = Report(line: line, news: news)
+        }
+    }
+
+    /// Forgets the members that are not in the list.
+    package func keep(_ members: [NodeID]) {
+        reports.withLock { reports in reports = reports.filter { members.contains($0.key) } }
+    }
+
+    /// What the other members have told.
+    package var news: [BackupNews] { reports.withLock { $0.values.map(\.news) } }
+
+    /// Tells the other members, if something has changed.
+    func tell(_ news: BackupNews?) {
+        let isNew = told.withLock { told in
+            defer { told = news }
+            return told != news
+        }
+        if isNew { sender.withLock { $0 }?(news.map { [$0.line] } ?? []) }
+    }
+}

@@ -1,0 +1,130 @@
+// Writes the backend as a database of etcd (format: Core/Bolt), from which etcd starts with the same keys, revisions, versions, leases,
+// users and roles.
+
+import Bolt
+import RaftCore
+import Replica
+import StateMachine
+import Storage
+
+/// One export. It reads a single commit, whose pages stay pinned until the end.
+final class EtcdExport {
+    private let reader: BackendReader
+    private var writer: BoltWriter
+    private var meta = StoredMeta()
+    private var leaseClock: Int64 = 0
+    /// The main revision of the newest record.
+    private var newest: Int64 = 0
+
+    /// Writes the last commit to a new file.
+    ///
+    /// - Returns: the length of the file.
+    static func write(_ backend: Backend, to file: DiskFile, on disk: any Disk) throws(BackendCopyError) -> UInt64 {
+        do throws(BackendError) {
+            let reader = try backend.makeReader()
+            try reader.renew()
+            defer { reader.reset() }
+            return try EtcdExport(reader, BoltWriter(file, on: disk)).run()
+        } catch {
+            if case .disk(let error) = error { throw .disk(error) }
+            throw .backend(error)
+        }
+    }
+
+    private init(_ reader: BackendReader, _ writer: BoltWriter) {
+        self.reader = reader
+        self.writer = writer
+    }
+
+    private func run() throws(BackendError) -> UInt64 {
+        guard let stored = try reader.storedMeta() else {
+            throw .corrupt(path: "meta", detail: "a value is malformed")
+        }
+        meta = stored
+        try Array(StateKey.leaseClock.utf8).withRawBytes { key throws(BackendError) in
+            let clock = try reader.get(.meta, key: key)?.reduce(0 as UInt64) { $0 << 8 | UInt64($1) }
+            leaseClock = Int64(clamping: clock ?? 0)
+        }
+        for bucket in BackendBucket.allCases where EtcdBuckets.isEtcds(bucket) {
+            if bucket == .meta { try writeMeta() } else { try copy(bucket) }
+            try end(bucket.name)
+        }
+        try copy(.meta, unchanged: true)
+        try end(EtcdBuckets.ownMeta)
+        for bucket in BackendBucket.allCases where !EtcdBuckets.isEtcds(bucket) {
+            try copy(bucket, unchanged: true)
+            try end("\(EtcdBuckets.ownMeta).\(bucket.name)")
+        }
+        return try onDisk { writer throws(DiskError) in try writer.finish() }
+    }
+
+    private func end(_ name: String) throws(BackendError) {
+        try onDisk { writer throws(DiskError) in try writer.endBucket(name) }
+    }
+
+    private func copy(_ bucket: BackendBucket, unchanged: Bool = false) throws(BackendError) {
+        var failure: DiskError?
+        var isSound = true
+        try reader.scan(bucket) { key, value in
+            do throws(DiskError) {
+                if unchanged { try writer.put(key: key, value: value) } else { isSound = try put(bucket, key, value) }
+            } catch {
+                failure = error
+            }
+            return isSound && failure == nil
+        }
+        if let failure { throw .disk(failure) }
+        if !isSound { throw .corrupt(path: "bucket \(bucket.name)", detail: "a value is malformed") }
+    }
+
+    /// Returns false when the value is malformed.
+    private func put(
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    ) throws(DiskError) -> Bool {
+        var changed: [UInt8]?
+        switch bucket {
+        case .key:
+            newest = RevisionKey(key)?.main ?? newest
+            try writer.put(key: key, value: value)
+            return true
+        case .cluster where key.elementsEqual(StateKey.clusterVersion.utf8): return true
+        case .lease: changed = EtcdRecords.lease(value, clock: leaseClock)
+        case .members: changed = (try? Member(value)).map(EtcdBuckets.json)
+        default: changed = [UInt8](value)
+        }
+        guard let changed else { return false }
+        try changed.withRawBytes { value throws(DiskError) in try writer.put(key: key, value: value) }
+        return true
+    }
+
+    private func writeMeta() throws(BackendError) {
+        var written = StoredMeta()
+        written.appliedIndex = meta.appliedIndex
+        written.appliedTerm = meta.appliedTerm
+        written.scheduledCompactRevision = meta.scheduledCompactRevision
+        written.finishedCompactRevision = meta.finishedCompactRevision
+        if meta.currentRevision > max(newest, meta.finishedCompactRevision) {
+            // All newer records have been compacted, or a restore has raised the revision. etcd 3.5.1 then knows the
+            // revision only from a compaction that is complete.
+            written.scheduledCompactRevision = max(meta.scheduledCompactRevision, meta.currentRevision)
+            written.finishedCompactRevision = written.scheduledCompactRevision
+        }
+        written.confState = EtcdBuckets.json(ConfState(stored: meta.confState) ?? ConfState())
+        let pairs = written.changes.filter { $0.key != Array(StateKey.currentRevision.utf8) }
+            .compactMap { change in change.value.map { (change.key, $0) } }
+            .sorted { $0.0.lexicographicallyPrecedes($1.0) }
+        for (key, value) in pairs {
+            try onDisk { writer throws(DiskError) in
+                try key.withRawBytes { key throws(DiskError) in
+                    try value.withRawBytes { value throws(DiskError) in try writer.put(key: key, value: value) }
+                }
+            }
+        }
+    }
+
+    private func onDisk<Result>(
+        _ body: (inout BoltWriter) throws(DiskError) -> Result
+    ) throws(BackendError) -> Result {
+        do throws(DiskError) { return try body(&writer) } catch { throw .disk(error) }
+    }
+}

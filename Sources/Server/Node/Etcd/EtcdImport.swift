@@ -1,0 +1,159 @@
+// Reads a database of etcd 3.4 to 3.7 as if it were one of ours (differences: EtcdBuckets.swift).
+
+import Bolt
+import CSupport
+import RaftCore
+import Replica
+import StateMachine
+import Storage
+
+/// What an import finds apart from the pairs.
+struct EtcdContents {
+    /// Our own `meta` for these pairs. Members and applied index are those of the old cluster.
+    var meta = StoredMeta()
+    /// CRC32C over all buckets, as `etcdutl snapshot status` shows it.
+    var hash: UInt32 = 0
+    /// The version of etcd's storage, which etcd writes since 3.6; otherwise empty.
+    var storageVersion = ""
+    /// Whether we wrote the file, and nothing has changed it since.
+    var isOwn = false
+    /// Active in the old cluster. A new one has none.
+    var alarms: [Alarm] = []
+}
+
+/// One pass through a file. Used by one thread.
+final class EtcdImport {
+    typealias Pair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(BackendFileFault) -> Void
+
+    /// Our own `meta` has some ten short pairs.
+    private static let maxOwnMetaBytes = 64 << 10
+
+    private static let maxAlarms = 1024
+
+    private let file: BoltFile
+    private let body: Pair
+    private var contents = EtcdContents()
+    private var name: [UInt8] = []
+    private var place: (bucket: BackendBucket, isOwn: Bool)?
+    /// The pairs of bucket `moonraft`, until it is known whether they still count.
+    private var ownMeta: [(key: [UInt8], value: [UInt8])] = []
+    private var ownMetaBytes = 0
+    private var newest: Int64 = 0
+
+    /// Passes on all pairs that a new cluster keeps: records in ascending order, and no members and alarms.
+    ///
+    /// - Throws: the first fault. Do not use the pairs that were passed on before it.
+    static func read(_ file: BoltFile, _ body: @escaping Pair) throws(BackendFileFault) -> EtcdContents {
+        try EtcdImport(file, body).run()
+    }
+
+    private init(_ file: BoltFile, _ body: @escaping Pair) {
+        self.file = file
+        self.body = body
+    }
+
+    private func run() throws(BackendFileFault) -> EtcdContents {
+        var hasRecords = false
+        try file.walk { bucket throws(BackendFileFault) in
+            try finishOwnMeta()
+            name = bucket
+            place = EtcdBuckets.bucket(named: bucket)
+            hasRecords = hasRecords || place?.bucket == .key
+            contents.hash = moonraft_crc32c(contents.hash, bucket, bucket.count)
+        } pair: { key, value throws(BackendFileFault) in
+            contents.hash = moonraft_crc32c(contents.hash, key.baseAddress, key.count)
+            contents.hash = moonraft_crc32c(contents.hash, value.baseAddress, value.count)
+            try take(key, value)
+        }
+        try finishOwnMeta()
+        guard hasRecords else {
+            throw BackendFileFault("file", "is a bbolt database, but has no bucket \"key\": it is not one of etcd")
+        }
+        if !contents.isOwn {
+            contents.meta.currentRevision = max(1, newest, contents.meta.compactRevision)
+        }
+        return contents
+    }
+
+    private func take(
+        _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    ) throws(BackendFileFault) {
+        guard let place else {
+            if name.elementsEqual(EtcdBuckets.ownMeta.utf8) { try keepOwnMeta(key, value) }
+            return
+        }
+        if place.isOwn {
+            if contents.isOwn { try body(place.bucket, key, value) }
+            return
+        }
+        switch place.bucket {
+        case .alarm:
+            // etcd cannot have many, because only its members have alarms.
+            if contents.alarms.count < Self.maxAlarms, let alarm = try? Alarm(key) { contents.alarms.append(alarm) }
+        case .cluster, .members, .membersRemoved, .plugins: break
+        case .key:
+            newest = RevisionKey(key)?.main ?? newest
+            // `etcdutl snapshot restore --bump-revision` marks the new revision with a record without content.
+            if !value.isEmpty { try body(.key, key, value) }
+        case .authRoles: try pass(.authRoles, key, EtcdRecords.role(value))
+        case .authUsers: try pass(.authUsers, key, EtcdRecords.user(value))
+        case .auth:
+            // 0 stands for a revision that was never set.
+            if !value.allSatisfy({ $0 == 0 }) { try body(.auth, key, value) }
+        case .lease: try body(.lease, key, value)
+        case .meta:
+            if key.elementsEqual("storageVersion".utf8) {
+                contents.storageVersion = String(decoding: value.prefix(32), as: UTF8.self)
+            }
+            guard contents.meta.read(key, value) else {
+                throw BackendFileFault(
+                    "bucket meta, \(String(decoding: key.prefix(32), as: UTF8.self))", "the value is malformed")
+            }
+        }
+    }
+
+    private func pass(
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: [UInt8]?
+    ) throws(BackendFileFault) {
+        guard let value else {
+            throw BackendFileFault(
+                "bucket \(bucket.name), \(String(decoding: key.prefix(64), as: UTF8.self))", "cannot be decoded")
+        }
+        try value.withRawBytes { value throws(BackendFileFault) in try body(bucket, key, value) }
+    }
+
+    // MARK: Files that we wrote
+
+    private func keepOwnMeta(
+        _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    ) throws(BackendFileFault) {
+        ownMetaBytes += key.count + value.count
+        guard ownMetaBytes <= Self.maxOwnMetaBytes else {
+            throw BackendFileFault("bucket \(EtcdBuckets.ownMeta)", "is longer than \(Self.maxOwnMetaBytes) bytes")
+        }
+        ownMeta.append(([UInt8](key), [UInt8](value)))
+    }
+
+    /// Uses our own `meta` if etcd has not gone on with the file since.
+    private func finishOwnMeta() throws(BackendFileFault) {
+        if ownMeta.isEmpty { return }
+        defer { ownMeta = [] }
+        var meta = StoredMeta()
+        for (key, value) in ownMeta {
+            let isSound = key.withUnsafeBytes { key in value.withUnsafeBytes { meta.read(key, $0) } }
+            guard isSound else {
+                throw BackendFileFault("bucket \(EtcdBuckets.ownMeta)", "a value is malformed")
+            }
+        }
+        contents.isOwn =
+            meta.appliedIndex > 0 && meta.appliedIndex == contents.meta.appliedIndex
+            && meta.appliedTerm == contents.meta.appliedTerm
+        guard contents.isOwn else { return }
+        contents.meta = meta
+        for (key, value) in ownMeta {
+            try key.withRawBytes { key throws(BackendFileFault) in
+                try value.withRawBytes { value throws(BackendFileFault) in try body(.meta, key, value) }
+            }
+        }
+    }
+}

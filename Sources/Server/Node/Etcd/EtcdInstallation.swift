@@ -1,0 +1,59 @@
+import Bolt
+import Storage
+
+/// Fills a new backend with the contents of an etcd database.
+enum EtcdInstallation {
+    /// Memory for pairs on their way. Each time it is full, one durable transaction follows.
+    private static let batchBytes = 32 << 20
+
+    static func fill(_ backend: Backend, from file: BoltFile) throws {
+        var batch = PairBatch()
+        var failure: BackendError?
+        do throws(BackendFileFault) {
+            _ = try EtcdImport.read(file) { bucket, key, value throws(BackendFileFault) in
+                batch.add(bucket, key, value)
+                guard batch.bytes.count >= batchBytes else { return }
+                do throws(BackendError) { try batch.write(to: backend) } catch {
+                    failure = error
+                    throw BackendFileFault("bucket \(bucket.name)", "\(error)")
+                }
+            }
+        } catch {
+            if let failure { throw failure }
+            throw error
+        }
+        try batch.write(to: backend)
+    }
+}
+
+/// Pairs in one piece of memory.
+private struct PairBatch {
+    private(set) var bytes: [UInt8] = []
+    private var pairs: [(bucket: BackendBucket, keyBytes: Int, valueBytes: Int)] = []
+
+    mutating func add(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+        bytes.append(contentsOf: key)
+        bytes.append(contentsOf: value)
+        pairs.append((bucket, key.count, value.count))
+    }
+
+    /// Writes and removes all pairs.
+    mutating func write(to backend: Backend) throws(BackendError) {
+        try bytes.withRawBytes { bytes throws(BackendError) in
+            try backend.update { transaction throws(BackendError) in
+                var start = 0
+                for pair in pairs {
+                    let middle = start + pair.keyBytes
+                    let end = middle + pair.valueBytes
+                    // Only the records are in order among all that the backend has.
+                    try transaction.put(
+                        pair.bucket, key: UnsafeRawBufferPointer(rebasing: bytes[start..<middle]),
+                        value: UnsafeRawBufferPointer(rebasing: bytes[middle..<end]), append: pair.bucket == .key)
+                    start = end
+                }
+            }
+        }
+        bytes.removeAll(keepingCapacity: true)
+        pairs.removeAll(keepingCapacity: true)
+    }
+}

@@ -1,0 +1,193 @@
+// Reads etcd's write-ahead log (server/storage/wal in etcd).
+//
+// Files are called SEQUENCE-INDEX.wal, both with 16 hexadecimal digits; INDEX is that of the first entry. Each has a
+// series of frames and then zeros:
+//
+//   length u64, little-endian: the lower 56 bits are the bytes of the record. If the highest bit is set, the three
+//   lowest bits of the top byte are the bytes of padding after it
+//   walpb.Record {1 type, 2 crc, 3 data}; the CRC32C continues over the data of all records
+//
+// Types: 2 raftpb.Entry {1 Type, 2 Term, 3 Index, 4 Data}, 4 the CRC so far, 5 walpb.Snapshot {1 index}. Others do not
+// matter here. An entry replaces those from its index on.
+
+import Bolt
+import CSupport
+import KVCodec
+import Storage
+
+/// The entries after an index. Used by one thread.
+struct EtcdLog {
+    struct Entry {
+        var index: UInt64 = 0
+        /// False for membership changes.
+        var isCommand = true
+        var data: [UInt8] = []
+    }
+
+    /// etcd writes its database every 100 ms, so few entries are not in it.
+    private static let maxBytes = 512 << 20
+    private static let sectorBytes = 512
+
+    private let applied: UInt64
+    private var entries: [Entry] = []
+    private var byteCount = 0
+    private var checksum: UInt32 = 0
+
+    /// - Parameter applied: the last entry that is in the database.
+    static func entries(in directory: String, after applied: UInt64) throws -> [Entry] {
+        let disk = PosixDisk()
+        let files = try disk.list(directory).compactMap { name in firstIndex(name).map { (name, $0) } }
+        // The names sort like the sequence.
+        guard let start = files.lastIndex(where: { $0.1 <= applied + 1 }) else {
+            throw SnapshotError("\"\(directory)\" has no log of etcd that continues after entry \(applied)")
+        }
+        var log = EtcdLog(applied: applied)
+        for (position, (name, _)) in files.enumerated().dropFirst(start) {
+            let file = try disk.open("\(directory)/\(name)", .read)
+            defer { try? disk.close(file) }
+            try log.read(OpenFile(file, size: disk.size(file)), isLast: position == files.count - 1)
+        }
+        return log.entries
+    }
+
+    private init(applied: UInt64) { self.applied = applied }
+
+    private static func firstIndex(_ name: String) -> UInt64? {
+        let parts = name.split(separator: "-", omittingEmptySubsequences: false)
+        guard name.hasSuffix(".wal"), parts.count == 2, parts[0].count == 16, parts[1].count == 20 else { return nil }
+        return UInt64(parts[1].dropLast(4), radix: 16)
+    }
+
+    private mutating func read(_ file: OpenFile, isLast: Bool) throws {
+        let window = FileWindow(file, leastBytes: 256 << 10)
+        var offset: UInt64 = 0
+        while file.byteCount - offset >= 8 {
+            let length = try window.bytes(at: offset, count: 8, file.path).loadUnaligned(as: UInt64.self).littleEndian
+            if length == 0 { return }
+            let size = length & (1 << 56 - 1)
+            let padding = length >> 63 == 0 ? 0 : length >> 56 & 7
+            let place = "\(file.path) at byte \(offset)"
+            offset += 8
+            guard size + padding <= file.byteCount - offset, size <= UInt64(Self.maxBytes) else {
+                if isLast { return }
+                throw SnapshotError("\(place): the record is longer than the file")
+            }
+            let bytes = try window.bytes(at: offset, count: Int(size), place)
+            guard let record = Record(bytes), accept(record) else {
+                // The last write before a crash can be incomplete.
+                if isLast, Self.isTorn(bytes, at: offset) { return }
+                throw SnapshotError("\(place): the log of etcd is damaged")
+            }
+            try take(record, place)
+            offset += size + padding
+        }
+    }
+
+    private struct Record {
+        var type: Int64 = 0
+        var checksum: UInt32 = 0
+        var data = UnsafeRawBufferPointer(start: nil, count: 0)
+
+        init?(_ bytes: UnsafeRawBufferPointer) {
+            var reader = ProtoReader(bytes)
+            do throws(DecodeError) {
+                while let tag = try reader.next() {
+                    switch tag.field {
+                    case 1: type = try reader.int64(tag)
+                    case 2: checksum = UInt32(truncatingIfNeeded: try reader.uint64(tag))
+                    case 3: data = try reader.slice(tag)
+                    default: try reader.skip(tag)
+                    }
+                }
+            } catch {
+                return nil
+            }
+        }
+    }
+
+    /// Whether the checksum is right.
+    private mutating func accept(_ record: Record) -> Bool {
+        if record.type == 4 {
+            defer { checksum = record.checksum }
+            return checksum == 0 || checksum == record.checksum
+        }
+        let next = moonraft_crc32c(checksum, record.data.baseAddress, record.data.count)
+        guard next == record.checksum else { return false }
+        checksum = next
+        return true
+    }
+
+    /// etcd's rule: a sector of a torn record is zero.
+    private static func isTorn(_ bytes: UnsafeRawBufferPointer, at offset: UInt64) -> Bool {
+        var start = 0
+        while start < bytes.count {
+            let end = min(bytes.count, start + sectorBytes - Int((offset + UInt64(start)) % UInt64(sectorBytes)))
+            if bytes[start..<end].allSatisfy({ $0 == 0 }) { return true }
+            start = end
+        }
+        return false
+    }
+
+    private mutating func take(_ record: Record, _ place: String) throws {
+        var reader = ProtoReader(record.data)
+        if record.type == 5 {
+            while let tag = try reader.next() {
+                guard tag.field == 1 else {
+                    try reader.skip(tag)
+                    continue
+                }
+                let index = try reader.uint64(tag)
+                guard index <= applied else {
+                    throw SnapshotError(
+                        """
+                        \(place): etcd had received a snapshot up to entry \(index), but its database ends at entry \
+                        \(applied). Start this etcd once and stop it, then try again
+                        """)
+                }
+            }
+        }
+        guard record.type == 2 else { return }
+        var entry = Entry()
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: entry.isCommand = try reader.uint64(tag) == 0
+            case 3: entry.index = try reader.uint64(tag)
+            case 4: entry.data = [UInt8](try reader.slice(tag))
+            default: try reader.skip(tag)
+            }
+        }
+        guard entry.index > applied else { return }
+        let position = entry.index - applied - 1
+        guard position <= UInt64(entries.count) else {
+            throw SnapshotError(
+                "\(place): entries \(applied + 1 + UInt64(entries.count)) to \(entry.index - 1) are missing")
+        }
+        for old in entries[Int(position)...] { byteCount -= old.data.count }
+        entries.removeSubrange(Int(position)...)
+        byteCount += entry.data.count
+        entries.append(entry)
+        guard byteCount <= Self.maxBytes else {
+            throw SnapshotError(
+                "\(place): the database of etcd is too far behind its log. Start this etcd once and stop it, then try again"
+            )
+        }
+    }
+}
+
+/// A file that nobody writes to.
+final class OpenFile: ByteSource {
+    private let file: DiskFile
+    let byteCount: UInt64
+    var path: String { file.path }
+
+    init(_ file: DiskFile, size: UInt64) {
+        self.file = file
+        byteCount = size
+    }
+
+    func read(at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer) throws(DiskError) {
+        guard try PosixDisk().read(file, at: offset, into: buffer) == buffer.count else {
+            throw DiskError(.read, path: path, .unexpectedEnd)
+        }
+    }
+}

@@ -1,0 +1,54 @@
+import Configuration
+import FoundationEssentials
+import TLS
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// The certificate that a node makes for itself (`auto-tls`), in the files that etcd uses: `DATA/fixtures/client/cert.pem`.
+struct AutomaticCertificate {
+    let certificate: String
+    let key: String
+
+    private static let secondsPerYear: Int64 = 365 * 86_400
+
+    /// Takes the files of an earlier start, or makes new ones.
+    init(_ use: TLSUse, _ loaded: LoadedConfiguration) throws(ConfigurationError) {
+        let settings = loaded.configuration
+        let folder = "\(settings.member.dataDirectory)/fixtures/\(use.rawValue)"
+        certificate = folder + "/cert.pem"
+        key = folder + "/key.pem"
+        if Self.isUsable(certificate, key) { return }
+        let urls =
+            use == .client
+            ? settings.clients.listen + settings.clients.listenHTTP + settings.clients.advertise
+            : settings.peers.listen + settings.peers.advertise
+        var hosts = ["localhost", "127.0.0.1"]
+        for url in urls where !url.isUnixSocket && !url.isUnspecified && !hosts.contains(url.host) {
+            hosts.append(url.host)
+        }
+        do {
+            try FileManager.default.createDirectory(
+                atPath: folder, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+            let made = try SelfSignedCertificate(
+                hosts: hosts, validFor: Int64(settings.tls.selfSignedValidity) * Self.secondsPerYear)
+            // The folder is closed to others before the key is in it.
+            guard chmod(folder, 0o700) == 0 else { throw CocoaError(.fileWriteNoPermission) }
+            try Data(made.key).write(to: URL(filePath: key), options: .atomic)
+            guard chmod(key, 0o600) == 0 else { throw CocoaError(.fileWriteNoPermission) }
+            try Data(made.certificate).write(to: URL(filePath: certificate), options: .atomic)
+        } catch {
+            throw loaded.failure("\(use.section).auto", "cannot make a certificate in \(folder): \(error)")
+        }
+    }
+
+    /// Whether both files are there, belong together, and have not expired.
+    private static func isUsable(_ certificate: String, _ key: String) -> Bool {
+        var files = TLSFiles()
+        files.certificate = certificate
+        files.key = key
+        guard let found = try? TLSCredentials(TLSContext.Options(.server), files: files) else { return false }
+        return found.certificates.allSatisfy { $0.expires > time(nil) }
+    }
+}

@@ -1,0 +1,102 @@
+import Configuration
+import Logging
+import Metrics
+import NIOCore
+import RPC
+import Synchronization
+import TLS
+
+/// TLS on the client port: certificates, the threads of the handshakes, and their counts.
+final class ClientTLS: Sendable {
+    let credentials: TLSCredentials
+    private let threads: HandshakeThreads
+    /// As in etcd, the name in a certificate counts only with `client-cert-auth`.
+    private let namesClients: Bool
+    private let fullHandshakes = Atomic<UInt64>(0)
+    private let resumedHandshakes = Atomic<UInt64>(0)
+
+    /// Nil if no client URL needs it.
+    ///
+    /// - Throws: what is wrong with a file, with the setting that names it.
+    init?(_ loaded: LoadedConfiguration, threadCount: Int, logger: Logger) throws(ConfigurationError) {
+        guard let credentials = try Self.credentials(loaded, logger) else { return nil }
+        self.credentials = credentials
+        threads = HandshakeThreads(count: threadCount)
+        namesClients = loaded.configuration.clientTLS.requiresClientCertificate
+    }
+
+    /// Loads the files of the settings once, as a start would.
+    static func check(_ loaded: LoadedConfiguration) throws(ConfigurationError) {
+        _ = try credentials(loaded, nil)
+    }
+
+    private static func credentials(
+        _ loaded: LoadedConfiguration, _ logger: Logger?
+    ) throws(ConfigurationError) -> TLSCredentials? {
+        let settings = loaded.configuration
+        let urls = settings.clients.listen + settings.clients.listenHTTP + settings.metrics.listen
+        guard urls.contains(where: \.isSecure) else { return nil }
+        // As in etcd, these files must be good, though nothing shows them.
+        if !settings.clientTLS.clientCertificate.isEmpty {
+            _ = try TLSCredentials(.client, .client, protocols: [], of: loaded, logger: nil)
+        }
+        return try TLSCredentials(.client, .server, protocols: ["h2", "http/1.1"], of: loaded, logger: logger)
+    }
+
+    /// Makes the handlers of a connection.
+    var transport: ServerTransport {
+        let credentials = credentials
+        let base = TLSTransport(.server, on: threads) { credentials.newest() }
+        return { [self] _, client in
+            var transport = base
+            transport.refused = { refusal in client.refused(ConnectionRefusal(refusal.reason), refusal.description) }
+            transport.opened = { [self] peer in
+                if peer.isResumed {
+                    resumedHandshakes.add(1, ordering: .relaxed)
+                } else {
+                    fullHandshakes.add(1, ordering: .relaxed)
+                }
+                if namesClients, let name = peer.commonName { client.verified(certificateName: name) }
+            }
+            return [transport.makeHandler()]
+        }
+    }
+
+    /// Looks for changed files from time to time, so that a mistake is reported before the next client comes.
+    func watchFiles(on eventLoop: any EventLoop) { threads.watchFiles(of: [credentials], on: eventLoop) }
+
+    func stop() { threads.stop() }
+
+    func writeMetrics(to out: inout Exposition) {
+        let name = "moonraft_tls_handshakes_total"
+        out.family(name, .counter, "TLS handshakes with clients. Resumed ones cost little.")
+        out.sample(name, labels: [("kind", "full")], Double(fullHandshakes.load(ordering: .relaxed)))
+        out.sample(name, labels: [("kind", "resumed")], Double(resumedHandshakes.load(ordering: .relaxed)))
+        out.single(
+            "moonraft_tls_handshakes_waiting", .gauge, "Steps of TLS handshakes that wait for a thread.",
+            Double(threads.waiting))
+    }
+}
+
+extension HandshakeThreads {
+    /// How often changed files are looked for while nobody connects.
+    private static let fileInterval = TimeAmount.seconds(10)
+
+    func watchFiles(of credentials: [TLSCredentials], on eventLoop: any EventLoop) {
+        if credentials.isEmpty { return }
+        _ = eventLoop.scheduleRepeatedTask(initialDelay: Self.fileInterval, delay: Self.fileInterval) { [self] _ in
+            _ = run { for each in credentials { each.refresh() } }
+        }
+    }
+}
+
+extension ConnectionRefusal {
+    init(_ reason: TLSRefusal.Reason) {
+        switch reason {
+        case .handshake: self = .tls
+        case .certificate: self = .certificate
+        case .plainText: self = .scheme
+        case .busy: self = .busy
+        }
+    }
+}

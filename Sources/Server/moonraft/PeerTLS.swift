@@ -1,0 +1,69 @@
+import Configuration
+import Logging
+import NIOCore
+import Peering
+import TLS
+
+/// TLS between members: certificates, the rules for them, and the thread of the handshakes.
+final class PeerTLS: Sendable {
+    /// Those shown to members that connect to this one; nil if it listens without TLS.
+    private let server: TLSCredentials?
+    /// Those shown to members that this one connects to; nil if the settings name none. The others may use TLS before this
+    /// member does, while a cluster changes over.
+    private let client: TLSCredentials?
+    private let checksHosts: Bool
+    /// Members connect rarely, and clients must not delay their handshakes. Nil if there is nothing to encrypt.
+    private let threads: HandshakeThreads?
+
+    /// - Throws: what is wrong with a file, with the setting that names it.
+    init(_ loaded: LoadedConfiguration, logger: Logger?) throws(ConfigurationError) {
+        let settings = loaded.configuration
+        let files = settings.peerTLS
+        let isListening = settings.peers.listen.contains(where: \.isSecure)
+        server = isListening ? try TLSCredentials(.peer, .server, protocols: [], of: loaded, logger: logger) : nil
+        let isUsed = isListening || files != NodeConfiguration.TLSFiles()
+        // If both sides use the same files, one report of each change is enough.
+        let isReported = isListening && files.clientCertificate.isEmpty
+        client =
+            isUsed
+            ? try TLSCredentials(.peer, .client, protocols: [], of: loaded, logger: isReported ? nil : logger) : nil
+        threads = isUsed ? HandshakeThreads(count: 1) : nil
+        checksHosts = files.asksForCertificates && !settings.peers.skipsAddressCheck
+    }
+
+    /// For metrics.
+    var credentials: [TLSCredentials] { [server, client].compactMap { $0 } }
+
+    /// Looks for changed files from time to time, because members may stay connected for months.
+    func watchFiles(on eventLoop: any EventLoop) { threads?.watchFiles(of: credentials, on: eventLoop) }
+
+    func stop() { threads?.stop() }
+
+    /// Encrypts one connection.
+    func secure(_ channel: any Channel, _ side: PeerSide) throws -> PeerSecurity {
+        let credentials = side == .accepting ? server : client
+        guard let credentials, let threads else { throw NoCertificates() }
+        var transport = TLSTransport(side == .accepting ? .server : .client, on: threads) { credentials.newest() }
+        if case .dialling(let host) = side { transport.host = host }
+        transport.refused = { refusal in
+            channel.pipeline.fireUserInboundEventTriggered(PeerSecurityRefusal("TLS: \(Self.text(refusal))"))
+        }
+        let handler = transport.makeHandler()
+        guard checksHosts, side == .accepting else { return PeerSecurity(handlers: [handler]) }
+        return PeerSecurity(handlers: [handler]) { host in
+            // As in etcd, a certificate that names no host is good for all.
+            handler.withPeerCertificate { !$0.hasHosts || $0.isValid(for: host) } ?? false
+        }
+    }
+
+    /// OpenSSL puts `tlsv1 alert` or the like in front of what the other side said.
+    private static func text(_ refusal: TLSRefusal) -> String {
+        let text = refusal.description
+        guard let alert = text.firstRange(of: " alert ") else { return text }
+        return "the other side ended the handshake: \(text[alert.upperBound...])"
+    }
+
+    private struct NoCertificates: Error, CustomStringConvertible {
+        let description = "this member has no certificates for TLS (--peer-trusted-ca-file, --peer-cert-file)"
+    }
+}

@@ -1,0 +1,32 @@
+// Signed tokens for users: etcd's `--auth-token jwt,…`.
+
+import API
+import Configuration
+import FoundationEssentials
+import JWT
+import Node
+
+extension SignedTokens {
+    /// Nil if the setting asks for simple tokens.
+    ///
+    /// - Throws: what is wrong with the setting or one of its key files.
+    init?(_ loaded: LoadedConfiguration) throws {
+        let signer: TokenSigner
+        do throws(JWTError) {
+            guard let options = try TokenOptions(authToken: loaded.configuration.auth.token) else { return nil }
+            signer = try TokenSigner(options) { path throws(JWTError) in
+                guard let contents = FileManager.default.contents(atPath: path) else {
+                    throw JWTError("\(path) cannot be read")
+                }
+                return [UInt8](contents)
+            }
+        } catch {
+            throw loaded.failure("auth.token", error.message)
+        }
+        self.init(
+            sign: { user, revision in try? signer.sign(user: user, revision: revision, now: Self.now) },
+            verify: { token in (try? signer.verify(token, now: Self.now)).map { ($0.user, $0.revision) } })
+    }
+
+    private static var now: Double { Double(wallClockNanoseconds()) / 1e9 }
+}

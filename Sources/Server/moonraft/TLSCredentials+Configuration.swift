@@ -1,0 +1,103 @@
+// Makes certificates and rules of TLS out of the settings. Errors name the setting and the file.
+
+import Configuration
+import Logging
+import TLS
+
+/// The two sections of the settings with certificates.
+enum TLSUse: String, Sendable {
+    case client, peer
+
+    var section: String { "\(rawValue)-tls" }
+
+    func files(_ settings: NodeConfiguration) -> NodeConfiguration.TLSFiles {
+        self == .client ? settings.clientTLS : settings.peerTLS
+    }
+
+    /// The key of the setting that names a file.
+    fileprivate func key(_ part: TLSFiles.Part, _ side: TLSContext.Side, _ given: NodeConfiguration.TLSFiles) -> String
+    {
+        let own = side == .client && !given.clientCertificate.isEmpty ? "client-" : ""
+        switch part {
+        case .certificate, .other: return "\(section).\(own)cert-file"
+        case .key: return "\(section).\(own)key-file"
+        case .authorities: return "\(section).trusted-ca-file"
+        case .revocations: return "\(section).crl-file"
+        case .ciphers: return "tls.cipher-suites"
+        }
+    }
+}
+
+extension TLSCredentials {
+    /// The credentials for one side of the connections of clients or of members.
+    ///
+    /// - Parameter protocols: what ALPN may agree on.
+    convenience init(
+        _ use: TLSUse, _ side: TLSContext.Side, protocols: [String], of loaded: LoadedConfiguration, logger: Logger?
+    ) throws(ConfigurationError) {
+        let settings = loaded.configuration
+        var given = use.files(settings)
+        let signsItself = given.isAutomatic && !given.isGiven
+        if signsItself {
+            let made = try AutomaticCertificate(use, loaded)
+            (given.certificate, given.key) = (made.certificate, made.key)
+        }
+        var options = try TLSContext.Options(side, loaded)
+        options.protocols = protocols
+        options.allowedNames = given.allowedNames
+        options.allowedHosts = given.allowedHosts
+        switch side {
+        case .server: options.verifiesPeer = given.asksForCertificates
+        // The others have made certificates for themselves, too. No authority has signed those.
+        case .client: options.verifiesPeer = !signsItself
+        }
+        var files = TLSFiles()
+        let showsOther = side == .client && !given.clientCertificate.isEmpty
+        files.certificate = showsOther ? given.clientCertificate : given.certificate
+        files.key = showsOther ? given.clientKey : given.key
+        if options.verifiesPeer {
+            files.authorities = given.authorities
+            files.revocations = given.revocations
+        }
+        do throws(TLSFiles.Problem) {
+            try self.init(options, files: files) { change in logger?.note(change, use) }
+        } catch {
+            throw loaded.failure(use.key(error.part, side, given), error.description)
+        }
+    }
+}
+
+extension TLSContext.Options {
+    /// The rules for all connections.
+    fileprivate init(_ side: TLSContext.Side, _ loaded: LoadedConfiguration) throws(ConfigurationError) {
+        self.init(side)
+        let rules = loaded.configuration.tls
+        do throws(TLSCiphers.UnknownCipher) {
+            ciphers = try TLSCiphers(names: rules.cipherSuites)
+        } catch {
+            throw loaded.failure("tls.cipher-suites", "unexpected TLS cipher suite \"\(error.name)\"")
+        }
+        minimumVersion = rules.minimumVersion == .tls13 || ciphers.isOnlyFor13 ? .tls13 : .tls12
+        maximumVersion = TLSContext.Version(rawValue: rules.maximumVersion.rawValue)
+        if minimumVersion == .tls13, maximumVersion == .tls12 {
+            throw loaded.failure("tls.cipher-suites", "names no suite for TLS1.2, the newest version allowed")
+        }
+    }
+}
+
+extension Logger {
+    fileprivate func note(_ change: TLSCredentials.Change, _ use: TLSUse) {
+        switch change {
+        case .replaced(let certificates):
+            info(
+                "certificates replaced",
+                metadata: [
+                    "use": "\(use.rawValue)", "certificates": "\(certificates.map(\.name).joined(separator: ","))",
+                ])
+        case .broken(let problem):
+            error(
+                "certificates not replaced; the old ones stay",
+                metadata: ["use": "\(use.rawValue)", "reason": "\(problem)"])
+        }
+    }
+}

@@ -1,0 +1,52 @@
+import Metrics
+import TLS
+
+/// What an operator wants to be woken for: certificates that expire, and new files that cannot be used.
+enum TLSMetrics {
+    /// - Parameter all: whose connections each of the credentials is for.
+    static func write(_ all: [(use: TLSUse, credentials: [TLSCredentials])], to out: inout Exposition) {
+        let all = all.filter { !$0.credentials.isEmpty }
+        if all.isEmpty { return }
+        let expiry = "moonraft_tls_certificate_expiry_seconds"
+        out.family(expiry, .gauge, "Unix time at which a certificate in use expires, or a revocation list is due.")
+        for (use, credentials) in all {
+            for (file, name, expires) in latest(credentials.flatMap(\.certificates)) {
+                out.sample(expiry, labels: [("file", file), ("name", name), ("use", use.rawValue)], Double(expires))
+            }
+        }
+        let broken = "moonraft_tls_files_broken"
+        out.family(broken, .gauge, "Whether the newest certificate files cannot be used, so that older ones stay.")
+        for (use, credentials) in all {
+            out.sample(broken, labels: [("use", use.rawValue)], credentials.allSatisfy { $0.problem == nil } ? 0 : 1)
+        }
+    }
+
+    /// While an authority is renewed, a file holds its old and its new certificate under one name. The later one counts.
+    private static func latest(
+        _ certificates: [TLSCertificateFacts]
+    ) -> [(file: String, name: String, expires: Int64)] {
+        var rows: [(file: String, name: String, expires: Int64)] = []
+        for certificate in certificates {
+            let file = certificate.part.settingName
+            if let row = rows.firstIndex(where: { $0.file == file && $0.name == certificate.name }) {
+                rows[row].expires = max(rows[row].expires, certificate.expires)
+            } else {
+                rows.append((file, certificate.name, certificate.expires))
+            }
+        }
+        return rows
+    }
+}
+
+extension TLSFiles.Part {
+    /// The last part of the setting's key.
+    fileprivate var settingName: String {
+        switch self {
+        case .certificate: "cert-file"
+        case .key: "key-file"
+        case .authorities: "trusted-ca-file"
+        case .revocations: "crl-file"
+        case .ciphers, .other: "other"
+        }
+    }
+}

@@ -1,0 +1,88 @@
+// Limits hold, and what counts towards them is given back.
+
+import Foundation
+import RPC
+import Testing
+import Wire
+
+@testable import API
+
+@Test func aWriteThatWouldNotFitIntoTheQuotaIsRefused() throws {
+    try withNode(options: { $0.quotaBytes = 1 << 20 }) { served in
+        #expect(served.write("small") == .ok)
+        #expect(
+            served.write("large", String(repeating: "x", count: 1_200_000)).code == .resourceExhausted)
+        let large = try served.read("large")
+        #expect(large == nil)
+    }
+}
+
+@Test func refusedWritesDoNotCountAsWaiting() throws {
+    try withNode(options: {
+        $0.maxRequestBytes = 1000
+        $0.maxWaitingWriteBytes = 10_000
+    }) { served in
+        for _ in 0..<20 {
+            #expect(served.write("k", String(repeating: "x", count: 2000)).code == .invalidArgument)
+        }
+        #expect(served.write("k") == .ok)
+    }
+}
+
+/// The names of these calls would fill the memory for waiting calls if they were kept.
+@Test func endedCallsLeaveRoomForOthers() throws {
+    try withNode { served in
+        let name = String(repeating: "n", count: 64 << 10)
+        #expect(served.write(name + "/1") == .ok)
+        let request = V3electionpb_LeaderRequest.with { $0.name = Data(name.utf8) }.encoded
+        for number in 0..<360 {
+            let stream = try served.client.openStream(Method.observe.path)
+            stream.send(request)
+            guard case .message = stream.receive(timeout: .seconds(5)) else {
+                Issue.record("call \(number) was refused")
+                return
+            }
+            stream.cancel()
+        }
+    }
+}
+
+@Test func aStreamTakesMoreRenewalsThanItHandlesAtOnce() throws {
+    try withNode { served in
+        let stream = try served.client.openStream(Method.leaseKeepAlive.path)
+        let count = Int64(5000)
+        for id in 1...count {
+            stream.send(Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id }.encoded)
+        }
+        stream.closeSend()
+        var answered: Int64 = 0
+        while let reply: Etcdserverpb_LeaseKeepAliveResponse = try stream.next() {
+            answered += 1
+            #expect(reply.id == answered)
+        }
+        #expect(answered == count)
+    }
+}
+
+// MARK: Long replies
+
+/// The client reads slowly, so most of the range is read after the keys have been deleted.
+@Test func aStreamedRangeIsOfOneRevision() throws {
+    try withNode { served in
+        let value = String(repeating: "x", count: 500_000)
+        for number in 10..<50 { #expect(served.write("r/\(number)", value) == .ok) }
+        let stream = try served.client.openStream(Method.rangeStream.path)
+        let range = Etcdserverpb_RangeRequest.with {
+            $0.key = Data("r/".utf8)
+            $0.rangeEnd = Data("r0".utf8)
+        }
+        stream.send(range.encoded)
+        stream.closeSend()
+        var keys = 0
+        while let part: Etcdserverpb_RangeStreamResponse = try stream.next() {
+            if keys == 0 { #expect(served.delete("r/", to: "r0") == .ok) }
+            keys += part.rangeResponse.kvs.count
+        }
+        #expect(keys == 40)
+    }
+}

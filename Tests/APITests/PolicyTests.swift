@@ -1,0 +1,47 @@
+// What plugins change of a request replaces that part, and the rest of the request stays.
+
+import Foundation
+import RPC
+import Testing
+import Wire
+
+@testable import API
+
+/// Writes every value in capitals.
+private let shouter = """
+    return { admit_mutate = function(req)
+      for _, op in req:ops() do
+        if op.kind == "put" then op:set_value(string.upper(op.value)) end
+      end
+    end }
+    """
+
+private func put(_ value: String, _ options: (inout Etcdserverpb_PutRequest) -> Void) -> Etcdserverpb_PutRequest {
+    var put = Etcdserverpb_PutRequest()
+    put.key = Data("k".utf8)
+    put.value = Data(value.utf8)
+    options(&put)
+    return put
+}
+
+@Test func aPutWithAChangedValueKeepsItsOtherOptions() throws {
+    try withNode(plugin: (["admit_mutate"], shouter)) { served in
+        #expect(served.grantLease(7) == .ok)
+        #expect(served.call(.put, put("one") { $0.lease = 7 }.encoded) == .ok)
+        let second = put("two") {
+            $0.ignoreLease = true
+            $0.prevKv = true
+        }
+        let reply = try Etcdserverpb_PutResponse(serializedBytes: try served.reply(.put, second.encoded))
+        #expect(reply.prevKv.value == Data("ONE".utf8))
+        let pair = try served.read("k")
+        #expect(pair?.value == Data("TWO".utf8) && pair?.lease == 7)
+        // In a transaction, too.
+        let third = Etcdserverpb_TxnRequest.with {
+            $0.success = [.with { $0.requestPut = put("three") { $0.ignoreLease = true } }]
+        }
+        #expect(served.call(.txn, third.encoded) == .ok)
+        let last = try served.read("k")
+        #expect(last?.value == Data("THREE".utf8) && last?.lease == 7)
+    }
+}

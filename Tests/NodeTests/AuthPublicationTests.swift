@@ -1,0 +1,186 @@
+// Property: whoever hears the answer to a change of users and roles, or its event, finds them changed; also after a
+// restart and after another member's snapshot. Method: a running node, looked at from its answers.
+
+import Events
+import Foundation
+import RaftCore
+import Replica
+import StateMachine
+import Storage
+import Synchronization
+import Testing
+
+@testable import Node
+
+/// Notes what the node publishes at the moment of the answer.
+private final class Witness: ReplyWaiter {
+    let loopIndex = 0
+    let seen = Mutex<(auth: AuthState, active: UInt64, user: AuthName?)?>(nil)
+    private let node: Node
+    private let waiter = Waiter()
+
+    init(_ node: Node) { self.node = node }
+
+    func replicaAnswered(_ answer: ReplicaAnswer) {
+        let (active, auth) = (node.status.authRevision.load(ordering: .acquiring), node.auth)
+        seen.withLock { $0 = (auth, active, node.tokens.user(of: Array("token".utf8))) }
+        waiter.replicaAnswered(answer)
+    }
+
+    func wait() -> ApplyResult? {
+        if case .applied(let result, _, _)? = waiter.wait() { return result }
+        return nil
+    }
+}
+
+@Suite struct AuthPublicationTests {
+    private let directory = FileManager.default.temporaryDirectory
+        .appendingPathComponent("moonraft-auth-\(UUID().uuidString)").path
+
+    private func open(members: [String] = ["default"]) throws -> Node {
+        var options = NodeOptions()
+        options.dataDirectory = directory
+        options.initialMembers = members.map { ($0, ["http://\($0)"]) }
+        options.backend.mapBytes = 64 << 20
+        options.wal.segmentBytes = 1 << 20
+        options.replica.tickMilliseconds = 10
+        let node = try Node(options: options) { message in fatalError(message) }
+        node.start(sinks: [CollectingSink()])
+        return node
+    }
+
+    /// Applies a command and returns what the node published when it answered.
+    private func apply(_ entry: [UInt8], _ node: Node) throws -> (auth: AuthState, active: UInt64, user: AuthName?) {
+        let witness = Witness(node)
+        #expect(node.propose(entry, waiter: witness))
+        let result = try #require(witness.wait())
+        #expect(result.error == nil)
+        return try #require(witness.seen.withLock { $0 })
+    }
+
+    @Test func usersAreKnownBeforeTheAnswer() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        var node = try open()
+        #expect(node.waitUntilReady(seconds: 10))
+        let root = { Caller(user: "root", revision: node.auth.revision) }
+        #expect(try apply(Command.userAdd("root", passwordHash: "h"), node).auth.users["root"] != nil)
+        #expect(try apply(Command.userGrantRole("root", to: "root"), node).active == 0)
+        let enabled = try apply(Command.authEnable(), node)
+        #expect(enabled.auth.isEnabled && enabled.active == 3)
+        let login = Command.authenticate("root", token: "token", revision: 3)
+        #expect(try apply(login, node).user == "root")
+        let change = Command.userChangePassword("root", passwordHash: "i", caller: root())
+        #expect(try apply(change, node).user == nil)
+        let auth = node.auth
+        node.stop()
+
+        node = try open()
+        #expect(node.auth == auth)
+        #expect(node.status.authRevision.load(ordering: .relaxed) == 4)
+        #expect(node.waitUntilReady(seconds: 10))
+        #expect(try apply(Command.authDisable(caller: root()), node).active == 0)
+        node.stop()
+    }
+
+    @Test func theEventStandsBetweenTheRevisionsAroundTheChange() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let node = try open()
+        defer { node.stop() }
+        #expect(node.waitUntilReady(seconds: 10))
+        let subscriber = EventSubscriber(
+            maxEvents: 100, maxBytes: 1 << 20, startRevision: 1, isActive: true, notify: {})
+        node.bus.add(subscriber)
+        let put = Command.encode(kind: .put, body: [0x0A, 1, 0x61])
+        for entry in [put, Command.roleAdd("r"), put, Command.roleDelete("r")] { _ = try apply(entry, node) }
+        let order = subscriber.take().events.compactMap { event -> String? in
+            switch event {
+            case .revision(let batch): "revision \(batch.revision)"
+            case .auth(let revision): "auth \(revision)"
+            default: nil
+            }
+        }
+        #expect(order == ["revision 2", "auth 2", "revision 3", "auth 3"])
+    }
+
+    @Test func aSnapshotBringsItsUsersAndEndsAllSessions() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let node = try open(members: ["default", "other"])
+        defer { node.stop() }
+        node.tokens.add("token", user: "root")
+        let subscriber = EventSubscriber(
+            maxEvents: 100, maxBytes: 1 << 20, startRevision: 1, isActive: true, notify: {})
+        node.bus.add(subscriber)
+
+        let ids = ["default", "other"].map { Identity.memberID(peerURLs: ["http://\($0)"], token: "etcd-cluster") }
+        let metadata = SnapshotMetadata(index: 9, term: 3, confState: ConfState(voters: ids.sorted()))
+        let file = "\(node.snapshotDirectory)/\(SortableNumber.text(3))-\(SortableNumber.text(9)).snapshot"
+        try write(metadata, to: file)
+        node.snapshotArrived(Message(from: ids[1], to: ids[0], term: 3, body: .snapshot(metadata)), file: file)
+        let deadline = monotonicNanoseconds() + 10_000_000_000
+        while node.status.authRevision.load(ordering: .acquiring) == 0, monotonicNanoseconds() < deadline {
+            usleep(1_000)
+        }
+        #expect(node.auth.isEnabled && node.auth.users.keys.sorted() == ["root"])
+        #expect(node.tokens.count == 0)
+        while subscriber.take().events.allSatisfy({ if case .auth = $0 { false } else { true } }) {
+            try #require(monotonicNanoseconds() < deadline, "no event")
+            usleep(1_000)
+        }
+    }
+
+    /// The data file of a member that has authentication switched on.
+    private func write(_ metadata: SnapshotMetadata, to file: String) throws {
+        let path = directory + "/source"
+        let backend = try Backend(path: path, configuration: BackendConfiguration(mapBytes: 16 << 20))
+        let reader = try LMDBRecordReader(backend, fatal: { fatalError($0) })
+        let machine = StateMachine(store: .init(), reader: reader)
+        machine.found(
+            members: metadata.confState.voters.map { Member(id: $0, name: "", peerURLs: [], clientURLs: []) },
+            index: 1, term: 1)
+        let commands = [
+            Command.userAdd("root", passwordHash: "h"), Command.userGrantRole("root", to: "root"), Command.authEnable(),
+        ]
+        machine.store.beginBatch()
+        for (position, entry) in commands.enumerated() {
+            _ = machine.apply(
+                index: metadata.index - 2 + UInt64(position), term: metadata.term, data: entry,
+                now: LeaseTime(milliseconds: 0))
+        }
+        machine.store.endBatch()
+        machine.confState = metadata.confState.encoded()
+        let pending = try #require(machine.freeze())
+        try backend.update { transaction throws(BackendError) in try transaction.write(pending) }
+        try backend.copy(toFile: file, compacting: true)
+    }
+}
+
+@Suite struct SessionTokensTests {
+    private let token = Array("t".utf8)
+
+    @Test func aTokenLastsWhileItIsUsed() {
+        let tokens = SessionTokens(lifetimeNanoseconds: 10)
+        tokens.add("t", user: "u", now: 100)
+        #expect(tokens.user(of: token, now: 109) == "u")
+        #expect(tokens.user(of: token, now: 118) == "u")
+        #expect(tokens.user(of: token, now: 128) == nil)
+        #expect(tokens.count == 0)
+    }
+
+    @Test func signingOutEndsTheSessionsOfOneUser() {
+        let tokens = SessionTokens(lifetimeNanoseconds: 10)
+        for (token, user) in [("t", "u"), ("s", "u"), ("r", "v")] as [(String, AuthName)] {
+            tokens.add(token, user: user, now: 0)
+        }
+        tokens.signOut("u")
+        #expect(tokens.user(of: token, now: 1) == nil)
+        #expect(tokens.user(of: Array("r".utf8), now: 1) == "v")
+    }
+
+    @Test func aFullTableForgetsWhatWouldEndFirst() {
+        let tokens = SessionTokens(lifetimeNanoseconds: 1_000_000)
+        for number in 0...SessionTokens.maximumCount { tokens.add("\(number)", user: "u", now: UInt64(number)) }
+        #expect(tokens.count <= SessionTokens.maximumCount)
+        #expect(tokens.user(of: Array("0".utf8), now: 70_000) == nil)
+        #expect(tokens.user(of: Array("\(SessionTokens.maximumCount)".utf8), now: 70_000) == "u")
+    }
+}

@@ -1,0 +1,195 @@
+import RaftCore
+import Testing
+
+@testable import Node
+@testable import Replica
+
+/// Who makes a scheduled backup, when, and what is deleted.
+struct BackupPlanTests {
+    private let hour: Int64 = 3600
+    private let now: Int64 = 1_800_000_000
+    /// The data folder of member 1, which also began the history.
+    private let own: UInt32 = 0xA1
+
+    /// A backup of this age. Its revision fits: one is written each second.
+    private func name(
+        _ age: Int64, revision: Int64? = nil, cluster: UInt64 = 7, history: UInt32 = 0xA1, writer: UInt32 = 0xA1
+    ) -> BackupName {
+        BackupName(
+            cluster: cluster, time: now - age, revision: revision ?? 1_000_000 - age, history: history, writer: writer)
+    }
+
+    /// What member `member` of three knows, if each has the data folder 0xA0 + its id.
+    private func view(
+        _ member: UInt64 = 1, leader: UInt64 = 3, reachable: Set<UInt64> = [1, 2, 3], told: [BackupNews] = []
+    ) -> BackupView {
+        var standing = Standing()
+        standing.instance = 0xA0 + member
+        for other in 1...3 as ClosedRange<UInt64> where other != member { standing.roster.add(other, 0xA0 + other) }
+        return BackupView(
+            member: member, leader: leader, voters: [1, 2, 3], reachable: reachable, standing: standing, told: told)
+    }
+
+    private func plan(
+        _ names: [BackupName], keep: Int = 3, everyMember: Bool = false, known: Set<UInt32> = [],
+        extra: [String] = [], _ view: BackupView? = nil
+    ) -> BackupPlan {
+        var options = BackupOptions()
+        options.keep = keep
+        options.everyMember = everyMember
+        return BackupPlan(
+            names.map(\.text) + extra, cluster: 7, view: view ?? self.view(), known: known, options: options)
+    }
+
+    private func secondsLeft(_ ages: [Int64]) -> Int64? {
+        plan(ages.map { name($0) }).secondsLeft(at: now, since: now - hour)
+    }
+
+    // MARK: Who
+
+    @Test func theVoterAfterTheLeaderComesFirstAndTheLeaderLast() {
+        for leader in 1...3 as ClosedRange<UInt64> {
+            let places = (0...2).map { view((leader + $0) % 3 + 1, leader: leader).place }
+            #expect(places == [0, 1, 2])
+        }
+    }
+
+    @Test func membersThatAreAwayAreSkipped() {
+        #expect(view(3, leader: 1, reachable: [1]).place == 0)
+        #expect(view(1, leader: 1, reachable: [3]).place == 1)
+        #expect(view(1, leader: 1, reachable: []).place == 0)
+    }
+
+    @Test func nobodyDoesItWithoutALeaderAndNoLearnerEver() {
+        #expect(view(leader: 0).place == nil)
+        var learner = view()
+        learner.voters = [2, 3]
+        #expect(learner.place == nil)
+        #expect(plan([], learner).secondsLeft(at: now, since: 0) == nil)
+        #expect(plan([], everyMember: true, learner).secondsLeft(at: now, since: 0) == 0)
+    }
+
+    @Test func theNextMemberTakesOverWhenNoBackupAppears() {
+        func left(_ member: UInt64, overdue: Int64, since: Int64 = 0) -> Int64? {
+            let told = BackupNews(time: now - hour - overdue, history: own)
+            return plan([], view(member, told: [told])).secondsLeft(at: now, since: since)
+        }
+        #expect(left(1, overdue: 0) == 0)
+        #expect(left(2, overdue: 0) == 600)
+        #expect(left(2, overdue: 600) == 0)
+        #expect(left(3, overdue: 600) == 600)
+        // After an outage of the whole cluster, the first one gets its chance again.
+        #expect(left(2, overdue: 50 * hour, since: now) == 600)
+    }
+
+    // MARK: When
+
+    @Test func theFirstBackupIsDueAtOnce() { #expect(secondsLeft([]) == 0) }
+
+    @Test func theNextOneIsDueAfterTheInterval() {
+        #expect(secondsLeft([600, 9000]) == hour - 600)
+        #expect(secondsLeft([hour]) == 0)
+    }
+
+    @Test func aBackupInAnotherMembersFolderCounts() {
+        let told = view(told: [BackupNews(time: now - 600, history: own)])
+        #expect(plan([name(9000)], told).secondsLeft(at: now, since: 0) == hour - 600)
+        #expect(plan([name(9000)], everyMember: true, told).secondsLeft(at: now, since: 0) == 0)
+    }
+
+    @Test func aFileFromTheFutureDoesNotStopTheBackups() {
+        #expect(secondsLeft([-100 * hour, 2 * hour]) == 0)
+        // The clocks of two members may differ a little.
+        #expect(secondsLeft([-5]) == hour)
+    }
+
+    @Test func aMemberWhoseClockIsAheadDoesNotStopTheBackupsEither() {
+        let shared = SharedBackups()
+        shared.received(["\(now + 100 * hour) a1"], from: 2, at: now)
+        shared.received(["\(now + 100 * hour) a1"], from: 2, at: now + 50)
+        #expect(shared.news == [BackupNews(time: now, history: own)])
+        shared.received(["nonsense"], from: 2, at: now)
+        #expect(shared.news.isEmpty)
+    }
+
+    // MARK: What goes
+
+    @Test func theOldestGo() {
+        let five = (0...4).map { name($0) }
+        #expect(plan(five).surplus(after: name(0)) == [name(4), name(3)])
+        #expect(plan([name(0), name(1)]).surplus(after: name(0)).isEmpty)
+    }
+
+    @Test func backupsOfAClusterThatLostItsDataStay() {
+        // All data folders are new, so none of these files was written from one of them.
+        let old = (1...5).map { name($0 * hour, history: 0xEE, writer: 0xEE) }
+        let made = (0...4).map { name($0, revision: 2_000_000 - $0) }
+        let plan = plan(old + made)
+        #expect(plan.surplus(after: made[0]) == [made[4], made[3]])
+        #expect(Set(plan.otherData(at: 2_000_000)) == Set(old))
+        // They also do not count as the newest backup of the new data.
+        #expect(self.plan([name(60, history: 0xEE, writer: 0xEE)]).secondsLeft(at: now, since: now) == 0)
+    }
+
+    @Test func aLowerRevisionNeverPushesOutAHigherOne() {
+        let higher = (1...3).map { name($0 * hour, revision: 500 + $0) }
+        let made = (0...3).map { name($0, revision: 100 - $0) }
+        #expect(plan(higher + made).surplus(after: made[0]) == [made[3]])
+    }
+
+    @Test func aClusterThatWentBackBeginsANewHistory() {
+        // All members run on older copies of their disks, so their data folders are known.
+        let old = (1...5).map { name($0 * hour, revision: 500 - $0, history: 0x70) }
+        let before = plan(old)
+        #expect(before.name(cluster: 7, at: now, revision: 499).history == 0x70)
+        #expect(before.name(cluster: 7, at: now, revision: 498).history == 0x71)
+        #expect(Set(before.otherData(at: 498)) == Set(old))
+
+        // The old files also stay when the new data has passed their revisions, and after a restart.
+        let made = (0...3).map { name($0, revision: 900 - $0, history: 0x71) }
+        let after = plan(old + made, view(told: [BackupNews(time: now, history: 0x70)]))
+        #expect(after.surplus(after: made[0]) == [made[3]])
+        #expect(after.name(cluster: 7, at: now, revision: 901).history == 0x71)
+        #expect(Set(after.otherData(at: 901)) == Set(old))
+    }
+
+    @Test func filesFromTheFutureGoBeforeThoseWithATrueTime() {
+        let future = (1...4).map { name(-$0 * 1000 * hour, revision: 5) }
+        let good = (1...4).map { name($0 * hour, revision: 5) }
+        let made = name(0, revision: 5)
+        let gone = plan(future + good + [made], keep: 4).surplus(after: made)
+        #expect(gone == future + [good[3]])
+    }
+
+    @Test func backupsOfARemovedMemberAreStillRotated() {
+        // Member 9 has left. Member 1 went on with its history, which proves that the data is the same.
+        let left = (2...4).map { name($0, history: 0xB9, writer: 0xB9) }
+        let made = name(0, history: 0xB9)
+        #expect(plan(left + [made]).surplus(after: made) == [left[2]])
+        // Before that, this member remembers the history, or hears of it.
+        let told = view(told: [BackupNews(time: now, history: 0xB9)])
+        for plan in [plan(left, known: [0xB9]), plan(left, told)] {
+            #expect(plan.otherData(at: .max).isEmpty)
+            #expect(plan.name(cluster: 7, at: now, revision: 2_000_000).history == 0xB9)
+        }
+    }
+
+    @Test func eachMemberRotatesItsOwnIfAllMakeBackups() {
+        let others = (1...5).map { name($0, writer: 0xA2) }
+        #expect(plan(others + [name(0), name(9)], keep: 1, everyMember: true).surplus(after: name(0)) == [name(9)])
+    }
+
+    @Test func otherFilesAreNeitherCountedNorDeleted() {
+        let others = [
+            name(9, cluster: 8).text, name(9).text + ".part", "saved-20270115T080000Z.db", "notes.txt",
+            "moonraft-7-20271315T080000Z-r5-a1-a1.db", "moonraft-7-20270115T080000Z-r+5-a1-a1.db",
+        ]
+        #expect(plan([name(0), name(5)], keep: 1, extra: others).surplus(after: name(0)) == [name(5)])
+    }
+
+    @Test func aNameCanBeReadBack() {
+        let text = "moonraft-cdf818194e3a8c32-20270115T080000Z-r1234-8e9e05c5-2164694d.db"
+        #expect(BackupName(text)?.time == now)
+        #expect(BackupName(text)?.text == text)
+    }
+}
