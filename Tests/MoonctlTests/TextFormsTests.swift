@@ -64,11 +64,6 @@ struct TextFormsTests {
         ] {
             #expect(throws: ValueError.self) { try GoNumber.integer(text, base: base) }
         }
-        for (bytes, text) in [
-            (0, "0 B"), (999, "999 B"), (1000, "1.0 kB"), (28672, "29 kB"), (9949, "9.9 kB"), (9950, "10 kB"),
-            (2_050_000, "2.1 MB"), (1_000_000_000, "1.0 GB"), (20480, "20 kB"),
-        ] { #expect(GoText.size(UInt64(bytes)) == text) }
-        #expect(GoText.size(.max) == "18 EB")
         #expect(GoText.leaseID(0x77) == "0000000000000077")
         #expect(GoText.leaseID(-1) == "-000000000000001")
     }

@@ -1,20 +1,14 @@
-import CSupport
-
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 /// The command line client. Its names, flags, output formats and exit codes are etcdctl's.
 @main
 enum Moonctl {
     static func main() async {
         do throws(CommandError) {
-            let invocation = try Invocation(arguments(), root: root, globals: GlobalOptions.flags)
+            let invocation = try Invocation(Arguments.all, root: root, globals: GlobalOptions.flags)
             if let run = invocation.command.run, !invocation.wantsHelp {
                 try await run(invocation)
             } else {
                 var output = Output()
-                output.text(HelpText.page(invocation))
+                output.text(HelpText.page(invocation, .output))
                 output.flush()
             }
         } catch {
@@ -29,11 +23,12 @@ enum Moonctl {
     static let root = Command(
         name: Program.name, usage: "\(Program.name) <command>", summary: "A command line client for Moonraft and etcd.",
         subcommands: [
-            AlarmCommands.group, AuthCommands.group, CompactionCommand.command,
-            DefragCommand.command, DelCommand.command, EndpointCommands.group, GetCommand.command,
-            helpCommand, LeaseCommands.group, MemberCommands.group, MoveLeaderCommand.command,
-            PluginCommands.group, PutCommand.command, SnapshotCommands.group, TxnCommand.command,
-            VersionCommand.command, WatchCommand.command,
+            AlarmCommands.group, AuthCommands.group, CompactionCommand.command, ContextCommands.group,
+            DefragCommand.command, DelCommand.command, ElectCommand.command, EndpointCommands.group, GetCommand.command,
+            helpCommand, LeaseCommands.group, LockCommand.command, MemberCommands.group, MigrateCommand.command,
+            MoveLeaderCommand.command,
+            PluginCommands.group, PutCommand.command, RoleCommands.group, SnapshotCommands.group, TopCommand.command,
+            TxnCommand.command, UserCommands.group, VersionCommand.command, WatchCommand.command,
         ])
 
     private static var helpCommand: Command {
@@ -41,16 +36,8 @@ enum Moonctl {
             invocation throws(CommandError) in
             let page = try Invocation(invocation.arguments, root: root, globals: GlobalOptions.flags)
             var output = Output()
-            output.text(HelpText.page(page))
+            output.text(HelpText.page(page, .output))
             output.flush()
-        }
-    }
-
-    /// The arguments as raw bytes, because a key need not be valid UTF-8.
-    private static func arguments() -> [[UInt8]] {
-        let arguments = moonraft_arguments()
-        return (0...).lazy.map { arguments[$0] }.prefix { $0 != nil }.dropFirst().compactMap { argument in
-            argument.map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
         }
     }
 }

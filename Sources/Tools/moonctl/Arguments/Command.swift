@@ -9,18 +9,21 @@ struct Command: Sendable {
     /// These flags apply to the command and all its subcommands.
     let flags: [Flag]
     let subcommands: [Command]
+    /// Whether it can destroy data or stop clients. Such commands say first to which context they go.
+    let isDangerous: Bool
     /// Nil for a group. A group shows its help.
     let run: Body?
 
     init(
         name: String, usage: String, summary: String, flags: [Flag] = [],
-        subcommands: [Command] = [], run: Body? = nil
+        subcommands: [Command] = [], isDangerous: Bool = false, run: Body? = nil
     ) {
         self.name = name
         self.usage = usage
         self.summary = summary
         self.flags = flags
         self.subcommands = subcommands
+        self.isDangerous = isDangerous
         self.run = run
     }
 

@@ -13,6 +13,18 @@ enum ExitCode: Int32, Sendable {
     case interrupted = 5
     case inputOutput = 6
     case badArguments = 128
+
+    /// What each code means, for the help. docs/moonctl.md has the same list.
+    static let meanings: [(Int32, String)] = [
+        (0, "success"),
+        (1, "the server refused the request or did not answer in time; or the command or flag is unknown"),
+        (2, "the user could not be authenticated; or lease timetolive, list or keep-alive failed"),
+        (3, "the input of txn is invalid"),
+        (4, "a flag has an unknown value, or the command does not support the output format"),
+        (5, "the server ended a watch, or snapshot save failed"),
+        (6, "standard output could not be written"),
+        (128, "wrong arguments"),
+    ]
 }
 
 /// Why a command failed. If there is a message, `Error: message` is printed on standard error.

@@ -1,6 +1,15 @@
-/// The pages for `--help`. They have the same sections as etcdctl's.
+/// The pages for `--help`. They have the same sections as etcdctl's, and examples.
 enum HelpText {
-    static func page(_ invocation: Invocation) -> String {
+    static func page(_ invocation: Invocation, _ palette: Palette = .plain) -> String {
+        let text = plainPage(invocation)
+        if !palette.isOn { return text }
+        return text.split(separator: "\n", omittingEmptySubsequences: false).map { line in
+            let isHeading = line.last == ":" && line.first?.isUppercase == true
+            return isHeading ? palette.paint(String(line), .bold) : String(line)
+        }.joined(separator: "\n")
+    }
+
+    private static func plainPage(_ invocation: Invocation) -> String {
         let command = invocation.command
         var page = "NAME:\n\t\(command.name) - \(command.summary)\n\n"
         let parents = invocation.path.dropLast().map { $0.name + " " }.joined()
@@ -8,10 +17,20 @@ enum HelpText {
         if !command.subcommands.isEmpty {
             page += "COMMANDS:\n" + columns(leaves(command, "")) + "\n"
         }
+        page += examples(invocation.path)
         let globals = GlobalOptions.flags
         let own = invocation.known.filter { flag in !globals.contains { $0.name == flag.name } }
         page += "OPTIONS:\n" + columns((own + [.bool("help", short: "h", "help for \(command.name)")]).map(row))
-        return page + "\nGLOBAL OPTIONS:\n" + columns(globals.map(row))
+        page += "\nGLOBAL OPTIONS:\n" + columns(globals.map(row))
+        if invocation.path.count > 1 { return page }
+        return page + "\nEXIT CODES:\n" + columns(ExitCode.meanings.map { ("\t\($0)", $1) })
+    }
+
+    private static func examples(_ path: [Command]) -> String {
+        let examples = Examples.of(path)
+        if examples.isEmpty { return "" }
+        let lines = examples.flatMap { ($0.purpose.isEmpty ? [] : ["\t# \($0.purpose)"]) + ["\t\($0.line)"] }
+        return "EXAMPLES:\n" + lines.map { $0 + "\n" }.joined() + "\n"
     }
 
     private static func leaves(_ command: Command, _ prefix: String) -> [(String, String)] {

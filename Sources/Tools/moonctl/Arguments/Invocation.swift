@@ -43,7 +43,9 @@ struct Invocation: Sendable {
         }
         let name = String(decoding: word, as: UTF8.self)
         guard let next = command.subcommand(name) else {
-            throw refusal("unknown command \(GoText.quote(name)) for \(GoText.quote(title))")
+            throw refusal(
+                "unknown command \(GoText.quote(name)) for \(GoText.quote(title))",
+                instead: Suggestion.command(name, in: path))
         }
         path.append(next)
         known += next.flags
@@ -56,11 +58,14 @@ struct Invocation: Sendable {
         let end = body.firstIndex(of: UInt8(ascii: "=")) ?? body.endIndex
         let name = String(decoding: body[..<end], as: UTF8.self)
         if name.isEmpty || name.hasPrefix("-") {
-            throw refusal("bad flag syntax: \(String(decoding: word, as: UTF8.self))")
+            throw refusal("bad flag syntax: \(Self.withoutValue(word))")
         }
         guard let flag = known.first(where: { $0.name == name }) else {
-            if name == "help" { wantsHelp = true } else { throw refusal("unknown flag: --\(name)") }
-            return
+            if name == "help" {
+                wantsHelp = true
+                return
+            }
+            throw refusal("unknown flag: --\(name)", instead: Suggestion.flag(name, among: known))
         }
         if end < body.endIndex {
             try set(flag, Array(body[(end + 1)...]))
@@ -76,13 +81,15 @@ struct Invocation: Sendable {
     private mutating func takeShort(
         _ word: [UInt8], _ rest: inout ArraySlice<[UInt8]>
     ) throws(CommandError) {
-        let text = String(decoding: word, as: UTF8.self)
+        let text = Self.withoutValue(word)
         var body = word.dropFirst()
         while let byte = body.popFirst() {
             let letter = Character(Unicode.Scalar(byte))
             guard let flag = known.first(where: { $0.short == letter }) else {
                 guard letter == "h" else {
-                    throw refusal("unknown shorthand flag: '\(letter)' in \(text)")
+                    throw refusal(
+                        "unknown shorthand flag: '\(letter)' in \(text)",
+                        instead: Suggestion.flag(String(text.dropFirst()), among: known))
                 }
                 wantsHelp = true
                 continue
@@ -116,8 +123,15 @@ struct Invocation: Sendable {
         }
     }
 
-    private func refusal(_ message: String) -> CommandError {
-        CommandError(.error, message, hint: "Run '\(title) --help' for usage.")
+    /// A flag for an error message. The value may be a password.
+    private static func withoutValue(_ word: [UInt8]) -> String {
+        String(decoding: word.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
+    }
+
+    /// - Parameter instead: what the user may have meant.
+    private func refusal(_ message: String, instead: String? = nil) -> CommandError {
+        let hint = instead.map { "Did you mean \($0)? " } ?? ""
+        return CommandError(.error, message, hint: hint + "Run '\(title) --help' for usage.")
     }
 
     // MARK: Values
@@ -150,6 +164,17 @@ struct Invocation: Sendable {
     func list(_ name: String) -> [String] {
         if case .list(let value) = value(name) { return value }
         preconditionFailure("--\(name) is not a list")
+    }
+
+    /// The value of any flag as it would be on a command line.
+    func words(_ name: String) -> String {
+        switch value(name) {
+        case .bool(let value): "\(value)"
+        case .integer(let value): "\(value)"
+        case .text(let value): String(decoding: value, as: UTF8.self)
+        case .duration(let value): GoDuration.text(value)
+        case .list(let value): value.joined(separator: ",")
+        }
     }
 
     private func value(_ name: String) -> Flag.Value {

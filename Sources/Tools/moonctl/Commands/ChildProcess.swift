@@ -1,10 +1,17 @@
 import Glibc
+import NIOPosix
 
 /// Runs a program until it ends, with this process's standard streams.
 enum ChildProcess {
+    struct Failure {
+        let reason: String
+        /// For this process, if it ends with that of the program.
+        let code: Int32
+    }
+
     /// Runs a program from PATH. `variables` are added after the inherited ones.
     /// - Returns: nil when it exited with 0; otherwise what happened.
-    static func run(_ words: [[UInt8]], adding variables: [String]) -> String? {
+    static func run(_ words: [[UInt8]], adding variables: [String]) -> Failure? {
         guard let name = words.first else { return nil }
         var inherited: [[UInt8]] = []
         if let file = fopen("/proc/self/environ", "r") {
@@ -22,14 +29,24 @@ enum ChildProcess {
             }
         }
         if status != 0 {
-            return "exec: \(GoText.quote(name)): \(String(cString: strerror(status)).lowercased())"
+            let reason = String(cString: strerror(status)).lowercased()
+            return Failure(reason: "exec: \(GoText.quote(name)): \(reason)", code: 1)
         }
         var result: Int32 = 0
         while waitpid(process, &result, 0) < 0, errno == EINTR {}
         let signal = result & 0x7F
-        if signal != 0 { return "signal: \(signal)" }
+        if signal != 0 { return Failure(reason: "signal: \(signal)", code: 128 + signal) }
         let code = (result >> 8) & 0xFF
-        return code == 0 ? nil : "exit status \(code)"
+        return code == 0 ? nil : Failure(reason: "exit status \(code)", code: code)
+    }
+
+    /// The same, while other tasks go on.
+    static func runAside(_ words: [[UInt8]], adding variables: [String]) async -> Failure? {
+        do {
+            return try await NIOThreadPool.singleton.runIfActive { run(words, adding: variables) }
+        } catch {
+            return Failure(reason: "\(error)", code: 1)
+        }
     }
 
     private static func readAll(_ file: UnsafeMutablePointer<FILE>) -> [UInt8] {

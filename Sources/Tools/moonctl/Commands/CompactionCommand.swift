@@ -10,7 +10,7 @@ enum CompactionCommand {
                 "physical",
                 "'true' to wait for compaction to physically remove all old revisions")
         ],
-        run: run)
+        isDangerous: true, run: run)
 
     @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
         let words = invocation.arguments

@@ -14,7 +14,7 @@ enum DelCommand {
             .bool(
                 "range", "accepted because newer etcdctl wait two seconds without it; no effect"),
         ],
-        run: run)
+        isDangerous: true, run: run)
 
     @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
         let request = try request(invocation)

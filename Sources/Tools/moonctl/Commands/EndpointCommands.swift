@@ -39,6 +39,7 @@ enum EndpointCommands {
     ) async -> EndpointHealthReport.Entry {
         var entry = EndpointHealthReport.Entry(endpoint: endpoint.text)
         let client = ClusterClient([endpoint], options)
+        client.waitsForServer = false
         do throws(RPCStatus) {
             try await client.authenticate()
         } catch {
@@ -118,6 +119,7 @@ enum EndpointCommands {
         var failure: String?
         for endpoint in try await session.endpoints(cluster: invocation.bool("cluster")) {
             let client = ClusterClient(endpoint, of: session.client)
+            client.waitsForServer = false
             do throws(RPCStatus) {
                 try await body(endpoint.text, client)
             } catch {

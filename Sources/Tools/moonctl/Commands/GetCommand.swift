@@ -31,7 +31,7 @@ enum GetCommand {
     @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
         let request = try request(invocation)
         let session = try Session(invocation, printing: nil)
-        if request.countOnly && session.options.format != .fields {
+        if request.countOnly && session.options.format != .fields && !session.options.format.isReadable {
             throw .badArguments("--count-only is only for `--write-out=fields`")
         }
         if invocation.bool("print-value-only") {

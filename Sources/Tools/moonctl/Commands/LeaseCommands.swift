@@ -25,7 +25,7 @@ enum LeaseCommands {
     }
 
     private static let revoke = Command(
-        name: "revoke", usage: "revoke <leaseID>", summary: "Revokes leases"
+        name: "revoke", usage: "revoke <leaseID>", summary: "Revokes leases", isDangerous: true
     ) { invocation throws(CommandError) in
         if invocation.arguments.count != 1 {
             throw .badArguments("lease revoke command needs 1 argument")

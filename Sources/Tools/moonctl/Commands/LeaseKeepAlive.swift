@@ -64,8 +64,10 @@ enum LeaseKeepAlive {
                 }
                 guard let stream, let answer = try renew(id, stream, until: deadline) else { return }
                 reply = answer
+                session.client.tokenWasAccepted()
             } catch {
                 stream = nil
+                if session.client.forgetToken(refusedWith: error.message) { continue }
                 switch error.code {
                 case .deadlineExceeded: return
                 case .unavailable:
@@ -83,7 +85,7 @@ enum LeaseKeepAlive {
     }
 
     /// Sends one renewal and waits for the answer; nil when the deadline has passed.
-    private static func renew(
+    static func renew(
         _ id: Int64, _ stream: BlockingStream, until deadline: ContinuousClock.Instant
     ) throws(RPCStatus) -> Etcdserverpb_LeaseKeepAliveResponse? {
         var request = Etcdserverpb_LeaseKeepAliveRequest()

@@ -19,7 +19,7 @@ enum AlarmCommands {
 
     /// Disarms each active alarm and prints it.
     private static let disarm = Command(
-        name: "disarm", usage: "disarm", summary: "Disarms all alarms"
+        name: "disarm", usage: "disarm", summary: "Disarms all alarms", isDangerous: true
     ) { invocation throws(CommandError) in
         if !invocation.arguments.isEmpty {
             throw .badArguments("alarm disarm command accepts no arguments")
@@ -49,14 +49,21 @@ enum DefragCommand {
     static let command = Command(
         name: "defrag", usage: "defrag",
         summary: "Defragments the storage of the members with given endpoints",
-        flags: [EndpointCommands.clusterFlag]
+        flags: [EndpointCommands.clusterFlag], isDangerous: true
     ) { invocation throws(CommandError) in
         let session = try Session(invocation, printing: nil)
         let failure = try await EndpointCommands.each(
             invocation, session, "defragment etcd member[%]"
         ) { endpoint, client throws(RPCStatus) in
-            let _: Etcdserverpb_DefragmentResponse = try await client.call(
-                .defragment, Etcdserverpb_DefragmentRequest())
+            let progress = DefragProgress(endpoint, session.options)
+            do throws(RPCStatus) {
+                let _: Etcdserverpb_DefragmentResponse = try await client.call(
+                    .defragment, Etcdserverpb_DefragmentRequest())
+            } catch {
+                await progress.end()
+                throw error
+            }
+            await progress.end()
             session.line("Finished defragmenting etcd member[\(endpoint)]")
         }
         if failure != nil { throw CommandError(.error, nil) }

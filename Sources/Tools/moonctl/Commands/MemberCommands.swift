@@ -21,7 +21,7 @@ enum MemberCommands {
         flags: [
             .text(peerURLsFlag, "", "comma separated peer URLs for the new member."),
             .bool("learner", "indicates if the new member is raft learner"),
-        ]
+        ], isDangerous: true
     ) { invocation throws(CommandError) in
         let words = invocation.arguments
         if words.isEmpty { throw .badArguments("member name not provided") }
@@ -48,7 +48,7 @@ enum MemberCommands {
     }
 
     private static let removal = Command(
-        name: "remove", usage: "remove <memberID>", summary: "Removes a member from the cluster"
+        name: "remove", usage: "remove <memberID>", summary: "Removes a member from the cluster", isDangerous: true
     ) { invocation throws(CommandError) in
         let id = try onlyID(invocation)
         let session = try Session(invocation, printing: MemberChangeReport.self)
@@ -69,7 +69,7 @@ enum MemberCommands {
     private static let update = Command(
         name: "update", usage: "update <memberID> [options]",
         summary: "Updates a member in the cluster",
-        flags: [.text(peerURLsFlag, "", "comma separated peer URLs for the updated member.")]
+        flags: [.text(peerURLsFlag, "", "comma separated peer URLs for the updated member.")], isDangerous: true
     ) { invocation throws(CommandError) in
         let id = try onlyID(invocation)
         let session = try Session(invocation, printing: MemberChangeReport.self)
@@ -86,7 +86,7 @@ enum MemberCommands {
 
     private static let promotion = Command(
         name: "promote", usage: "promote <memberID>",
-        summary: "Promotes a non-voting member in the cluster"
+        summary: "Promotes a non-voting member in the cluster", isDangerous: true
     ) { invocation throws(CommandError) in
         let id = try onlyID(invocation)
         let session = try Session(invocation, printing: MemberChangeReport.self)
@@ -163,7 +163,7 @@ enum MemberCommands {
 enum MoveLeaderCommand {
     static let command = Command(
         name: "move-leader", usage: "move-leader <transferee-member-id>",
-        summary: "Transfers leadership to another etcd cluster member."
+        summary: "Transfers leadership to another etcd cluster member.", isDangerous: true
     ) { invocation throws(CommandError) in
         guard invocation.arguments.count == 1 else {
             throw .badArguments("move-leader command needs 1 argument")

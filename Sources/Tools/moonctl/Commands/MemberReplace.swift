@@ -103,7 +103,7 @@ enum MemberReplace {
             Flag(
                 "wait", .duration(.seconds(600)),
                 "longest time to wait until the new member has started, and again until it is in sync"),
-        ]
+        ], isDangerous: true
     ) { invocation throws(CommandError) in
         guard invocation.arguments.count == 2 else {
             throw .badArguments("member replace command needs the old member's ID and the new one's name")

@@ -1,15 +1,16 @@
 import FoundationEssentials
 
-/// `plugin list | status | reload`: the plugins of the nodes at `--endpoints`.
+/// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
+/// cluster. The other commands are in PluginSetCommands.swift.
 ///
 /// A node answers these requests over plain HTTP, and only to clients on its own machine.
 enum PluginCommands {
     static let group = Command(
         name: "plugin", usage: "plugin <subcommand>", summary: "Plugin related commands",
-        subcommands: [list, reload, status])
+        subcommands: PluginSetCommands.all + [bound, reload, status])
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists the plugins that are bound, in their order",
+    private static let bound = Command(
+        name: "bound", usage: "bound", summary: "Lists the plugins that each node runs, in their order",
         run: show(PluginListReport.init))
 
     private static let status = Command(
@@ -18,13 +19,14 @@ enum PluginCommands {
 
     private static let reload = Command(
         name: "reload", usage: "reload",
-        summary: "Loads plugins and bindings anew; keeps the old set when the new one has a fault"
+        summary: "Loads the plugins of the nodes' own files anew; keeps the old set when the new one has a fault",
+        isDangerous: true
     ) { invocation throws(CommandError) in
         let session = try begin(invocation, printing: nil)
         var failures = 0
         for endpoint in session.client.endpoints {
             do throws(ConnectError) {
-                let answer: ReloadAnswer = try ask("POST", "/plugins/reload", endpoint, session)
+                let answer: ReloadAnswer = try await ask("POST", "/plugins/reload", endpoint, session)
                 if answer.ok {
                     session.line("Reloaded the plugins of \(endpoint.text)")
                     continue
@@ -63,7 +65,7 @@ enum PluginCommands {
             var isComplete = true
             for endpoint in session.client.endpoints {
                 do throws(ConnectError) {
-                    let plugins: [PluginEntry.Plugin] = try ask("GET", "/plugins", endpoint, session)
+                    let plugins: [PluginEntry.Plugin] = try await ask("GET", "/plugins", endpoint, session)
                     entries += plugins.map { PluginEntry(endpoint: endpoint.text, plugin: $0) }
                 } catch {
                     isComplete = false
@@ -77,9 +79,9 @@ enum PluginCommands {
 
     private static func ask<Answer: Decodable>(
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
-    ) throws(ConnectError) -> Answer {
-        let reply = try HTTPExchange.send(
-            method, path, to: endpoint, timeout: session.options.commandTimeout)
+    ) async throws(ConnectError) -> Answer {
+        let reply = try await HTTPExchange.send(
+            method, path, to: endpoint, session.options.security, timeout: session.options.commandTimeout)
         do {
             return try JSONDecoder().decode(Answer.self, from: Data(reply.body))
         } catch {

@@ -1,11 +1,13 @@
 import FoundationEssentials
 import Glibc
+import Progress
 import RPC
 import Wire
 
 /// `snapshot save`: saves the backend of one member to a file.
 ///
-/// The file appears under its name only when it is complete and durable. Until then it is called FILE.part.
+/// The file appears under its name only when it is complete and durable. Until then it is called FILE.part. By default
+/// it has Moonraft's own format, which is faster to make and to restore. etcd knows no other format than its own.
 enum SnapshotCommands {
     static let group = Command(
         name: "snapshot", usage: "snapshot <subcommand>", summary: "Manages etcd node snapshots",
@@ -13,11 +15,16 @@ enum SnapshotCommands {
 
     private static let save = Command(
         name: "save", usage: "save <filename>",
-        summary: "Stores an etcd node backend snapshot to a given file", run: run)
+        summary: "Stores an etcd node backend snapshot to a given file",
+        flags: [.text("format", "moonraft", "Format of the file: moonraft, or etcd for etcd and its tools")], run: run)
 
     @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
         guard invocation.arguments.count == 1, let path = invocation.arguments.first else {
             throw .badArguments("snapshot save expects one argument")
+        }
+        let format = invocation.text("format")
+        guard format == "moonraft" || format == "etcd" else {
+            throw .badArguments("--format must be moonraft or etcd, not \(format)")
         }
         let session = try Session(invocation, printing: nil)
         let endpoints = session.options.endpoints
@@ -33,7 +40,7 @@ enum SnapshotCommands {
             ? ContinuousClock.now + session.options.commandTimeout : nil
         var file = try PartFile(path)
         do throws(CommandError) {
-            let version = try await receive(session, deadline, &file)
+            let version = try await receive(session, format, deadline, &file)
             try file.finish()
             session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
             if !version.isEmpty { session.line("Server version \(version)") }
@@ -45,14 +52,17 @@ enum SnapshotCommands {
 
     /// Writes the data from the server to the file. Returns the server's version.
     private static func receive(
-        _ session: Session, _ deadline: ContinuousClock.Instant?, _ file: inout PartFile
+        _ session: Session, _ format: String, _ deadline: ContinuousClock.Instant?, _ file: inout PartFile
     ) async throws(CommandError) -> String {
         do throws(RPCStatus) {
             let connectBy = deadline ?? ContinuousClock.now + session.options.dialTimeout + .seconds(1)
-            let stream = try await session.client.stream(.snapshot, deadline: connectBy)
+            let stream = try await session.client.stream(
+                .snapshot, metadata: [("moonraft-snapshot-format", format)], deadline: connectBy)
             stream.send(try ClusterClient.encode(Etcdserverpb_SnapshotRequest()))
             stream.closeSend()
             var version = ""
+            let bar = ProgressBar("Saving")
+            defer { bar.erase() }
             while true {
                 let left = deadline.map { max(.zero, $0 - ContinuousClock.now) } ?? .seconds(86_400)
                 switch stream.receive(timeout: left.timeAmount) {
@@ -63,6 +73,7 @@ enum SnapshotCommands {
                         stream.cancel()
                         throw RPCStatus(.unknown, "could not write snapshot: \(reason)")
                     }
+                    bar.move(to: file.byteCount, of: file.byteCount + reply.remainingBytes)
                 case .closed(let status, _):
                     guard status.code == .ok else { throw status }
                     return version
@@ -85,7 +96,7 @@ private struct PartFile {
     private let path: [UInt8]
     private let part: String
     private let descriptor: Int32
-    private var byteCount: UInt64 = 0
+    private(set) var byteCount: UInt64 = 0
 
     init(_ path: [UInt8]) throws(CommandError) {
         self.path = path

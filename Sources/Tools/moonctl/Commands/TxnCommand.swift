@@ -15,7 +15,9 @@ enum TxnCommand {
         }
         let session = try Session(invocation, printing: nil)
         let prompt = { (text: String) in
-            if invocation.bool("interactive") { session.line(text) }
+            guard invocation.bool("interactive") else { return }
+            // A program that reads the answer does not want the questions.
+            if session.options.format.isReadable { session.warn(text) } else { session.line(text) }
         }
         var input = StandardInput()
         var request = Etcdserverpb_TxnRequest()

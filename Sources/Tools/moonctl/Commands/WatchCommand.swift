@@ -121,28 +121,35 @@ private struct Watch {
             switch stream.receive() {
             case .timedOut: continue
             case .closed(let status, _):
+                if session.client.forgetToken(refusedWith: status.message) { throw .lost }
                 switch status.code {
                 case .unavailable, .internal, .ok: throw .lost
                 default: throw .failed(canceled(status.clientText))
                 }
             case .message(let bytes):
-                do throws(CommandError) {
-                    try take(bytes)
-                } catch {
-                    throw .failed(error)
-                }
+                try take(bytes)
             }
         }
     }
 
-    private mutating func take(_ bytes: [UInt8]) throws(CommandError) {
+    private mutating func take(_ bytes: [UInt8]) throws(End) {
         let reply: Etcdserverpb_WatchResponse
         do throws(RPCStatus) {
             reply = try ClusterClient.decode(bytes)
         } catch {
-            throw canceled(error.clientText)
+            throw .failed(canceled(error.clientText))
         }
+        if reply.canceled, session.client.forgetToken(refusedWith: reply.cancelReason) { throw .lost }
+        do throws(CommandError) {
+            try show(reply)
+        } catch {
+            throw .failed(error)
+        }
+    }
+
+    private mutating func show(_ reply: Etcdserverpb_WatchResponse) throws(CommandError) {
         if reply.created && !reply.canceled {
+            session.client.tokenWasAccepted()
             // From here on no event may be missed, even if the connection breaks.
             if request.startRevision <= 0 { request.startRevision = next(reply.header.revision) }
             return
@@ -154,7 +161,7 @@ private struct Watch {
         }
         if reply.events.isEmpty {
             if reply.header.revision == 0 { return }
-            session.line("progress notify: \(reply.header.revision)")
+            if !session.options.format.isReadable { session.line("progress notify: \(reply.header.revision)") }
             request.startRevision = max(request.startRevision, next(reply.header.revision))
         }
         try session.print(reply)
@@ -193,7 +200,7 @@ private struct Watch {
         ]
         if let failure = ChildProcess.run(program, adding: variables) {
             let words = program.map { GoText.quote($0) }.joined(separator: " ")
-            session.warn("command [\(words)] error (\(failure))")
+            session.warn("command [\(words)] error (\(failure.reason))")
             throw CommandError(.error, nil)
         }
     }

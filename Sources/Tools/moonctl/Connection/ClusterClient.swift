@@ -1,6 +1,7 @@
 import NIOCore
 import RPC
 import SwiftProtobuf
+import Text
 import Wire
 
 /// Sends calls to one of several endpoints. It keeps the first connection that succeeds until that is lost, and
@@ -10,21 +11,33 @@ import Wire
 final class ClusterClient {
     let endpoints: [Endpoint]
     private let options: GlobalOptions
-    private let configuration: RPCClientConfiguration
+    private var configuration: RPCClientConfiguration
     private var client: RPCClient?
-    private var metadata: [(String, String)] = []
+    /// The token of the user. Nil before the first authentication, and while the server needs none.
+    private var token: String?
     private var isAuthenticated: Bool
-    /// Why the last attempt to connect failed; nil after a successful one.
+    private var refusals = 0
+    /// The endpoint of `client`.
+    private var connected: Endpoint?
+    /// Why no server could be reached; nil after an answer.
     private(set) var connectFailure: String?
+
+    /// Whether calls wait for a server that cannot be reached yet. Commands that ask how each server is want to know now.
+    var waitsForServer = true
+
+    /// What plugins said about calls that succeeded, until ``takeWarnings()``.
+    private var warnings: [String] = []
 
     /// The pause between attempts grows from the first value to the second.
     private static let pauses = (first: Duration.milliseconds(25), last: Duration.milliseconds(500))
+    /// How many tokens in a row the server may refuse.
+    private static let maxRefusals = 3
 
-    /// With `anonymous`, calls carry no token, even if the options name a user.
-    init(_ endpoints: [Endpoint], _ options: GlobalOptions, anonymous: Bool = false) {
+    init(_ endpoints: [Endpoint], _ options: GlobalOptions) {
         self.endpoints = endpoints
         self.options = options
-        isAuthenticated = anonymous || options.credentials == nil
+        if case .password = options.credentials { isAuthenticated = false } else { isAuthenticated = true }
+        if case .token(let text) = options.credentials { token = text }
         var configuration = RPCClientConfiguration()
         configuration.connectTimeout = options.dialTimeout.timeAmount
         configuration.userAgent = Program.name
@@ -39,8 +52,16 @@ final class ClusterClient {
         endpoints = [endpoint]
         options = other.options
         configuration = other.configuration
-        metadata = other.metadata
+        token = other.token
         isAuthenticated = other.isAuthenticated
+    }
+
+    /// Another client of the same user for the same cluster.
+    ///
+    /// - Parameter streamBytes: how much of a stream may arrive before somebody reads it.
+    convenience init(like other: ClusterClient, streamBytes: Int) {
+        self.init(other.endpoints, other.options)
+        configuration.streamWindowBytes = streamBytes
     }
 
     deinit { client?.close() }
@@ -54,10 +75,10 @@ final class ClusterClient {
             drop()
         }
         for endpoint in endpoints {
-            switch await endpoint.connect(configuration) {
+            switch await endpoint.connect(configuration, options.security) {
             case .success(let new):
                 client = new
-                connectFailure = nil
+                connected = endpoint
                 return new
             case .failure(let error): connectFailure = error.reason
             }
@@ -69,29 +90,80 @@ final class ClusterClient {
     func drop() {
         client?.close()
         client = nil
+        // The server may have restarted and lost the token. Some servers then say only "permission denied" to a watch.
+        if case .password = options.credentials { isAuthenticated = false }
     }
+
+    // MARK: Authentication
 
     /// Gets a token for the user in the options. Does this once and within the dial timeout.
     ///
     /// If authentication is disabled on the server, no token is needed, and this succeeds.
     func authenticate() async throws(RPCStatus) {
-        guard !isAuthenticated, let credentials = options.credentials else { return }
-        var request = Etcdserverpb_AuthenticateRequest()
-        request.name = credentials.user
-        request.password = credentials.password
+        guard let request = login() else { return }
         do throws(RPCStatus) {
             let reply: Etcdserverpb_AuthenticateResponse = try await call(
                 .authenticate, request, timeout: options.dialTimeout)
-            metadata = [("token", reply.token)]
+            token = reply.token
         } catch {
-            if error.message != "etcdserver: authentication is not enabled" { throw error }
+            if error.message != Self.noAuthentication { throw error }
         }
         isAuthenticated = true
     }
 
+    /// The same on the open connection, for code that may block.
+    private func authenticateNow() throws(RPCStatus) {
+        guard let request = login() else { return }
+        do throws(RPCStatus) {
+            let call = try begin(.authenticate, Self.encode(request), timeout: options.dialTimeout)
+            let reply: Etcdserverpb_AuthenticateResponse = try Self.decode(call.reply())
+            token = reply.token
+        } catch {
+            if error.message != Self.noAuthentication { throw error }
+        }
+        isAuthenticated = true
+    }
+
+    private static let noAuthentication = "etcdserver: authentication is not enabled"
+
+    /// Nil if no token is needed.
+    private func login() -> Etcdserverpb_AuthenticateRequest? {
+        guard !isAuthenticated, case .password(let user, let password) = options.credentials else { return nil }
+        var request = Etcdserverpb_AuthenticateRequest()
+        request.name = user
+        request.password = password
+        token = nil
+        return request
+    }
+
+    /// Forgets the token if the server refused it, so that the next call gets a new one. Returns false if the refusal
+    /// has another reason, or if a new token would not help.
+    ///
+    /// A token can become too old. The server can lose it in a restart. And there is none if authentication was
+    /// enabled a moment ago.
+    func forgetToken(refusedWith message: String) -> Bool {
+        guard case .password = options.credentials, refusals < Self.maxRefusals,
+            Self.tokenRefusals.contains(where: message.hasSuffix)
+        else { return false }
+        refusals += 1
+        isAuthenticated = false
+        return true
+    }
+
+    /// The server accepted the token. Streams report this after their first message.
+    func tokenWasAccepted() { refusals = 0 }
+
+    /// The ends of the messages. etcd 3.5 begins some with "auth:" instead of "etcdserver:".
+    private static let tokenRefusals = [
+        "invalid auth token", "revision of auth store is old", "user name is empty",
+    ]
+
+    private var metadata: [(String, String)] { token.map { [("token", $0)] } ?? [] }
+
     // MARK: Calls
 
-    /// Sends one message and waits for the answer. Tries to connect until the timeout.
+    /// Sends one message and waits for the answer. Tries to connect until the timeout. Gets a new token if the server
+    /// refuses the present one.
     func call<Reply: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message, timeout: Duration? = nil
     ) async throws(RPCStatus) -> Reply {
@@ -105,13 +177,27 @@ final class ClusterClient {
                 if left <= .zero { throw RPCStatus(.deadlineExceeded, "context deadline exceeded") }
                 let result = await client.unary(
                     method.path, bytes, metadata: metadata, timeout: left.timeAmount)
-                return try Self.decode(try result.get().message)
+                let reply = try result.get()
+                connectFailure = nil
+                warnings += Self.warnings(reply.trailers)
+                if method.needsToken { tokenWasAccepted() }
+                return try Self.decode(reply.message)
             } catch {
+                if let client, !client.isActive {
+                    // With TLS 1.3, a server that refuses the client's certificate says so after the handshake.
+                    connectFailure = "\(connected?.text ?? ""): \(error.message)"
+                } else if client != nil, error.code != .unavailable, error.code != .deadlineExceeded {
+                    connectFailure = nil
+                }
+                if method.needsToken, forgetToken(refusedWith: error.message) {
+                    try await authenticate()
+                    continue
+                }
                 // Repeat only calls that were never sent or that may be sent twice.
                 let isRetried = error.code == .unavailable && (client == nil || method.isRepeatable)
                 if !isRetried { throw error }
             }
-            if ContinuousClock.now + pause >= deadline {
+            if ContinuousClock.now + pause >= deadline || client == nil && !waitsForServer {
                 throw RPCStatus(.deadlineExceeded, "context deadline exceeded")
             }
             try? await Task.sleep(for: pause)
@@ -119,7 +205,48 @@ final class ClusterClient {
         }
     }
 
-    /// Opens a stream. Tries to connect until `deadline`, or for ever without one.
+    /// The warnings of plugins since the last call of this method.
+    func takeWarnings() -> [String] {
+        defer { warnings = [] }
+        return warnings
+    }
+
+    /// The texts of Moonraft's trailer for warnings. They are encoded like the messages of gRPC.
+    static func warnings(_ trailers: [(name: String, value: String)]) -> [String] {
+        trailers.filter { $0.name == "moonraft-plugin-warning" }.map { Percent.decode(Array($0.value.utf8)) }
+    }
+
+    /// Starts a call on the open connection, for code that makes many calls in a row and may block. Does not connect and
+    /// does not repeat.
+    func begin(
+        _ method: Method, _ message: [UInt8], timeout: Duration
+    ) throws(RPCStatus) -> EventLoopFuture<Result<UnaryReply, RPCStatus>> {
+        guard let client, client.isActive else { throw RPCStatus(.unavailable, "the connection was lost") }
+        return client.unaryFuture(method.path, message, metadata: metadata, timeout: timeout.timeAmount)
+    }
+
+    /// Makes a call on the open connection and blocks until the answer. Gets a new token if the server refuses the present
+    /// one, but does not connect and does not repeat.
+    func callNow(_ method: Method, _ message: [UInt8], timeout: Duration) throws(RPCStatus) -> [UInt8] {
+        while true {
+            do throws(RPCStatus) {
+                let reply = try begin(method, message, timeout: timeout).reply()
+                tokenWasAccepted()
+                return reply
+            } catch {
+                guard forgetToken(refusedWith: error.message) else { throw error }
+                try authenticateNow()
+            }
+        }
+    }
+
+    /// A plain HTTP page of the server to which the connection leads.
+    func page(_ path: String) async throws(ConnectError) -> HTTPExchange.Reply {
+        guard let connected else { throw ConnectError("no connection") }
+        return try await HTTPExchange.send("GET", path, to: connected, options.security, timeout: options.dialTimeout)
+    }
+
+    /// Opens a stream as the user in the options. Tries to connect until `deadline`, or for ever without one.
     /// - Parameter failed: called each time no endpoint could be reached.
     func stream(
         _ method: Method, metadata extra: [(String, String)] = [],
@@ -129,9 +256,11 @@ final class ClusterClient {
         while true {
             do throws(RPCStatus) {
                 let client = try await connection()
+                try await authenticate()
                 return try client.openStream(method.path, metadata: metadata + extra)
             } catch {
-                if error.code != .unavailable { throw error }
+                // A server that has just started may be too slow to authenticate.
+                if error.code != .unavailable && error.code != .deadlineExceeded { throw error }
                 failed(connectFailure ?? error.message)
             }
             if let deadline, ContinuousClock.now + pause >= deadline {

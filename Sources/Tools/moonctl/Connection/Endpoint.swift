@@ -10,23 +10,33 @@ struct Endpoint: Sendable {
         case unix(path: String)
     }
 
+    /// Whether connections use TLS. The scheme decides, as in etcd's client (client/v3/internal/endpoint).
+    enum Protection: Sendable {
+        case none, required
+        /// If the flags ask for TLS.
+        case asAsked
+    }
+
     /// The text as the user wrote it. Outputs contain it unchanged.
     let text: String
     let address: Address
+    let protection: Protection
 
-    /// Accepts `host:port`, `[v6]:port`, `http://host:port`, `unix:path` and `unix://path`.
+    private static let schemes: [(prefix: String, protection: Protection)] = [
+        ("http://", .none), ("https://", .required), ("unix:", .asAsked), ("unixs:", .required),
+    ]
+
+    /// Accepts `host:port`, `[v6]:port`, `http://host:port`, `https://host:port`, `unix:path` and `unix://path`, and
+    /// `unixs` for a Unix socket with TLS.
     init(_ text: String) throws(CommandError) {
         self.text = text
-        var rest = Substring(text)
-        if rest.hasPrefix("https://") || rest.hasPrefix("unixs:") {
-            throw .badArguments("endpoint \(text) asks for TLS, which is not offered by this version")
-        }
-        if rest.hasPrefix("unix:") {
-            rest = rest.dropFirst(5)
+        let scheme = Self.schemes.first { text.hasPrefix($0.prefix) }
+        protection = scheme?.protection ?? .asAsked
+        var rest = text.dropFirst(scheme?.prefix.count ?? 0)
+        if text.hasPrefix("unix") && scheme != nil {
             address = .unix(path: String(rest.hasPrefix("//") ? rest.dropFirst(2) : rest))
             return
         }
-        if rest.hasPrefix("http://") { rest = rest.dropFirst(7) }
         if rest.hasSuffix("/") { rest = rest.dropLast() }
         guard let colon = rest.lastIndex(of: ":"), let port = UInt16(rest[rest.index(after: colon)...])
         else { throw .badArguments("endpoint \(GoText.quote(text)) is not of the form HOST:PORT") }
@@ -35,25 +45,63 @@ struct Endpoint: Sendable {
         address = .tcp(host: host.isEmpty ? "127.0.0.1" : String(host), port: Int(port))
     }
 
-    /// Connects to the endpoint.
-    func connect(_ configuration: RPCClientConfiguration) async -> Result<RPCClient, ConnectError> {
-        do {
-            switch address {
-            case .tcp(let host, let port):
-                return .success(
-                    try await RPCClient.connect(
-                        host: host, port: port, configuration: configuration
-                    ).get())
-            case .unix(let path):
-                return .success(
-                    try await RPCClient.connect(unixPath: path, configuration: configuration).get())
-            }
-        } catch {
-            return .failure(ConnectError("\(text): \(Self.reason(error))"))
+    /// The part of an endpoint's text that two texts for the same server have in common: host and port, or a path.
+    static func place(_ text: String) -> Substring {
+        let rest = text.firstRange(of: "://").map { text[$0.upperBound...] } ?? text[...]
+        return rest.hasSuffix("/") ? rest.dropLast() : rest
+    }
+
+    /// The name for which the server's certificate must be valid. For a Unix socket it is that of the file, as in
+    /// etcd's client.
+    var host: String {
+        switch address {
+        case .tcp(let host, _): host
+        case .unix(let path): path.split(separator: "/").last.map(String.init) ?? path
         }
     }
 
-    private static func reason(_ error: any Error) -> String {
+    /// Connects to the endpoint. With TLS, the connection is ready when the handshake is complete.
+    func connect(
+        _ configuration: RPCClientConfiguration, _ security: ClientSecurity
+    ) async -> Result<RPCClient, ConnectError> {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        do throws(ConnectError) {
+            let handshake = try security.handshake(with: self, speaking: .http2, on: loop)
+            do {
+                let client = try await connect(configuration, handshake?.transport, on: loop)
+                do {
+                    try await handshake?.complete(before: client.closed, timeout: configuration.connectTimeout)
+                } catch {
+                    client.close()
+                    throw error
+                }
+                return .success(client)
+            } catch {
+                handshake?.cancel()
+                throw ConnectError("\(text): \(Self.reason(error))")
+            }
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    private func connect(
+        _ configuration: RPCClientConfiguration, _ transport: TransportHandlers?, on loop: any EventLoop
+    ) async throws -> RPCClient {
+        switch address {
+        case .tcp(let host, let port):
+            try await RPCClient.connect(
+                host: host, port: port, configuration: configuration, group: loop, transport: transport
+            ).get()
+        case .unix(let path):
+            try await RPCClient.connect(
+                unixPath: path, configuration: configuration, group: loop, transport: transport
+            ).get()
+        }
+    }
+
+    /// What went wrong, for a person.
+    static func reason(_ error: any Error) -> String {
         switch error {
         case let error as IOError: String(cString: strerror(error.errnoCode))
         case let all as NIOConnectionError:

@@ -1,53 +1,64 @@
-import Glibc
+import NIOCore
+import NIOPosix
 
-/// Sends one HTTP/1.1 request on its own connection. It supports only what the node's plain endpoints need.
+/// Sends one HTTP request on its own connection. It supports only what the node's plain endpoints need. In version 1.0,
+/// servers send their answer in one piece.
 enum HTTPExchange {
     struct Reply {
         let status: Int
         let body: [UInt8]
     }
 
-    /// Far more than any answer of the node.
-    private static let maxReplyBytes = 16 << 20
-
     /// Sends a request without a body and reads the whole answer. The content type proves to the node that the
     /// request does not come from a browser.
-    /// - Parameter timeout: for connecting, and for every wait for data.
+    /// - Parameter timeout: for connecting, and then for the answer.
     static func send(
-        _ method: String, _ path: String, to endpoint: Endpoint, timeout: Duration
-    ) throws(ConnectError) -> Reply {
-        let socket = try connect(endpoint, timeout)
-        defer { close(socket) }
+        _ method: String, _ path: String, to endpoint: Endpoint, _ security: ClientSecurity, timeout: Duration
+    ) async throws(ConnectError) -> Reply {
         let request =
-            "\(method) \(path) HTTP/1.1\r\nHost: \(host(endpoint))\r\n"
+            "\(method) \(path) HTTP/1.0\r\nHost: \(host(endpoint))\r\n"
             + "User-Agent: \(Program.name)\r\nContent-Type: application/json\r\n"
             + "Content-Length: 0\r\nConnection: close\r\n\r\n"
-        var rest = Array(request.utf8)[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes {
-                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let handshake = try security.handshake(with: endpoint, speaking: .http1, on: loop)
+        let answer = loop.makePromise(of: [UInt8].self)
+        let bytes: [UInt8]
+        do {
+            let channel = try await connect(endpoint, handshake, answer, timeout: timeout.timeAmount, on: loop)
+            defer { channel.close(promise: nil) }
+            try await handshake?.complete(before: channel.closeFuture, timeout: timeout.timeAmount)
+            let timer = loop.scheduleTask(in: timeout.timeAmount) {
+                answer.fail(HandshakeFailure("no answer within \(GoDuration.text(timeout))"))
             }
-            if count < 0 {
-                if errno == EINTR { continue }
-                throw failure(endpoint, "send")
-            }
-            rest = rest.dropFirst(count)
-        }
-        var bytes: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 16 << 10)
-        while bytes.count < maxReplyBytes {
-            let count = recv(socket, &chunk, chunk.count, 0)
-            if count == 0 { break }
-            if count < 0 {
-                if errno == EINTR { continue }
-                throw failure(endpoint, "receive")
-            }
-            bytes += chunk[..<count]
+            defer { timer.cancel() }
+            try await channel.writeAndFlush(ByteBuffer(string: request))
+            bytes = try await answer.futureResult.get()
+        } catch {
+            handshake?.cancel()
+            answer.fail(error)
+            throw ConnectError("\(endpoint.text): \(Endpoint.reason(error))")
         }
         guard let reply = parse(bytes) else {
-            throw ConnectError("\(endpoint.text): the answer is not a whole HTTP/1.1 response")
+            throw ConnectError("\(endpoint.text): the answer is not a whole HTTP response")
         }
         return reply
+    }
+
+    private static func connect(
+        _ endpoint: Endpoint, _ handshake: Handshake?, _ answer: EventLoopPromise<[UInt8]>, timeout: TimeAmount,
+        on loop: any EventLoop
+    ) async throws -> any Channel {
+        let bootstrap = ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
+            channel.eventLoop.makeCompletedFuture {
+                let pipeline = channel.pipeline.syncOperations
+                if let handshake { try pipeline.addHandlers(handshake.transport(channel)) }
+                try pipeline.addHandler(AnswerReader(answer))
+            }
+        }
+        return switch endpoint.address {
+        case .tcp(let host, let port): try await bootstrap.connect(host: host, port: port).get()
+        case .unix(let path): try await bootstrap.connect(unixDomainSocketPath: path).get()
+        }
     }
 
     /// Parses a complete response; nil when it is malformed. The body must have the declared length or end with the
@@ -85,44 +96,32 @@ enum HTTPExchange {
         case .unix: "localhost"
         }
     }
+}
 
-    private static func failure(_ endpoint: Endpoint, _ step: String) -> ConnectError {
-        ConnectError("\(endpoint.text): \(step): \(String(cString: strerror(errno)))")
+/// Collects what the server sends until it closes the connection.
+private final class AnswerReader: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    /// Far more than any answer of the node.
+    private static let maximumBytes = 16 << 20
+
+    private let answer: EventLoopPromise<[UInt8]>
+    private var bytes: [UInt8] = []
+
+    init(_ answer: EventLoopPromise<[UInt8]>) { self.answer = answer }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        bytes += unwrapInboundIn(data).readableBytesView
+        if bytes.count > Self.maximumBytes { context.close(promise: nil) }
     }
 
-    /// Connects a socket and sets both timeouts.
-    private static func connect(
-        _ endpoint: Endpoint, _ timeout: Duration
-    ) throws(ConnectError) -> Int32 {
-        guard case .tcp(let host, let port) = endpoint.address else {
-            throw ConnectError("\(endpoint.text): plugin commands need a TCP endpoint")
-        }
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        let code = getaddrinfo(host, String(port), &hints, &list)
-        guard code == 0 else {
-            throw ConnectError("\(endpoint.text): \(String(cString: gai_strerror(code)))")
-        }
-        defer { freeaddrinfo(list) }
-        var limit = timeval()
-        limit.tv_sec = Int(timeout.nanoseconds / 1_000_000_000)
-        limit.tv_usec = Int(timeout.nanoseconds / 1000 % 1_000_000)
-        var next = list
-        errno = EADDRNOTAVAIL
-        while let address = next?.pointee {
-            next = address.ai_next
-            let type = address.ai_socktype | Int32(SOCK_CLOEXEC.rawValue)
-            let socket = Glibc.socket(address.ai_family, type, 0)
-            if socket < 0 { continue }
-            let size = socklen_t(MemoryLayout<timeval>.size)
-            setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, &limit, size)
-            setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, &limit, size)
-            if Glibc.connect(socket, address.ai_addr, address.ai_addrlen) == 0 { return socket }
-            let reason = errno
-            close(socket)
-            errno = reason
-        }
-        throw failure(endpoint, "connect")
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        answer.fail(error)
+        context.close(promise: nil)
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        answer.succeed(bytes)
+        context.fireChannelInactive()
     }
 }

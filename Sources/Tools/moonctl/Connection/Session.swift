@@ -10,11 +10,21 @@ final class Session {
     private var output = Output()
 
     /// Refuses an output format that `report` does not support, before anything is sent.
-    init(_ invocation: Invocation, printing report: (any Report.Type)?) throws(CommandError) {
-        options = try GlobalOptions(invocation)
+    ///
+    /// - Parameter fallback: the user if the options name none.
+    init(
+        _ invocation: Invocation, printing report: (any Report.Type)?, user fallback: GlobalOptions.Credentials? = nil
+    ) throws(CommandError) {
+        var options = try GlobalOptions(invocation)
+        options.credentials = options.credentials ?? fallback
+        self.options = options
         style = OutputStyle(isHex: options.isHex)
         client = ClusterClient(try Self.parse(options.endpoints), options)
         try report?.require(options.format)
+        if invocation.command.isDangerous, let context = options.context {
+            let user = context.user.isEmpty ? "" : ", as \(context.user)"
+            warn(Palette.errors.paint("Context \(context.name)", .bold) + ": \(context.place)\(user)")
+        }
     }
 
     /// Checks the output format later, for commands that must first look at their input.
@@ -35,14 +45,16 @@ final class Session {
     ) async throws(CommandError) -> Reply {
         try await authenticate()
         do throws(RPCStatus) {
-            return try await client.call(method, request)
+            let reply: Reply = try await client.call(method, request)
+            for warning in client.takeWarnings() { warn("Warning: plugin \(warning)") }
+            return reply
         } catch {
             explain(client)
             throw CommandError(code, describe(error.clientText))
         }
     }
 
-    /// Gets the token for streams. Other calls do this automatically.
+    /// Gets the token. Commands with several clients do this first, so that the clients share it.
     func authenticate() async throws(CommandError) {
         do throws(RPCStatus) {
             try await client.authenticate()
@@ -66,8 +78,14 @@ final class Session {
         output.flush()
     }
 
+    /// Prints an answer that is only a text. For programs it becomes an object with one field.
     func line(_ text: String) {
-        output.line(text)
+        let object = ReadableValue.map([.init(name: "message", value: .text(text))])
+        switch options.format {
+        case .readableJSON: output.line(object.json(isIndented: false, .output))
+        case .yaml: output.text("---\n" + object.yaml(.output))
+        default: output.line(text)
+        }
         output.flush()
     }
 
@@ -81,15 +99,14 @@ final class Session {
     /// The endpoints in the options, or with `cluster` the client URLs of all members.
     func endpoints(cluster: Bool) async throws(CommandError) -> [Endpoint] {
         if !cluster { return client.endpoints }
-        // Ask without a user. Everybody may read the list, so no password is sent.
-        let anonymous = ClusterClient(client.endpoints, options, anonymous: true)
+        try await authenticate()
         var request = Etcdserverpb_MemberListRequest()
         request.linearizable = true
         let reply: Etcdserverpb_MemberListResponse
         do throws(RPCStatus) {
-            reply = try await anonymous.call(.memberList, request)
+            reply = try await client.call(.memberList, request)
         } catch {
-            explain(anonymous)
+            explain(client)
             throw CommandError(
                 .error,
                 "failed to fetch endpoints from etcd cluster member list: \(error.clientText)")

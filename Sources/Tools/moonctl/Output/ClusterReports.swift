@@ -1,7 +1,7 @@
 import SwiftProtobuf
 import Wire
 
-// Answers about members, alarms and users.
+// Answers about members and alarms.
 
 extension Etcdserverpb_MemberListResponse: Report {
     static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf, .table] }
@@ -54,7 +54,7 @@ extension Etcdserverpb_MemberListResponse: Report {
 extension Etcdserverpb_Member {
     var json: JSONValue {
         var object = JSONObject()
-        object.unlessZero("ID", id)
+        object.unlessZero("ID", id: id)
         object.unlessEmpty("name", name)
         object.unlessEmpty("peerURLs", peerUrls.map { .string($0) })
         object.unlessEmpty("clientURLs", clientUrls.map { .string($0) })
@@ -94,8 +94,8 @@ extension Etcdserverpb_AlarmResponse: Report {
             "alarms",
             alarms.map { alarm in
                 var item = JSONObject()
-                item.unlessZero("memberID", alarm.memberID)
-                item.unlessZero("alarm", Int64(alarm.alarm.rawValue))
+                item.unlessZero("memberID", id: alarm.memberID)
+                item.unlessZero("alarm", alarm.alarm.rawValue, alarm.alarm.text)
                 return .object(item)
             })
         return .object(object)
@@ -119,22 +119,5 @@ extension Etcdserverpb_AlarmType {
         case .corrupt: "CORRUPT"
         case .UNRECOGNIZED(let number): "\(number)"
         }
-    }
-}
-
-extension Etcdserverpb_AuthStatusResponse: Report {
-    static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
-
-    func simple(_ output: inout Output, _ style: OutputStyle) {
-        output.line("Authentication Status: \(enabled)")
-        output.line("AuthRevision: \(authRevision)")
-    }
-
-    func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
-        object.ifTrue("enabled", enabled)
-        object.unlessZero("authRevision", authRevision)
-        return .object(object)
     }
 }

@@ -1,3 +1,4 @@
+import Progress
 import Wire
 
 // The outputs of `endpoint`: one entry for each endpoint, in the given order.
@@ -103,7 +104,7 @@ struct EndpointStatusReport: Report {
             rows: entries.map { endpoint, status in
                 [
                     endpoint, String(status.header.memberID, radix: 16), status.version,
-                    GoText.size(UInt64(clamping: status.dbSize)),
+                    ByteSize.text(UInt64(clamping: status.dbSize)),
                     "\(status.leader == status.header.memberID)", "\(status.isLearner)",
                     "\(status.raftTerm)", "\(status.raftIndex)", "\(status.raftAppliedIndex)",
                     status.errors.joined(separator: ", "),
@@ -119,7 +120,7 @@ extension Etcdserverpb_StatusResponse {
         if hasHeader { object.set("header", header.json) }
         object.unlessEmpty("version", version)
         object.unlessZero("dbSize", dbSize)
-        object.unlessZero("leader", leader)
+        object.unlessZero("leader", id: leader)
         object.unlessZero("raftIndex", raftIndex)
         object.unlessZero("raftTerm", raftTerm)
         object.unlessZero("raftAppliedIndex", raftAppliedIndex)

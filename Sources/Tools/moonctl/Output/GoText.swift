@@ -62,23 +62,6 @@ enum GoText {
             ? "-" + padded(String(id.magnitude, radix: 16), 15) : padded(String(id, radix: 16), 16)
     }
 
-    /// A size in decimal units with at most one decimal: `29 kB`, `2.1 MB` (go-humanize).
-    static func size(_ bytes: UInt64) -> String {
-        if bytes < 1000 { return "\(bytes) B" }
-        var unit = 0
-        var scale: UInt64 = 1
-        while unit < 6, bytes / scale >= 1000 {
-            scale *= 1000
-            unit += 1
-        }
-        let tenths = Int((Double(bytes) / Double(scale) * 10 + 0.5).rounded(.down))
-        let names = ["B", "kB", "MB", "GB", "TB", "PB", "EB"]
-        // Numbers with two or more digits are rounded half to even, like printf.
-        return tenths >= 100
-            ? "\(Int((Double(tenths) / 10).rounded(.toNearestOrEven))) \(names[unit])"
-            : "\(tenths / 10).\(tenths % 10) \(names[unit])"
-    }
-
     /// `%16x`: at least 16 characters, padded with spaces on the left.
     static func hex16(_ number: UInt64) -> String {
         let digits = String(number, radix: 16)

@@ -1,16 +1,24 @@
 import FoundationEssentials
 
-/// A JSON text. Its members keep their order, and its escapes are those of Go's encoding/json.
+/// The answer of a command as a value. `text` is etcdctl's JSON; ``ReadableValue`` is made for people and scripts.
+/// Members keep their order.
 indirect enum JSONValue {
     case null
     case bool(Bool)
     case integer(Int64)
     case unsigned(UInt64)
+    case decimal(Double)
     case string(String)
     case bytes(Data)
+    /// The id of a member or a cluster. etcdctl's JSON has the number, its commands want hexadecimal. 0 stands for none.
+    case id(UInt64)
+    case lease(Int64)
+    /// A value of an enumeration. etcdctl's JSON has the number.
+    case choice(Int, String)
     case array([JSONValue])
     case object(JSONObject)
 
+    /// With the escapes of Go's encoding/json.
     var text: String {
         var text = ""
         write(&text)
@@ -23,6 +31,10 @@ indirect enum JSONValue {
         case .bool(let value): text += "\(value)"
         case .integer(let value): text += "\(value)"
         case .unsigned(let value): text += "\(value)"
+        case .decimal(let value): text += Self.digits(value)
+        case .id(let value): text += "\(value)"
+        case .lease(let value): text += "\(value)"
+        case .choice(let number, _): text += "\(number)"
         case .string(let value): Self.write(value, &text)
         case .bytes(let value): text += "\"\(value.base64EncodedString())\""
         case .array(let values):
@@ -34,7 +46,7 @@ indirect enum JSONValue {
             text += "]"
         case .object(let object):
             text += "{"
-            for (index, member) in object.members.enumerated() {
+            for (index, member) in object.members.filter({ !$0.isDefault }).enumerated() {
                 if index > 0 { text += "," }
                 Self.write(member.name, &text)
                 text += ":"
@@ -43,6 +55,9 @@ indirect enum JSONValue {
             text += "}"
         }
     }
+
+    /// JSON has no infinity.
+    static func digits(_ value: Double) -> String { value.isFinite ? "\(value)" : "null" }
 
     private static func write(_ string: String, _ text: inout String) {
         text += "\""
@@ -64,32 +79,38 @@ indirect enum JSONValue {
 
 /// The members of a JSON object, in the order in which they were set.
 struct JSONObject {
-    private(set) var members: [(name: String, value: JSONValue)] = []
-
-    mutating func set(_ name: String, _ value: JSONValue) { members.append((name, value)) }
-
-    /// Sets the member unless Go's `omitempty` would omit it.
-    mutating func unlessZero(_ name: String, _ value: Int64) {
-        if value != 0 { set(name, .integer(value)) }
+    struct Member {
+        let name: String
+        let value: JSONValue
+        /// Go's `omitempty` leaves it out. Readable output has it.
+        let isDefault: Bool
     }
 
-    mutating func unlessZero(_ name: String, _ value: UInt64) {
-        if value != 0 { set(name, .unsigned(value)) }
+    private(set) var members: [Member] = []
+
+    mutating func set(_ name: String, _ value: JSONValue, isDefault: Bool = false) {
+        members.append(Member(name: name, value: value, isDefault: isDefault))
     }
 
-    mutating func unlessEmpty(_ name: String, _ value: String) {
-        if !value.isEmpty { set(name, .string(value)) }
+    mutating func unlessZero(_ name: String, _ value: Int64) { set(name, .integer(value), isDefault: value == 0) }
+
+    mutating func unlessZero(_ name: String, _ value: UInt64) { set(name, .unsigned(value), isDefault: value == 0) }
+
+    mutating func unlessZero(_ name: String, id: UInt64) { set(name, .id(id), isDefault: id == 0) }
+
+    mutating func unlessZero(_ name: String, lease: Int64) { set(name, .lease(lease), isDefault: lease == 0) }
+
+    mutating func unlessZero(_ name: String, _ number: Int, _ choice: String) {
+        set(name, .choice(number, choice), isDefault: number == 0)
     }
 
-    mutating func unlessEmpty(_ name: String, _ value: Data) {
-        if !value.isEmpty { set(name, .bytes(value)) }
-    }
+    mutating func unlessEmpty(_ name: String, _ value: String) { set(name, .string(value), isDefault: value.isEmpty) }
+
+    mutating func unlessEmpty(_ name: String, _ value: Data) { set(name, .bytes(value), isDefault: value.isEmpty) }
 
     mutating func unlessEmpty(_ name: String, _ values: [JSONValue]) {
-        if !values.isEmpty { set(name, .array(values)) }
+        set(name, .array(values), isDefault: values.isEmpty)
     }
 
-    mutating func ifTrue(_ name: String, _ value: Bool) {
-        if value { set(name, .bool(true)) }
-    }
+    mutating func ifTrue(_ name: String, _ value: Bool) { set(name, .bool(value), isDefault: !value) }
 }

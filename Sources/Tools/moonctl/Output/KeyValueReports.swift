@@ -167,7 +167,7 @@ extension Mvccpb_Event.EventType {
 extension Mvccpb_Event {
     fileprivate var json: JSONValue {
         var object = JSONObject()
-        object.unlessZero("type", Int64(type.rawValue))
+        object.unlessZero("type", type.rawValue, type.text)
         if hasKv { object.set("kv", kv.json) }
         if hasPrevKv { object.set("prev_kv", prevKv.json) }
         return .object(object)
@@ -201,7 +201,7 @@ extension Mvccpb_KeyValue {
         object.unlessZero("mod_revision", modRevision)
         object.unlessZero("version", version)
         object.unlessEmpty("value", value)
-        object.unlessZero("lease", lease)
+        object.unlessZero("lease", lease: lease)
         return .object(object)
     }
 }

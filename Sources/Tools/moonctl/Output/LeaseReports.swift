@@ -17,7 +17,7 @@ extension Etcdserverpb_LeaseGrantResponse: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = header.members
-        object.set("ID", .integer(id))
+        object.set("ID", .lease(id))
         object.set("TTL", .integer(ttl))
         object.set("Error", .string(error))
         return .object(object)
@@ -57,7 +57,7 @@ extension Etcdserverpb_LeaseKeepAliveResponse: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = header.members
-        object.set("ID", .integer(id))
+        object.set("ID", .lease(id))
         object.set("TTL", .integer(ttl))
         return .object(object)
     }
@@ -93,7 +93,7 @@ struct LeaseTimeReport: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = reply.header.members
-        object.set("id", .integer(reply.id))
+        object.set("id", .lease(reply.id))
         object.set("ttl", .integer(reply.ttl))
         object.set("granted-ttl", .integer(reply.grantedTtl))
         object.set("keys", reply.keys.isEmpty ? .null : .array(reply.keys.map { .bytes($0) }))
@@ -121,7 +121,7 @@ extension Etcdserverpb_LeaseLeasesResponse: Report {
             .array(
                 leases.map { lease in
                     var item = JSONObject()
-                    item.set("id", .integer(lease.id))
+                    item.set("id", .lease(lease.id))
                     return .object(item)
                 }))
         return .object(object)

@@ -20,7 +20,7 @@ struct Output {
     mutating func raw(_ raw: some Sequence<UInt8>) { bytes.append(contentsOf: raw) }
 
     /// Writes a whole line to standard error.
-    mutating func error(_ text: String) { errorText(text + "\n") }
+    mutating func error(_ text: String) { errorText(Palette.errors.message(text) + "\n") }
 
     mutating func errorText(_ text: String) { errorBytes.append(contentsOf: text.utf8) }
 

@@ -1,9 +1,17 @@
 import SwiftProtobuf
 import Wire
 
-/// The values of `--write-out`.
+/// How an answer is printed.
 enum OutputFormat: String, Sendable {
+    /// The values of `--write-out`: etcdctl's formats.
     case simple, fields, json, protobuf, table
+    /// The values of `--output`, which every answer has.
+    case readableJSON, yaml, columns
+
+    static let writeOut = ["simple", "fields", "json", "protobuf", "table"]
+    static let output: [String: OutputFormat] = ["json": .readableJSON, "yaml": .yaml, "table": .columns]
+
+    var isReadable: Bool { Self.output.values.contains(self) }
 }
 
 /// Settings for the output.
@@ -36,7 +44,7 @@ extension Report {
     }
 
     static func require(_ format: OutputFormat) throws(CommandError) {
-        if !formats.contains(format) {
+        if !formats.contains(format), !format.isReadable {
             throw CommandError(.badFeature, "\(format.rawValue) not supported as output format")
         }
     }
@@ -50,6 +58,13 @@ extension Report {
         case .fields: fields(&output)
         case .json: output.line(json(style).text)
         case .table: output.text(table().text)
+        case .readableJSON:
+            // A program that reads several answers wants each on a line of its own.
+            output.line(ReadableValue(json(style)).json(isIndented: Palette.output.isTerminal, .output))
+        case .yaml: output.text("---\n" + ReadableValue(json(style)).yaml(.output))
+        case .columns:
+            let columns = Self.formats.contains(.table) ? Columns(table()) : Columns(ReadableValue(json(style)))
+            output.text(columns.text(.output))
         case .protobuf:
             do {
                 output.raw(try protobuf())
@@ -77,8 +92,8 @@ extension Etcdserverpb_ResponseHeader {
     /// The members of the header. Answers of the lease service contain them without a `header` key.
     var members: JSONObject {
         var object = JSONObject()
-        object.unlessZero("cluster_id", clusterID)
-        object.unlessZero("member_id", memberID)
+        object.unlessZero("cluster_id", id: clusterID)
+        object.unlessZero("member_id", id: memberID)
         object.unlessZero("revision", revision)
         object.unlessZero("raft_term", raftTerm)
         return object

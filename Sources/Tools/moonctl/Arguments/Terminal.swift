@@ -1,0 +1,40 @@
+import CTerminal
+import Glibc
+
+/// The terminal in which the command was started. Passwords may also come from a pipe.
+enum Terminal {
+    /// Asks on standard error, which is not redirected with the answers, and reads one line without echo.
+    static func askPassword(_ prompt: String) -> String {
+        var output = Output()
+        output.errorText(prompt)
+        output.flush()
+        let isHidden = moonraft_terminal_hide_input() == 0
+        let line = readLine()
+        if isHidden { moonraft_terminal_show_input() }
+        output.error("")
+        output.flush()
+        return GoText.trimmed(line)
+    }
+
+    /// Asks for a new password twice.
+    static func askNewPassword(of user: String) throws(CommandError) -> String {
+        let password = askPassword("Password of \(user): ")
+        if password.isEmpty { throw .badArguments("empty password") }
+        if askPassword("Type password of \(user) again for confirmation: ") != password {
+            throw .badArguments("given passwords are different")
+        }
+        return password
+    }
+
+    /// Reads a line byte by byte, because the bytes after it belong to the next question or to the command.
+    static func readLine() -> String {
+        var line: [UInt8] = []
+        var byte: UInt8 = 0
+        while true {
+            let count = read(STDIN_FILENO, &byte, 1)
+            if count < 0, errno == EINTR { continue }
+            if count <= 0 || byte == 0x0A { return String(decoding: line, as: UTF8.self) }
+            line.append(byte)
+        }
+    }
+}

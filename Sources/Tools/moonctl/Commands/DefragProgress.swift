@@ -1,0 +1,33 @@
+import Progress
+
+/// Shows how far a member's defragmentation is. The call itself says nothing before its end, but the member's metrics do.
+struct DefragProgress {
+    private static let interval = Duration.milliseconds(500)
+    private static let copied = "moonraft_defragmented_bytes"
+    private static let total = "etcd_mvcc_db_total_size_in_use_in_bytes"
+
+    private let task: Task<Void, Never>
+
+    init(_ endpoint: String, _ options: GlobalOptions) {
+        task = Task {
+            let bar = ProgressBar("Defragmenting \(endpoint)")
+            defer { bar.erase() }
+            guard bar.isShown, let endpoint = try? Endpoint(endpoint) else { return }
+            while !Task.isCancelled {
+                let page = try? await HTTPExchange.send(
+                    "GET", "/metrics", to: endpoint, options.security, timeout: options.dialTimeout)
+                let metrics = MetricsPage(page?.body ?? [], names: [Self.copied, Self.total])
+                // etcd does not tell. Then the bar shows only the time.
+                let copied = metrics.count(Self.copied)
+                bar.move(to: copied ?? 0, of: copied == nil ? nil : metrics.count(Self.total))
+                try? await Task.sleep(for: Self.interval)
+            }
+        }
+    }
+
+    /// Removes the bar, so that something else can be printed.
+    func end() async {
+        task.cancel()
+        await task.value
+    }
+}

@@ -1,0 +1,103 @@
+import SwiftProtobuf
+import Wire
+
+/// The texts of a set: its bindings and the files of its packages, by name.
+struct PluginSetFiles {
+    private let number: UInt64
+    private var files: [String: [UInt8]] = [:]
+
+    /// Reads a set from the cluster. Set 0 is empty.
+    init(
+        _ number: UInt64, _ state: Moonraftpb_PluginListResponse, _ session: Session
+    ) async throws(CommandError) {
+        self.number = number
+        if number == 0 { return }
+        guard let set = state.sets.first(where: { $0.number == number }) else {
+            throw CommandError(.error, "there is no set \(number)")
+        }
+        files["bindings"] = Array(set.bindings.utf8)
+        for package in set.packages {
+            var request = Moonraftpb_PluginGetPieceRequest()
+            request.digest = package.digest
+            var count: UInt32 = 1
+            while request.index < count {
+                let piece: Moonraftpb_PluginGetPieceResponse = try await session.call(.pluginGetPiece, request)
+                count = piece.count
+                request.index += 1
+                guard let part = try? Moonraftpb_PluginFiles(serializedBytes: [UInt8](piece.data)) else {
+                    throw CommandError(.error, "the package \(package.name) cannot be unpacked")
+                }
+                for file in part.files { files["\(package.name)/\(file.path)"] = [UInt8](file.data) }
+            }
+        }
+    }
+
+    /// What leads from this set to another one, in the form of `diff -u`; empty if they are the same.
+    func differences(from new: PluginSetFiles) -> String {
+        var texts: [String] = []
+        for name in Set(files.keys).union(new.files.keys).sorted() where files[name] != new.files[name] {
+            let old = files[name].map { _ in "\(name) (set \(number))" } ?? "/dev/null"
+            let next = new.files[name].map { _ in "\(name) (set \(new.number))" } ?? "/dev/null"
+            texts.append("--- \(old)\n+++ \(next)")
+            if let before = String(validating: files[name] ?? [], as: UTF8.self),
+                let after = String(validating: new.files[name] ?? [], as: UTF8.self)
+            {
+                texts.append(contentsOf: Self.hunks(Self.lines(before), Self.lines(after)))
+            } else {
+                texts.append("The files differ")
+            }
+        }
+        return texts.joined(separator: "\n")
+    }
+
+    private static func lines(_ text: String) -> [Substring] {
+        var lines = text.split(separator: "\n", omittingEmptySubsequences: false)
+        if lines.last?.isEmpty == true { lines.removeLast() }
+        return lines
+    }
+
+    /// The unchanged lines around each change.
+    private static let context = 3
+
+    static func hunks(_ old: [Substring], _ new: [Substring]) -> [String] {
+        var removed: Set<Int> = []
+        var inserted: Set<Int> = []
+        for change in new.difference(from: old) {
+            switch change {
+            case .remove(let offset, _, _): removed.insert(offset)
+            case .insert(let offset, _, _): inserted.insert(offset)
+            }
+        }
+        // All lines of both texts in order, with the line numbers before each.
+        var steps: [(mark: Character, text: Substring, old: Int, new: Int)] = []
+        var (i, j) = (0, 0)
+        while i < old.count || j < new.count {
+            if i < old.count, removed.contains(i) {
+                steps.append(("-", old[i], i, j))
+                i += 1
+            } else if j < new.count, inserted.contains(j) {
+                steps.append(("+", new[j], i, j))
+                j += 1
+            } else {
+                steps.append((" ", old[i], i, j))
+                (i, j) = (i + 1, j + 1)
+            }
+        }
+        let changes = steps.indices.filter { steps[$0].mark != " " }
+        var output: [String] = []
+        var next = 0
+        while next < changes.count {
+            var last = next
+            while last + 1 < changes.count, changes[last + 1] - changes[last] <= 2 * context { last += 1 }
+            let part = steps[max(0, changes[next] - context)...min(steps.count - 1, changes[last] + context)]
+            let (oldCount, newCount) = (part.count { $0.mark != "+" }, part.count { $0.mark != "-" })
+            if let first = part.first {
+                let (oldLine, newLine) = (first.old + (oldCount > 0 ? 1 : 0), first.new + (newCount > 0 ? 1 : 0))
+                output.append("@@ -\(oldLine),\(oldCount) +\(newLine),\(newCount) @@")
+            }
+            output.append(contentsOf: part.map { "\($0.mark)\($0.text)" })
+            next = last + 1
+        }
+        return output
+    }
+}

@@ -1,0 +1,99 @@
+import Configuration
+
+/// How to reach one cluster: some of the global flags, under a name.
+struct ClusterContext: Equatable, Sendable {
+    /// Flags that belong together. If the command line or the environment has one of a group, none of the group comes from
+    /// a context: a name with somebody else's password, or a certificate with a foreign key, would be of no use.
+    static let groups: [[String]] = [
+        ["endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery"],
+        ["user", "password", "auth-jwt-token"],
+        ["cert", "key"],
+        ["cacert", "insecure-skip-tls-verify"],
+        ["insecure-transport"],
+    ]
+
+    private static let secrets: Set<String> = ["password", "auth-jwt-token"]
+
+    let name: String
+    /// Values of flags, as they would be on the command line.
+    private(set) var values: [String: String]
+
+    init(name: String, values: [String: String]) {
+        self.name = name
+        self.values = values
+    }
+
+    // MARK: Parts of it
+
+    var endpoints: [String] { values["endpoints"]?.split(separator: ",").map(String.init) ?? [] }
+
+    /// Where it leads, for people.
+    var place: String { values["endpoints"] ?? values["discovery-srv"].map { "SRV records of \($0)" } ?? "" }
+
+    /// The user without the password.
+    var user: String { values["user"]?.split(separator: ":").first.map(String.init) ?? "" }
+
+    var hasSecrets: Bool { !Self.secrets.isDisjoint(with: values.keys) || values["user"]?.contains(":") == true }
+
+    // MARK: Use
+
+    /// Fills in the flags that have no value yet.
+    func apply(to invocation: inout Invocation, _ flags: [Flag]) throws(CommandError) {
+        for group in Self.groups where !group.contains(where: invocation.isSet) {
+            for name in group {
+                guard let text = values[name], let flag = flags.first(where: { $0.name == name }) else { continue }
+                do throws(ValueError) {
+                    invocation.set(name, try flag.parse(Array(text.utf8)))
+                } catch {
+                    throw CommandError(.error, "context \(GoText.quote(self.name)): \(name): \(error.reason)")
+                }
+            }
+        }
+    }
+
+    /// Whether all these endpoints are in the context. Its user and certificates are not meant for other servers.
+    func covers(_ endpoints: [String]) -> Bool {
+        let own = Set(self.endpoints.map(Endpoint.place))
+        return endpoints.allSatisfy { own.contains(Endpoint.place($0)) }
+    }
+
+    // MARK: TOML
+
+    init(name: String, _ table: TOMLTable) throws(ConfigurationError) {
+        let known = Set(Self.groups.joined())
+        var values: [String: String] = [:]
+        for key in table.keys {
+            guard let value = table[key] else { continue }
+            guard known.contains(key) else {
+                throw ConfigurationError(location: table.keyLocation(key), message: "a context has no \(key)")
+            }
+            switch value.content {
+            case .string(let text): values[key] = text
+            case .boolean(let truth): values[key] = "\(truth)"
+            case .array(let items):
+                let texts = items.compactMap(\.string)
+                guard texts.count == items.count else { fallthrough }
+                values[key] = texts.joined(separator: ",")
+            default:
+                throw ConfigurationError(location: value.location, message: "\(key) cannot be \(value.typeName)")
+            }
+        }
+        self.init(name: name, values: values)
+    }
+
+    /// The table for the file, with the fields in a fixed order.
+    var toml: String {
+        var text = "[context.\(TOMLText.key(name))]\n"
+        for key in Self.groups.joined() {
+            guard let value = values[key] else { continue }
+            let shown =
+                switch key {
+                case "endpoints": "[" + endpoints.map(TOMLText.quoted).joined(separator: ", ") + "]"
+                case _ where key.hasPrefix("insecure"): value
+                default: TOMLText.quoted(value)
+                }
+            text += "\(key) = \(shown)\n"
+        }
+        return text
+    }
+}

@@ -1,0 +1,113 @@
+import Configuration
+import Glibc
+
+/// The contexts of this user, and which one is in use: `moonctl/contexts.toml` in XDG_CONFIG_HOME.
+struct ContextFile: Equatable, Sendable {
+    var current = ""
+    private(set) var contexts: [ClusterContext] = []
+
+    subscript(name: String) -> ClusterContext? { contexts.first { $0.name == name } }
+
+    /// Adds a context or replaces the one with the same name.
+    mutating func set(_ context: ClusterContext) {
+        contexts.removeAll { $0.name == context.name }
+        contexts.append(context)
+        contexts.sort { $0.name < $1.name }
+    }
+
+    mutating func remove(_ name: String) {
+        contexts.removeAll { $0.name == name }
+        if current == name { current = "" }
+    }
+
+    // MARK: Text
+
+    init() {}
+
+    init(text: String, path: String) throws(ConfigurationError) {
+        let document = try TOMLDocument.parse(text: text, file: path)
+        for key in document.keys where key != "current" && key != "context" {
+            throw ConfigurationError(
+                location: document.keyLocation(key), message: "expected current or [context.NAME], found \(key)")
+        }
+        current = document["current"]?.string ?? ""
+        guard let tables = document["context"]?.table else { return }
+        for name in tables.keys {
+            guard let table = tables[name]?.table else {
+                throw ConfigurationError(location: tables.keyLocation(name), message: "expected [context.\(name)]")
+            }
+            set(try ClusterContext(name: name, table))
+        }
+    }
+
+    var text: String {
+        (["current = \(TOMLText.quoted(current))\n"] + contexts.map(\.toml)).joined(separator: "\n")
+    }
+
+    // MARK: File
+
+    /// Nil without a home directory.
+    static var path: String? {
+        if let folder = environment("XDG_CONFIG_HOME"), folder.hasPrefix("/") {
+            return folder + "/moonctl/contexts.toml"
+        }
+        return environment("HOME").map { $0 + "/.config/moonctl/contexts.toml" }
+    }
+
+    /// An absent file has no contexts.
+    static func read(_ path: String) throws(CommandError) -> ContextFile {
+        guard let stream = fopen(path, "re") else {
+            if errno == ENOENT || errno == ENOTDIR { return ContextFile() }
+            throw failure(path)
+        }
+        defer { fclose(stream) }
+        var bytes = [UInt8](repeating: 0, count: TOMLDocument.maximumBytes + 1)
+        let count = fread(&bytes, 1, bytes.count, stream)
+        if ferror(stream) != 0 { throw failure(path) }
+        let file: ContextFile
+        do throws(ConfigurationError) {
+            file = try ContextFile(text: String(decoding: bytes[..<count], as: UTF8.self), path: path)
+        } catch {
+            throw CommandError(.error, "\(error)")
+        }
+        var status = stat()
+        if file.contexts.contains(where: \.hasSecrets), fstat(fileno(stream), &status) == 0, status.st_mode & 0o077 != 0
+        {
+            var output = Output()
+            output.error("Warning: \(path) has passwords, and other users can read it. Run: chmod 600 \(path)")
+            output.flush()
+        }
+        return file
+    }
+
+    /// Makes the folders, and waits until no other command changes the file. The lock lasts until this process ends.
+    static func lock(_ path: String) throws(CommandError) {
+        var end = path.startIndex
+        while let slash = path[path.index(after: end)...].firstIndex(of: "/") {
+            if mkdir(String(path[..<slash]), 0o700) != 0, errno != EEXIST { throw failure(path) }
+            end = slash
+        }
+        let folder = open(String(path[..<end]), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard folder >= 0, flock(folder, LOCK_EX) == 0 else { throw failure(path) }
+    }
+
+    /// Replaces the file in one step. Only its owner can read it. Call `lock` before you read what you change.
+    func write(_ path: String) throws(CommandError) {
+        var name = Array((path + ".XXXXXX").utf8CString)
+        let descriptor = mkstemp(&name)
+        guard descriptor >= 0 else { throw Self.failure(path) }
+        let bytes = Array(text.utf8)
+        let count = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+        let isWritten = count == bytes.count && fsync(descriptor) == 0
+        close(descriptor)
+        guard isWritten, rename(name, path) == 0 else {
+            let error = Self.failure(path)
+            unlink(name)
+            throw error
+        }
+    }
+
+    private static func failure(_ path: String) -> CommandError {
+        CommandError(.error, "\(path): \(String(cString: strerror(errno)))")
+    }
+}

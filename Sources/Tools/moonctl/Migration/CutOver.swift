@@ -1,0 +1,133 @@
+import RPC
+import StateMachine
+
+/// The moment at which clients change from etcd to the new cluster: etcd refuses writes, the last revisions and the leases
+/// arrive, and the new cluster opens.
+struct CutOver {
+    /// A write to etcd waits at most this long before etcd accepts it again.
+    private static let longest = Duration.seconds(5)
+    /// How long a call may take meanwhile.
+    private static let callTimeout = Duration.seconds(2)
+    /// How much may be spent on asking for the times of leases.
+    private static let leaseTime = Duration.milliseconds(300)
+    /// How long to try what decides which cluster accepts writes.
+    private static let patience = Duration.seconds(30)
+
+    private let from: Session
+    private let to: Session
+    private let source: EtcdSource
+    private let target: ImportTarget
+    private let forward: () throws -> Void
+
+    /// - Parameter forward: sends the changes that have arrived.
+    init(
+        from: Session, to: Session, _ source: EtcdSource, _ target: ImportTarget, forward: @escaping () throws -> Void
+    ) {
+        self.from = from
+        self.to = to
+        self.source = source
+        self.target = target
+        self.forward = forward
+    }
+
+    /// - Parameters:
+    ///   - accounts: what the new cluster has.
+    ///   - known: the times of the leases a moment ago.
+    func run(_ accounts: SourceAccounts, _ known: [Int64: LeaseTime]) async throws {
+        let signals = HeldSignals()
+        defer { signals.release() }
+        let timeouts = (source.timeout, target.timeout)
+        (source.timeout, target.timeout) = (Self.callTimeout, Self.callTimeout)
+        defer { (source.timeout, target.timeout) = timeouts }
+        let begin = ContinuousClock.now
+        let revision: Int64
+        do {
+            // From here on etcd refuses every write, so none can be missed.
+            try source.refuseWrites()
+            revision = try await bringRest(accounts, known, until: begin + Self.longest)
+        } catch {
+            try await reopen(signals, after: error)
+            throw error
+        }
+        try await open(signals)
+        let took = (ContinuousClock.now - begin).nanoseconds / 1_000_000
+        to.line("done: the new cluster accepts writes, from revision \(revision + 1) on. Writes stopped for \(took) ms")
+        to.line("etcd refuses writes from now on (alarm CORRUPT). `etcdctl alarm disarm` would open it again")
+        // etcd changes its users and roles whatever its alarms are.
+        if let now = try? await source.accountsVersion(), now != accounts.version {
+            to.warn("Warning: users or roles of etcd were changed during the cut-over. Repeat that in the new cluster")
+        }
+    }
+
+    /// - Returns: etcd's last revision.
+    private func bringRest(
+        _ accounts: SourceAccounts, _ known: [Int64: LeaseTime], until deadline: ContinuousClock.Instant
+    ) async throws -> Int64 {
+        let revision = try source.place().revision
+        while target.last.main < revision {
+            if ContinuousClock.now > deadline { throw RPCStatus(.unavailable, "the cut-over took too long") }
+            try forward()
+        }
+        let count = try source.keyCount()
+        guard target.keyCount == count else {
+            throw Migration.Stop("etcd has \(count) keys at revision \(revision), but \(target.keyCount) have arrived")
+        }
+        var version = try await source.accountsVersion()
+        // Then only a snapshot can tell.
+        if version == nil {
+            let snapshot = try await SourceSnapshot.fetch(from, Pace(bytesPerSecond: nil))
+            version = try snapshot.summary().accounts.version
+        }
+        guard version == accounts.version else {
+            throw SourceChanges.Ended(reason: "users or roles of etcd have just changed", isTemporary: true)
+        }
+        let leases = try source.leases(known: known, deadline: .now + Self.leaseTime)
+        try target.replace(leases: leases.map { $1.record($0) })
+        return revision
+    }
+
+    /// Opens the new cluster. etcd stays closed whatever happens now, because the new cluster may be open already.
+    private func open(_ signals: HeldSignals) async throws {
+        let reason = await insist(signals, to) { () throws(RPCStatus) in
+            do throws(RPCStatus) {
+                try target.finish()
+            } catch {
+                // An earlier try has succeeded, and its answer was lost.
+                if error.message != ApplyError.notImporting.text { throw error }
+            }
+        }
+        guard let reason else { return }
+        throw Migration.Stop(
+            "everything has arrived, but the new cluster does not answer (\(reason)). etcd refuses writes. Run the same command "
+                + "again when the new cluster is back; if it is lost, `etcdctl alarm disarm` opens etcd")
+    }
+
+    /// Lets etcd accept writes again.
+    private func reopen(_ signals: HeldSignals, after cause: any Error) async throws {
+        let reason = await insist(signals, from) { () throws(RPCStatus) in try source.acceptWrites() }
+        guard let reason else { return }
+        throw Migration.Stop(
+            "the cut-over failed (\(cause)), and etcd may still refuse writes (\(reason)): run `etcdctl alarm disarm`")
+    }
+
+    /// Repeats a call on new connections until it succeeds, time is up, or the user interrupts it.
+    ///
+    /// - Returns: the last error; nil after success.
+    private func insist(
+        _ signals: HeldSignals, _ session: Session, _ call: () throws(RPCStatus) -> Void
+    ) async -> String? {
+        let deadline = ContinuousClock.now + Self.patience
+        let earlierSignals = signals.count
+        while true {
+            do throws(RPCStatus) {
+                _ = try await session.client.connection()
+                try call()
+                return nil
+            } catch {
+                if ContinuousClock.now > deadline || signals.count > earlierSignals { return error.message }
+                session.client.drop()
+            }
+            try? await Task.sleep(for: .milliseconds(200))
+        }
+    }
+}

@@ -1,0 +1,176 @@
+import FoundationEssentials
+import KVCodec
+import RPC
+import StateMachine
+import SwiftProtobuf
+import Wire
+
+/// The running etcd from which data moves. All calls block, except those that are marked `async`.
+final class EtcdSource {
+    private let client: ClusterClient
+    /// How long a call may take.
+    var timeout = Duration.seconds(10)
+
+    /// How many calls are under way at once when there is one for each lease.
+    private static let callsAtOnce = 256
+    /// "moonraft" in ASCII. The alarm of a cut-over names this member, which no cluster has, so a later run can tell it
+    /// from an alarm about damaged data.
+    private static let alarmMember: UInt64 = 0x6D6F_6F6E_7261_6674
+
+    init(_ client: ClusterClient) { self.client = client }
+
+    /// The id of the cluster, and the current revision.
+    struct Place {
+        var cluster: UInt64
+        var revision: Int64
+    }
+
+    /// Confirmed by a majority, so no write that was acknowledged before the call is missing.
+    func place() throws(RPCStatus) -> Place {
+        var request = Etcdserverpb_RangeRequest()
+        request.key = Data([0])
+        request.countOnly = true
+        let reply: Etcdserverpb_RangeResponse = try call(.range, request)
+        return Place(cluster: reply.header.clusterID, revision: reply.header.revision)
+    }
+
+    /// Servers answer this also while data moves in.
+    func clusterID() throws(RPCStatus) -> UInt64 {
+        let reply: Etcdserverpb_StatusResponse = try call(.status, Etcdserverpb_StatusRequest())
+        return reply.header.clusterID
+    }
+
+    func keyCount() throws(RPCStatus) -> Int64 {
+        var request = Etcdserverpb_RangeRequest()
+        request.key = Data([0])
+        request.rangeEnd = Data([0])
+        request.countOnly = true
+        let reply: Etcdserverpb_RangeResponse = try call(.range, request)
+        return reply.count
+    }
+
+    func isCompacted(_ revision: Int64) throws(RPCStatus) -> Bool {
+        var request = Etcdserverpb_RangeRequest()
+        request.key = Data([0])
+        request.revision = revision
+        do throws(RPCStatus) {
+            let _: Etcdserverpb_RangeResponse = try call(.range, request)
+            return false
+        } catch {
+            if error.message == ApplyError.compacted.text { return true }
+            throw error
+        }
+    }
+
+    func hash(at revision: Int64) throws(RPCStatus) -> Etcdserverpb_HashKVResponse {
+        var request = Etcdserverpb_HashKVRequest()
+        request.revision = revision
+        return try call(.hashKV, request)
+    }
+
+    // MARK: Users and roles
+
+    /// Nil if etcd does not tell. Reads what was acknowledged before the call.
+    func accountsVersion() async throws(RPCStatus) -> SourceAccounts.Version? {
+        do throws(RPCStatus) {
+            let reply: Etcdserverpb_AuthStatusResponse = try call(.authStatus, Etcdserverpb_AuthStatusRequest())
+            return SourceAccounts.Version(revision: reply.authRevision, isEnabled: reply.enabled)
+        } catch {
+            if error.code != .unimplemented { throw error }
+        }
+        // etcd 3.4 has the revision only among its metrics. The member may be behind until it has answered a read.
+        _ = try place()
+        guard let page = try? await client.page("/metrics"), page.status == 200 else { return nil }
+        let name = "\netcd_debugging_auth_revision "
+        guard let text = String(validating: page.body, as: UTF8.self), let found = text.firstRange(of: name),
+            let number = Double(text[found.upperBound...].prefix { $0 != "\n" })
+        else { return nil }
+        return SourceAccounts.Version(revision: UInt64(number), isEnabled: try isAuthEnabled())
+    }
+
+    /// A login without a name never succeeds, and the error tells whether users could log in.
+    private func isAuthEnabled() throws(RPCStatus) -> Bool {
+        do throws(RPCStatus) {
+            let _: Etcdserverpb_AuthenticateResponse = try call(.authenticate, Etcdserverpb_AuthenticateRequest())
+        } catch {
+            if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
+            return error.message != "etcdserver: authentication is not enabled"
+        }
+        return true
+    }
+
+    // MARK: Writes
+
+    /// While this alarm is active, etcd refuses every write of every client.
+    func refuseWrites() throws(RPCStatus) { try setAlarm(.activate) }
+
+    func acceptWrites() throws(RPCStatus) { try setAlarm(.deactivate) }
+
+    /// Whether the alarm of a cut-over is active.
+    func refusesWrites() throws(RPCStatus) -> Bool {
+        let reply: Etcdserverpb_AlarmResponse = try call(.alarm, Etcdserverpb_AlarmRequest())
+        return reply.alarms.contains { $0.memberID == Self.alarmMember }
+    }
+
+    private func setAlarm(_ action: Etcdserverpb_AlarmRequest.AlarmAction) throws(RPCStatus) {
+        var request = Etcdserverpb_AlarmRequest()
+        request.action = action
+        request.memberID = Self.alarmMember
+        request.alarm = .corrupt
+        let _: Etcdserverpb_AlarmResponse = try call(.alarm, request)
+    }
+
+    // MARK: Leases
+
+    /// The times of all leases, by their id.
+    ///
+    /// etcd tells them one by one. After the deadline, the leases in `known` that have not been asked for get all of their
+    /// time, as after a change of etcd's leader.
+    func leases(
+        known: [Int64: LeaseTime] = [:], deadline: ContinuousClock.Instant? = nil
+    ) throws(RPCStatus) -> [Int64: LeaseTime] {
+        let list: Etcdserverpb_LeaseLeasesResponse = try call(.leaseLeases, Etcdserverpb_LeaseLeasesRequest())
+        // New ones come first, then those that end soon.
+        var rest = list.leases.map(\.id).sorted { known[$0]?.left ?? 0 < known[$1]?.left ?? 0 }[...]
+        var found: [Int64: LeaseTime] = [:]
+        while let next = rest.first {
+            if let deadline, .now > deadline, known[next] != nil {
+                for id in rest { found[id] = known[id].map { LeaseTime(granted: $0.granted, left: $0.granted) } }
+                break
+            }
+            let part = rest.prefix(Self.callsAtOnce)
+            rest = rest.dropFirst(part.count)
+            let calls = try part.map { id throws(RPCStatus) in
+                var request = Etcdserverpb_LeaseTimeToLiveRequest()
+                request.id = id
+                return try client.begin(.leaseTimeToLive, ClusterClient.encode(request), timeout: timeout)
+            }
+            for call in calls {
+                let reply: Etcdserverpb_LeaseTimeToLiveResponse = try ClusterClient.decode(try call.reply())
+                if reply.grantedTtl > 0 { found[reply.id] = LeaseTime(granted: reply.grantedTtl, left: reply.ttl) }
+            }
+        }
+        return found
+    }
+
+    private func call<Reply: SwiftProtobuf.Message>(
+        _ method: Method, _ request: some SwiftProtobuf.Message
+    ) throws(RPCStatus) -> Reply {
+        try ClusterClient.decode(client.callNow(method, ClusterClient.encode(request), timeout: timeout))
+    }
+}
+
+/// In seconds.
+struct LeaseTime {
+    var granted, left: Int64
+
+    /// `leasepb.Lease` {1 ID, 2 TTL, 3 RemainingTTL}.
+    func record(_ id: Int64) -> [UInt8] {
+        var writer = ByteWriter(capacity: 32)
+        writer.int64(1, id)
+        writer.int64(2, granted)
+        // A lease that has just ended is revoked by the new cluster.
+        writer.int64(3, max(1, left))
+        return writer.bytes
+    }
+}

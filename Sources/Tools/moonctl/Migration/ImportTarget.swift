@@ -1,0 +1,140 @@
+import KVCodec
+import MVCC
+import RPC
+import StateMachine
+
+/// The Moonraft cluster into which data moves. All calls block.
+final class ImportTarget {
+    /// How much of a step's lists is sent at once. The new cluster syncs its log for each step, and longer syncs would stop
+    /// others who use the same disk. Servers accept messages of 1.5 MiB by default.
+    static let batchBytes = 256 << 10
+    /// The cluster reads all its records for a hash.
+    private static let hashTimeout = Duration.seconds(600)
+
+    private let client: ClusterClient
+    private let source: UInt64
+    /// Steps of earlier runs count no more once this one has begun.
+    private let run = UInt64.random(in: 1...UInt64.max)
+    /// How long a step may take.
+    var timeout = Duration.seconds(30)
+    /// The newest record that the cluster has.
+    private(set) var last = Revision(main: 0, sub: 0)
+    private(set) var keyCount: Int64 = 0
+    /// The cluster whose data is moving in; 0 for none.
+    private(set) var currentSource: UInt64 = 0
+
+    init(_ client: ClusterClient, source: UInt64) {
+        self.client = client
+        self.source = source
+    }
+
+    /// Sends a step with its lists, which are encoded fields 3 to 5.
+    private func send(_ step: ImportStep, _ lists: [UInt8] = []) throws(RPCStatus) {
+        var writer = ByteWriter(capacity: lists.count + 64)
+        step.encode(into: &writer)
+        writer.raw(lists)
+        let reply = try client.callNow(.importData, writer.bytes, timeout: timeout)
+        var numbers: [UInt32: UInt64] = [:]
+        reply.withUnsafeBytes { bytes in
+            var reader = ProtoReader(bytes)
+            while let tag = try? reader.next() {
+                if tag.wireType == 0 { numbers[tag.field] = try? reader.uint64(tag) } else { try? reader.skip(tag) }
+            }
+        }
+        last = Revision(main: Int64(bitPattern: numbers[2] ?? 0), sub: Int64(bitPattern: numbers[3] ?? 0))
+        currentSource = numbers[4] ?? 0
+        keyCount = Int64(bitPattern: numbers[5] ?? 0)
+    }
+
+    private func step(_ action: ImportStep.Action) -> ImportStep {
+        ImportStep(action: action, source: source, run: run)
+    }
+
+    func ask() throws(RPCStatus) { try send(step(.ask)) }
+
+    func begin() throws(RPCStatus) { try send(step(.begin)) }
+
+    func compact(to revision: Int64) throws(RPCStatus) {
+        var step = step(.compact)
+        step.revision = revision
+        try send(step)
+    }
+
+    /// - Parameter revision: etcd's revision after these records; 0 for that of the last one.
+    func add(_ records: [UInt8], revision: Int64 = 0) throws(RPCStatus) {
+        var step = step(.records)
+        step.previous = last
+        step.revision = revision
+        try send(step, records)
+    }
+
+    /// Sends all users and roles, in place of those that were sent before. If authentication is on in etcd, the next step
+    /// needs a user with role root.
+    func replace(_ accounts: SourceAccounts) throws(RPCStatus) {
+        try replace(.accounts, field: 5, accounts.records) { $0.enablesAuth = accounts.version.isEnabled }
+    }
+
+    /// Sends all leases, in place of those that were sent before.
+    func replace(leases: [[UInt8]]) throws(RPCStatus) { try replace(.leases, field: 4, leases) }
+
+    private func replace(
+        _ action: ImportStep.Action, field: UInt32, _ items: [[UInt8]],
+        last finish: (inout ImportStep) -> Void = { _ in }
+    ) throws(RPCStatus) {
+        var step = step(action)
+        step.isFirst = true
+        var list = ByteWriter()
+        for item in items {
+            if list.count >= Self.batchBytes {
+                try send(step, list.bytes)
+                step.isFirst = false
+                list = ByteWriter()
+            }
+            list.message(field, item)
+        }
+        finish(&step)
+        try send(step, list.bytes)
+    }
+
+    /// Opens the cluster to its clients.
+    func finish() throws(RPCStatus) { try send(step(.finish)) }
+
+    /// The hash of all keys, and the compaction that it depends on.
+    func hash(at revision: Int64) throws(RPCStatus) -> (hash: UInt32, compactRevision: Int64) {
+        let cluster = EtcdSource(client)
+        cluster.timeout = Self.hashTimeout
+        let reply = try cluster.hash(at: revision)
+        return (reply.hash, reply.compactRevision)
+    }
+}
+
+/// Records on their way, as encoded fields 3 of steps.
+struct RecordBatch {
+    private var full: [[UInt8]] = []
+    private var writer = ByteWriter(capacity: ImportTarget.batchBytes)
+    private(set) var count = 0
+
+    var isFull: Bool { !full.isEmpty || writer.count >= ImportTarget.batchBytes }
+    /// What one step each can carry. Only a record that is longer than that alone makes a longer step.
+    var steps: [[UInt8]] { full + [writer.bytes] }
+
+    /// - Parameter key: as in etcd's bucket `key`.
+    mutating func add(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+        let size = dataFieldSize(key.count) + dataFieldSize(value.count)
+        if writer.count > 0, writer.count + dataFieldSize(size) > ImportTarget.batchBytes {
+            full.append(writer.bytes)
+            writer.bytes.removeAll(keepingCapacity: true)
+        }
+        writer.tag(3, 2)
+        writer.varint(UInt64(size))
+        writer.data(1, key)
+        writer.data(2, value)
+        count += 1
+    }
+
+    mutating func removeAll() {
+        full = []
+        writer.bytes.removeAll(keepingCapacity: true)
+        count = 0
+    }
+}

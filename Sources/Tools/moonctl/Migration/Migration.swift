@@ -1,0 +1,281 @@
+import KVCodec
+import MVCC
+import NIOCore
+import Progress
+import RPC
+import StateMachine
+import Storage
+import Wire
+
+/// Brings everything from a running etcd into an empty Moonraft cluster, and keeps following until the cut-over.
+///
+/// 1. A snapshot brings users and roles, then the history with its revisions.
+/// 2. A watch brings every later revision.
+/// 3. The new cluster's HashKV must be that of the snapshot.
+/// 4. ``CutOver`` ends all writes to etcd and opens the new cluster. Until then it serves no clients.
+///
+/// All steps can be repeated, so after a lost connection ``run()`` begins again and passes over what has arrived.
+final class Migration {
+    /// Why it cannot go on.
+    struct Stop: Error {
+        let reason: String
+
+        init(_ reason: String) { self.reason = reason }
+    }
+
+    /// How often to tell the revision once the clusters are level.
+    private static let quietInterval = Duration.seconds(60)
+
+    private let from: Session
+    private let to: Session
+    private let isCutOverWanted: Bool
+    private let bytesPerSecond: Int64?
+    /// What the snapshot said about users and roles. Nil until all its records have arrived and were proven.
+    private var proven: SourceAccounts?
+    private var reportedAt = ContinuousClock.now
+    private var recordCount = 0
+    private var isToldLevel = false
+    /// etcd's revision when it was last asked for.
+    private var goal: Int64 = 0
+    /// On a terminal instead of a line each second, until both clusters are level.
+    private let bar = ProgressBar("Copying", in: .count("revisions"))
+
+    /// - Parameter bytesPerSecond: how much to read from etcd at most; nil for no limit.
+    init(from: Session, to: Session, cutsOver: Bool, bytesPerSecond: Int64?) {
+        self.from = from
+        self.to = to
+        self.bytesPerSecond = bytesPerSecond
+        isCutOverWanted = cutsOver
+    }
+
+    /// Returns after the cut-over.
+    func run() async throws {
+        defer { bar.erase() }
+        for session in [from, to] {
+            _ = try await session.client.connection()
+            try await session.client.authenticate()
+        }
+        let source = EtcdSource(from.client)
+        let place = try source.place()
+        goal = place.revision
+        if try isSame(place.cluster) { throw Stop("--from and --endpoints name the same cluster") }
+        let target = ImportTarget(to.client, source: place.cluster)
+        guard try begin(source, target) else { return }
+        var changes: SourceChanges?
+        if proven == nil {
+            // Begins first, because etcd accepts fewer writes while it reads changes from its disk.
+            changes = try await SourceChanges(from, from: place.revision)
+            proven = try await load(target)
+        }
+        guard var accounts = proven else { return }
+        do {
+            if changes.map({ $0.first > target.last.main }) ?? true {
+                changes = try await SourceChanges(from, from: target.last.main)
+            }
+            guard let changes else { return }
+            try await follow(changes, source, target, &accounts)
+        } catch let ended as SourceChanges.Ended {
+            proven = nil
+            throw ended
+        }
+    }
+
+    /// Clusters with equal addresses and tokens have the same id, so the source must be no etcd either.
+    private func isSame(_ source: UInt64) throws -> Bool {
+        guard try EtcdSource(to.client).clusterID() == source else { return false }
+        do throws(RPCStatus) {
+            try ImportTarget(from.client, source: source).ask()
+        } catch {
+            return error.code != .unimplemented
+        }
+        return true
+    }
+
+    /// Takes the place of earlier runs.
+    ///
+    /// - Returns: false if the cut-over is over.
+    private func begin(_ source: EtcdSource, _ target: ImportTarget) throws -> Bool {
+        do throws(RPCStatus) {
+            try target.begin()
+        } catch {
+            if error.message == ApplyError.importing.text {
+                throw Stop("data of another etcd cluster is moving in already")
+            }
+            guard error.message == ApplyError.importOver.text else { throw error }
+            tell("the data of this etcd cluster has moved in already, and the new cluster accepts writes")
+            if try !source.refusesWrites() {
+                bar.erase()
+                to.warn("Warning: etcd accepts writes again, and they do not reach the new cluster")
+            }
+            return false
+        }
+        // From here on nothing that an earlier run has sent can open the new cluster.
+        if try source.refusesWrites() {
+            try source.acceptWrites()
+            tell("an earlier run was interrupted in its cut-over; etcd accepts writes again")
+        }
+        return true
+    }
+
+    // MARK: The snapshot
+
+    private func load(_ target: ImportTarget) async throws -> SourceAccounts {
+        var pace = Pace(bytesPerSecond: bytesPerSecond)
+        let snapshot = try await SourceSnapshot.fetch(from, pace)
+        let summary = try snapshot.summary()
+        try send(summary.accounts, target)
+        let begin = target.last
+        if begin.main > 1, begin.main < summary.compactRevision {
+            throw Stop(
+                "etcd has compacted its history since this migration was interrupted, so deletions could be missing. Start "
+                    + "again with an empty cluster")
+        }
+        var hash = try SnapshotHash(snapshot, summary)
+        var batch = RecordBatch()
+        var failure: RPCStatus?
+        var newest: Int64 = 1
+        do {
+            try snapshot.forEachRecord { revision, key, record throws(BackendFileFault) in
+                newest = revision.main
+                hash.add(revision, key, record)
+                if Revision(main: revision.main, sub: revision.sub) <= begin { return }
+                batch.add(key, record)
+                guard batch.isFull else { return }
+                do throws(RPCStatus) { try send(&batch, target) } catch {
+                    failure = error
+                    throw BackendFileFault("bucket key", "\(error)")
+                }
+                pace.rest(after: ImportTarget.batchBytes)
+            }
+        } catch {
+            throw failure ?? error
+        }
+        // The newest records may have been compacted.
+        newest = max(newest, summary.compactRevision)
+        try send(&batch, target, revision: newest)
+        if summary.compactRevision > 0 { try target.compact(to: summary.compactRevision) }
+        try prove(hash.result, summary, newest, target)
+        return summary.accounts
+    }
+
+    /// Users and roles come first, so that nobody without a right can reach the data.
+    private func send(_ accounts: SourceAccounts, _ target: ImportTarget) throws {
+        try target.replace(accounts)
+        guard accounts.version.isEnabled else { return }
+        do throws(RPCStatus) {
+            try target.ask()
+        } catch {
+            if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
+            throw Stop(
+                "the new cluster has etcd's users now, and refuses this one (\(error.message)). Name one with role root by "
+                    + "--user or --cert, and run the command again")
+        }
+    }
+
+    private func send(
+        _ batch: inout RecordBatch, _ target: ImportTarget, revision: Int64 = 0
+    ) throws(RPCStatus) {
+        let steps = batch.steps
+        for (index, records) in steps.enumerated() {
+            try target.add(records, revision: index == steps.count - 1 ? revision : 0)
+        }
+        recordCount += batch.count
+        batch.removeAll()
+        if bar.isShown || ContinuousClock.now - reportedAt > .seconds(1) { report(target, of: nil) }
+    }
+
+    /// Compares all records with the snapshot.
+    private func prove(
+        _ expected: UInt32?, _ summary: SourceSnapshot.Summary, _ revision: Int64, _ target: ImportTarget
+    ) throws {
+        guard let expected else { return }
+        let found = try target.hash(at: revision)
+        guard max(found.compactRevision, 0) == max(summary.compactRevision, 0) else {
+            throw RPCStatus(.unavailable, "this member of etcd is behind what has arrived already")
+        }
+        guard found.hash == expected else {
+            throw Stop(
+                "the data differs at revision \(revision): HashKV is \(expected) in etcd and \(found.hash) here. Start again "
+                    + "with an empty cluster")
+        }
+        tell("HashKV \(found.hash) is equal at revision \(revision)")
+    }
+
+    // MARK: Changes
+
+    private func follow(
+        _ changes: SourceChanges, _ source: EtcdSource, _ target: ImportTarget, _ accounts: inout SourceAccounts
+    ) async throws {
+        var nextLook = ContinuousClock.now
+        var leases: [Int64: LeaseTime]?
+        var compactions = SourceCompactions(at: .now)
+        while true {
+            try forward(changes, target, timeout: .milliseconds(50))
+            if ContinuousClock.now < nextLook { continue }
+            nextLook = .now + .seconds(1)
+            // Also tells this run if another one has taken its place.
+            try target.add([])
+            let revision = try source.place().revision
+            report(target, of: revision)
+            guard target.last.main >= revision - revision / 1000 - 100 else { continue }
+            let version = try await source.accountsVersion()
+            if let version, version != accounts.version {
+                accounts = try await SourceSnapshot.fetch(from, Pace(bytesPerSecond: bytesPerSecond)).summary().accounts
+                try send(accounts, target)
+                proven = accounts
+                continue
+            }
+            tellLevel()
+            let compacted = try compactions.newest(revision, at: .now, isCompacted: source.isCompacted)
+            if let compacted { try target.compact(to: compacted) }
+            guard isCutOverWanted else { continue }
+            guard let leases else {
+                // This can take seconds if there are many. Changes that arrive meanwhile come first.
+                leases = try source.leases()
+                continue
+            }
+            let cutOver = CutOver(from: from, to: to, source, target) { [self] in
+                try forward(changes, target, timeout: .milliseconds(1))
+            }
+            return try await cutOver.run(accounts, leases)
+        }
+    }
+
+    /// Sends the changes that have arrived.
+    private func forward(_ changes: SourceChanges, _ target: ImportTarget, timeout: TimeAmount) throws {
+        var batch = RecordBatch()
+        try changes.collect(into: &batch, timeout: timeout)
+        if batch.count > 0 { try send(&batch, target) }
+    }
+
+    // MARK: Reports
+
+    private func tell(_ text: String) {
+        bar.erase()
+        to.line(text)
+    }
+
+    private func tellLevel() {
+        if isToldLevel { return }
+        isToldLevel = true
+        tell("level with etcd")
+        if !isCutOverWanted {
+            tell("following every change. To switch over, run the same command with --cut-over")
+        }
+    }
+
+    private func report(_ target: ImportTarget, of revision: Int64?) {
+        let now = ContinuousClock.now
+        if isToldLevel, now - reportedAt < Self.quietInterval { return }
+        goal = max(goal, revision ?? 0)
+        if bar.isShown, !isToldLevel {
+            return bar.move(to: UInt64(max(0, target.last.main)), of: UInt64(goal))
+        }
+        let seconds = Double((now - reportedAt).nanoseconds) / 1e9
+        let rate = seconds > 0 ? Int(Double(recordCount) / seconds) : 0
+        let end = revision.map { " of \($0)" } ?? ""
+        if rate > 0 || !isToldLevel { tell("revision \(target.last.main)\(end), \(rate) records/s") }
+        reportedAt = now
+        recordCount = 0
+    }
+}

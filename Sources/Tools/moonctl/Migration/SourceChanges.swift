@@ -1,0 +1,112 @@
+import FoundationEssentials
+import KVCodec
+import MVCC
+import NIOCore
+import RPC
+import Storage
+import Wire
+
+/// The changes of etcd as records, each under its own revision.
+///
+/// One watch covers all keys, so the events arrive in the order of the revisions, and those of one revision in the order
+/// in which etcd numbered them.
+final class SourceChanges {
+    /// Why the changes cannot be followed from here on.
+    struct Ended: Error {
+        let reason: String
+        /// Whether another snapshot may help.
+        let isTemporary: Bool
+    }
+
+    /// Room for what arrives while the snapshot is on its way. Beyond that etcd keeps the changes, which costs it more.
+    private static let bufferBytes = 64 << 20
+
+    private let client: ClusterClient
+    private let stream: BlockingStream
+    /// The first revision that is certain to be complete.
+    let first: Int64
+    /// The newest change so far.
+    private(set) var last: Revision
+
+    /// - Parameter revision: the first one. All its changes are repeated, to count them.
+    init(_ session: Session, from revision: Int64) async throws(RPCStatus) {
+        first = revision
+        last = Revision(main: revision - 1, sub: 0)
+        let client = ClusterClient(like: session.client, streamBytes: Self.bufferBytes)
+        self.client = client
+        stream = try await client.stream(.watch, deadline: .now + .seconds(10))
+        var create = Etcdserverpb_WatchCreateRequest()
+        create.key = Data([0])
+        create.rangeEnd = Data([0])
+        create.startRevision = revision
+        create.fragment = true
+        var request = Etcdserverpb_WatchRequest()
+        request.createRequest = create
+        stream.send(try ClusterClient.encode(request))
+    }
+
+    deinit { stream.cancel() }
+
+    /// Adds what has arrived to the batch, until it is full or nothing arrives for `timeout`.
+    func collect(into batch: inout RecordBatch, timeout: TimeAmount) throws {
+        var patience = timeout
+        while !batch.isFull {
+            switch stream.receive(timeout: patience) {
+            case .timedOut: return
+            case .closed(let status, _):
+                throw status.code == .ok ? RPCStatus(.unavailable, "etcd closed the watch") : status
+            case .message(let bytes): try bytes.withUnsafeBytes { try take($0, &batch) }
+            }
+            patience = .milliseconds(1)
+        }
+    }
+
+    /// WatchResponse {4 canceled, 5 compact_revision, 6 cancel_reason, 11 events* {1 type, 2 kv}}.
+    private func take(_ response: UnsafeRawBufferPointer, _ batch: inout RecordBatch) throws {
+        var reader = ProtoReader(response)
+        var isCanceled = false
+        var compacted: Int64 = 0
+        var reason = ""
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 4: isCanceled = try reader.bool(tag)
+            case 5: compacted = try reader.int64(tag)
+            case 6: reason = String(decoding: try reader.slice(tag), as: UTF8.self)
+            case 11: try takeEvent(try reader.slice(tag), &batch)
+            default: try reader.skip(tag)
+            }
+        }
+        if compacted > 0 {
+            throw Ended(reason: "etcd has compacted its history up to revision \(compacted)", isTemporary: true)
+        }
+        if isCanceled { throw Ended(reason: "etcd ended the watch: \(reason)", isTemporary: false) }
+    }
+
+    private func takeEvent(_ event: UnsafeRawBufferPointer, _ batch: inout RecordBatch) throws {
+        var reader = ProtoReader(event)
+        var isDelete = false
+        var record = UnsafeRawBufferPointer(start: nil, count: 0)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: isDelete = try reader.uint64(tag) == 1
+            case 2: record = try reader.slice(tag)
+            default: try reader.skip(tag)
+            }
+        }
+        let view = try KeyValueView(record)
+        // Every revision has a change. Those of the first one may have been compacted.
+        guard view.modRevision <= max(last.main, first) + 1 else {
+            throw Ended(
+                reason: "etcd has left out what came between revisions \(last.main) and \(view.modRevision)",
+                isTemporary: true)
+        }
+        last = Revision(main: view.modRevision, sub: view.modRevision == last.main ? last.sub + 1 : 0)
+        RevisionKey(main: last.main, sub: last.sub, isTombstone: isDelete).withBytes { key in
+            guard isDelete else { return batch.add(key, record) }
+            // etcd stores only the key of a deleted pair.
+            var tombstone = ByteWriter(capacity: view.key.count + 8)
+            tombstone.data(1, view.key)
+            tombstone.bytes.withUnsafeBytes { batch.add(key, $0) }
+        }
+    }
+}

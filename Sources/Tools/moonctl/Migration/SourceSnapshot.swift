@@ -1,0 +1,177 @@
+import Bolt
+import CSupport
+import Cryptography
+import Glibc
+import KVCodec
+import Progress
+import RPC
+import Storage
+import Wire
+
+/// A snapshot of etcd in a file without a name, which is gone when this process ends.
+final class SourceSnapshot: ByteSource {
+    let byteCount: UInt64
+    private let descriptor: Int32
+
+    private init(_ descriptor: Int32, _ byteCount: UInt64) {
+        self.descriptor = descriptor
+        self.byteCount = byteCount
+    }
+
+    deinit { close(descriptor) }
+
+    /// - Throws: `unavailable` if the connection ends, `dataLoss` if the bytes are not those that etcd sent.
+    static func fetch(_ session: Session, _ pace: Pace) async throws(RPCStatus) -> SourceSnapshot {
+        let descriptor = try temporaryFile()
+        var received = ReceivedBytes(descriptor, pace)
+        let bar = ProgressBar("Reading from etcd")
+        defer { bar.erase() }
+        do throws(RPCStatus) {
+            let stream = try await session.client.stream(.snapshot, deadline: .now + .seconds(10))
+            stream.send(try ClusterClient.encode(Etcdserverpb_SnapshotRequest()))
+            stream.closeSend()
+            while true {
+                switch stream.receive(timeout: .seconds(60)) {
+                case .message(let bytes):
+                    try received.take(response: bytes)
+                    bar.move(to: received.byteCount)
+                case .closed(let status, _):
+                    guard status.code == .ok else { throw status }
+                    return SourceSnapshot(descriptor, try received.finish())
+                case .timedOut:
+                    stream.cancel()
+                    throw RPCStatus(.unavailable, "the snapshot stopped")
+                }
+            }
+        } catch {
+            close(descriptor)
+            throw error
+        }
+    }
+
+    private static func temporaryFile() throws(RPCStatus) -> Int32 {
+        let path = "\(environment("TMPDIR") ?? "/var/tmp")/moonctl-XXXXXX"
+        var bytes = path.utf8CString.map { $0 }
+        let descriptor = mkstemp(&bytes)
+        guard descriptor >= 0 else {
+            throw RPCStatus(.internal, "cannot create \(path): \(String(cString: strerror(errno)))")
+        }
+        unlink(bytes)
+        return descriptor
+    }
+
+    func read(at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer) throws(DiskError) {
+        var done = 0
+        while done < buffer.count {
+            let place = buffer.baseAddress.map { $0 + done }
+            let count = pread(descriptor, place, buffer.count - done, off_t(offset) + off_t(done))
+            if count < 0 && errno == EINTR { continue }
+            guard count > 0 else { throw DiskError(.read, path: "snapshot", .unexpectedEnd) }
+            done += count
+        }
+    }
+
+    // MARK: Contents
+
+    /// What a snapshot holds apart from the keys.
+    struct Summary {
+        var accounts = SourceAccounts()
+        /// -1 for none.
+        var compactRevision: Int64 = -1
+        /// The last compaction whose records are gone.
+        var finishedCompactRevision: Int64 = -1
+    }
+
+    func summary() throws(BackendFileFault) -> Summary {
+        var summary = Summary()
+        var name: [UInt8] = []
+        let wanted = ["auth", "authRoles", "authUsers", "meta"].map { Array($0.utf8) }
+        try BoltFile(self).walk(wanted.contains) {
+            name = $0
+        } pair: { key, value in
+            guard name == wanted[3] else { return summary.accounts.take(name, key, value) }
+            let isFinished = key.elementsEqual("finishedCompactRev".utf8)
+            guard isFinished || key.elementsEqual("scheduledCompactRev".utf8) else { return }
+            let revision = Int64(clamping: value.bigEndianNumber)
+            summary.compactRevision = max(summary.compactRevision, revision)
+            if isFinished { summary.finishedCompactRevision = revision }
+        }
+        return summary
+    }
+
+    /// Calls `body` with all records in ascending order.
+    func forEachRecord(
+        _ body: (RevisionKey, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(BackendFileFault)
+            -> Void
+    ) throws(BackendFileFault) {
+        try BoltFile(self).walk({ $0.elementsEqual("key".utf8) }, begin: { _ in }) {
+            (key, value) throws(BackendFileFault) in
+            guard let revision = RevisionKey(key) else { throw BackendFileFault("bucket key", "has a wrong key") }
+            // An empty record only marks a raised revision.
+            if !value.isEmpty { try body(revision, key, value) }
+        }
+    }
+}
+
+/// Writes a snapshot to a file, and compares it with the SHA-256 that etcd sends after it.
+private struct ReceivedBytes {
+    private static let digestBytes = 32
+    private static let bufferBytes = 1 << 20
+
+    private let descriptor: Int32
+    private let hash = RunningHash(.sha256)
+    /// Bytes that have not been written. The last ones may be the digest.
+    private var buffer: [UInt8] = []
+    private(set) var byteCount: UInt64 = 0
+    private var pace: Pace
+
+    init(_ descriptor: Int32, _ pace: Pace) {
+        self.descriptor = descriptor
+        self.pace = pace
+    }
+
+    /// SnapshotResponse {3 blob}.
+    mutating func take(response: [UInt8]) throws(RPCStatus) {
+        do throws(DecodeError) {
+            try response.withRawBytes { bytes throws(DecodeError) in
+                var reader = ProtoReader(bytes)
+                while let tag = try reader.next() {
+                    if tag.field == 3 { buffer += try reader.slice(tag) } else { try reader.skip(tag) }
+                }
+            }
+        } catch {
+            throw RPCStatus(.internal, "the snapshot cannot be decoded: \(error.text)")
+        }
+        guard buffer.count >= Self.bufferBytes else { return }
+        let count = buffer.count
+        try write()
+        pace.rest(after: count)
+    }
+
+    /// - Returns: the number of bytes in the file.
+    mutating func finish() throws(RPCStatus) -> UInt64 {
+        try write()
+        guard buffer == hash.digest.bytes else {
+            throw RPCStatus(.dataLoss, "the snapshot is damaged: its SHA-256 is not the one that etcd sent")
+        }
+        return byteCount
+    }
+
+    private mutating func write() throws(RPCStatus) {
+        var rest = buffer.dropLast(Self.digestBytes)
+        let (start, count) = (byteCount, rest.count)
+        rest.withUnsafeBytes { hash.update($0) }
+        byteCount += UInt64(count)
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            if count <= 0 {
+                if count < 0 && errno == EINTR { continue }
+                throw RPCStatus(.internal, "cannot store the snapshot: \(String(cString: strerror(errno)))")
+            }
+            rest = rest.dropFirst(count)
+        }
+        // Otherwise the system would write hundreds of megabytes at once, and everybody's disk would stand still.
+        _ = moonraft_write_back(descriptor, Int64(start), Int64(count), 0)
+        buffer.removeSubrange(..<max(0, buffer.count - Self.digestBytes))
+    }
+}

@@ -1,0 +1,70 @@
+import Glibc
+
+/// Colours for one of the standard streams. It has some if the stream is a terminal, unless `--color` or `NO_COLOR`
+/// (https://no-color.org) says otherwise.
+struct Palette: Sendable {
+    enum Color: String, Sendable {
+        case bold = "1"
+        case faint = "2"
+        case red = "31"
+        case green = "32"
+        case yellow = "33"
+        case blue = "34"
+    }
+
+    /// The values of `--color`.
+    enum Choice: String, CaseIterable, Sendable {
+        case auto, always, never
+    }
+
+    static let flag = Flag.text("color", "auto", "use colors: always, never, or auto for a terminal only")
+
+    static let plain = Palette(isOn: false)
+    static let output = Palette(of: STDOUT_FILENO)
+    static let errors = Palette(of: STDERR_FILENO)
+
+    let isOn: Bool
+    let isTerminal: Bool
+
+    init(isOn: Bool) {
+        self.isOn = isOn
+        isTerminal = false
+    }
+
+    private init(of descriptor: Int32) {
+        isTerminal = isatty(descriptor) == 1
+        isOn = Self.hasColors(
+            Self.choice, isTerminal: isTerminal && environment("TERM") != "dumb",
+            isForbidden: environment("NO_COLOR") != nil)
+    }
+
+    static func hasColors(_ choice: Choice?, isTerminal: Bool, isForbidden: Bool) -> Bool {
+        switch choice {
+        case .always: true
+        case .never: false
+        case .auto, nil: isTerminal && !isForbidden
+        }
+    }
+
+    /// Taken from the arguments as they are, because errors in arguments have colours as well.
+    private static let choice: Choice? = {
+        let words = Arguments.all.prefix { $0 != Array("--".utf8) }.map { String(decoding: $0, as: UTF8.self) }
+        for (index, word) in words.enumerated() {
+            if word.hasPrefix("--color=") { return Choice(rawValue: String(word.dropFirst("--color=".count))) }
+            if word == "--color", index + 1 < words.count { return Choice(rawValue: words[index + 1]) }
+        }
+        return environment("MOONCTL_COLOR").flatMap(Choice.init(rawValue:))
+    }()
+
+    func paint(_ text: String, _ color: Color) -> String {
+        isOn && !text.isEmpty ? "\u{1B}[\(color.rawValue)m\(text)\u{1B}[0m" : text
+    }
+
+    /// A message with its first word in the colour of its kind.
+    func message(_ text: String) -> String {
+        for (word, color) in [("Error:", Color.red), ("Warning:", .yellow)] where text.hasPrefix(word) {
+            return paint(word, color) + text.dropFirst(word.count)
+        }
+        return text
+    }
+}

@@ -1,0 +1,90 @@
+import FoundationEssentials
+import Wire
+
+/// The sets of plugins that the cluster has.
+extension Moonraftpb_PluginListResponse: Report {
+    static var formats: Set<OutputFormat> { [.simple, .json, .table, .protobuf] }
+
+    func simple(_ output: inout Output, _ style: OutputStyle) {
+        for row in table().rows { output.line(row.joined(separator: ", ")) }
+        for line in notes { output.line(line) }
+    }
+
+    func table() -> Table {
+        Table(
+            headings: ["set", "state", "pushed", "plugins"],
+            rows: sets.map { set in
+                [
+                    "\(set.number)", state(of: set.number), Self.time(set.created),
+                    set.packages.map { "\($0.name) \($0.version) \($0.digest.dropFirst(7).prefix(12))" }
+                        .joined(separator: " "),
+                ]
+            })
+    }
+
+    private func state(of set: UInt64) -> String {
+        if set == active { return "active" }
+        if hasPending, pending.set == set { return "checking" }
+        if let last = ended.last(where: { $0.set == set }), !last.reason.isEmpty { return "refused" }
+        return set == head ? "new" : "old"
+    }
+
+    /// What the list of sets does not say.
+    private var notes: [String] {
+        var notes: [String] = []
+        if hasPending {
+            notes.append("Set \(pending.set) is checked by the members; \(pending.agreed.count) have agreed")
+        }
+        if let last = ended.last, !last.reason.isEmpty {
+            notes.append("Set \(last.set) was refused by member \(String(last.member, radix: 16)): \(last.reason)")
+        }
+        return notes
+    }
+
+    private static func time(_ seconds: Int64) -> String {
+        Date(timeIntervalSince1970: Double(seconds)).formatted(.iso8601)
+    }
+
+    func json(_ style: OutputStyle) -> JSONValue {
+        var object = JSONObject()
+        object.set("header", header.json)
+        object.set(
+            "sets",
+            .array(
+                sets.map { set in
+                    var entry = JSONObject()
+                    entry.set("number", .unsigned(set.number))
+                    entry.set("state", .string(state(of: set.number)))
+                    entry.set("created", .integer(set.created))
+                    entry.set("bindings", .string(set.bindings))
+                    entry.set(
+                        "packages",
+                        .array(
+                            set.packages.map { package in
+                                var entry = JSONObject()
+                                entry.set("name", .string(package.name))
+                                entry.set("version", .string(package.version))
+                                entry.set("digest", .string(package.digest))
+                                return .object(entry)
+                            }))
+                    return .object(entry)
+                }))
+        object.set("active", .unsigned(active))
+        object.set("head", .unsigned(head))
+        if hasPending { object.set("pending", Self.json(pending)) }
+        object.set("ended", .array(ended.map(Self.json)))
+        return .object(object)
+    }
+
+    private static func json(_ activation: Moonraftpb_PluginActivation) -> JSONValue {
+        var object = JSONObject()
+        object.set("id", .unsigned(activation.id))
+        object.set("set", .unsigned(activation.set))
+        object.ifTrue("rollback", activation.rollback)
+        object.set("agreed", .array(activation.agreed.map { .id($0) }))
+        object.unlessZero("revision", activation.revision)
+        object.unlessZero("member", id: activation.member)
+        object.unlessEmpty("reason", activation.reason)
+        return .object(object)
+    }
+}

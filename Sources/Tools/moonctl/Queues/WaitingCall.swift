@@ -1,0 +1,49 @@
+import RPC
+import SwiftProtobuf
+
+/// A call that may wait for others for any length of time. It is made again after a lost connection: the server knows the
+/// caller's place in the queue by the lease.
+struct WaitingCall {
+    private static let pause = Duration.milliseconds(100)
+
+    let session: Session
+    let lease: SessionLease
+
+    func answer<Reply: SwiftProtobuf.Message>(
+        _ method: Method, _ request: some SwiftProtobuf.Message
+    ) async throws(CommandError) -> Reply {
+        do throws(RPCStatus) {
+            let bytes = try ClusterClient.encode(request)
+            while true {
+                let stream = try await session.client.stream(method)
+                stream.send(bytes)
+                stream.closeSend()
+                if let reply = try await receive(stream) { return try ClusterClient.decode(reply) }
+                session.client.drop()
+                try? await Task.sleep(for: Self.pause)
+            }
+        } catch {
+            throw CommandError(.error, error.clientText)
+        }
+    }
+
+    /// Nil if the connection was lost.
+    private func receive(_ stream: BlockingStream) async throws(RPCStatus) -> [UInt8]? {
+        while true {
+            switch stream.receive(timeout: Self.pause.timeAmount) {
+            case .message(let bytes): return bytes
+            case .closed(let status, _):
+                if status.code == .unavailable || session.client.forgetToken(refusedWith: status.message) { return nil }
+                throw status.code == .ok ? RPCStatus(.internal, "the server ended the call without an answer") : status
+            case .timedOut:
+                if Interruption.hasCome {
+                    stream.cancel()
+                    throw RPCStatus(.cancelled, "context canceled")
+                }
+                if lease.isLost { throw RPCStatus(.notFound, "session expired") }
+                // On a machine with one core, the renewal of the lease waits for this thread.
+                await Task.yield()
+            }
+        }
+    }
+}

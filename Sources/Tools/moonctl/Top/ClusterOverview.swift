@@ -1,0 +1,196 @@
+import Wire
+
+/// What `top` shows: the figures of a cluster, computed from the answers of its members.
+struct ClusterOverview: Sendable {
+    enum Role: String, Sendable {
+        case leader, follower, learner
+        /// Does not answer.
+        case down
+    }
+
+    struct Member: Sendable {
+        var id: UInt64 = 0
+        var name = ""
+        var endpoint = ""
+        var role = Role.down
+        var version = ""
+        /// Why it does not answer.
+        var failure = ""
+        var fileBytes: UInt64 = 0
+        var usedBytes: UInt64 = 0
+        /// 0: unlimited or unknown.
+        var quotaBytes: UInt64 = 0
+        /// Entries of the leader's log that it does not have yet, and the age of the oldest one.
+        var lagEntries: UInt64?
+        var lagSeconds: Double?
+        var requestsPerSecond: Double?
+        var connections: UInt64?
+        var watchers: UInt64?
+        /// Watchers that have not got everything yet, and the events that wait for them.
+        var slowWatchers: UInt64?
+        var pendingEvents: UInt64?
+        /// 1 is one core.
+        var processor: Double?
+        var memoryBytes: UInt64?
+        /// 99 % of the syncs of its log took at most this many seconds.
+        var syncSeconds: Double?
+    }
+
+    /// A kind of call, or a hook of a plugin, on all members together.
+    struct Work: Sendable {
+        let name: String
+        let perSecond: Double
+        /// 0 if the members do not measure it.
+        let meanSeconds: Double
+        /// 99 % took at most this long.
+        let slowSeconds: Double
+        let failuresPerSecond: Double
+        /// Seconds of work in each second: what to look at first.
+        var load: Double { perSecond * meanSeconds }
+    }
+
+    private(set) var clusterID: UInt64 = 0
+    private(set) var revision: Int64 = 0
+    private(set) var term: UInt64 = 0
+    private(set) var keys: UInt64?
+    private(set) var members: [Member] = []
+    private(set) var calls: [Work] = []
+    private(set) var hooks: [Work] = []
+    /// Calls that were slow enough for the log, per second.
+    private(set) var slowCalls = 0.0
+    private(set) var alarms: [String] = []
+
+    init(_ state: [String: MemberHistory]) {
+        let answers = state.values.filter { $0.failure == nil }.compactMap(\.new)
+        // The member that is furthest knows the members best.
+        let newest = answers.max {
+            ($0.status.raftTerm, $0.status.raftIndex) < ($1.status.raftTerm, $1.status.raftIndex)
+        }
+        clusterID = newest?.status.header.clusterID ?? 0
+        revision = answers.map(\.status.header.revision).max() ?? 0
+        term = newest?.status.raftTerm ?? 0
+        keys = newest?.metrics?.count("etcd_debugging_mvcc_keys_total")
+        alarms = Set(answers.flatMap(\.status.errors)).sorted()
+
+        let leader = answers.first { $0.status.leader == $0.status.header.memberID && $0.status.raftTerm == term }
+        var rest = state
+        for known in newest?.members ?? [] {
+            let found = rest.first { endpoint, history in
+                history.new.map { $0.status.header.memberID == known.id } ?? known.isAt(endpoint)
+            }
+            if let found { rest[found.key] = nil }
+            members.append(Self.member(known, found, leader))
+        }
+        // Endpoints that belong to no member, or that nobody could tell anything about.
+        for (endpoint, history) in rest.sorted(by: { $0.key < $1.key }) {
+            if newest != nil, history.failure == nil { continue }
+            members.append(Member(endpoint: endpoint, failure: history.failure ?? "no answer yet"))
+        }
+        addWork(Array(state.values))
+    }
+
+    private static func member(
+        _ known: Etcdserverpb_Member, _ found: (key: String, value: MemberHistory)?, _ leader: MemberSample?
+    ) -> Member {
+        var member = Member()
+        member.id = known.id
+        member.name = known.name
+        member.endpoint = found?.key ?? known.clientUrls.first ?? ""
+        addLag(&member, found?.value.new, leader)
+        guard let history = found?.value, let sample = history.new, history.failure == nil else {
+            member.failure = found?.value.failure ?? (known.name.isEmpty ? "not started yet" : "no answer yet")
+            return member
+        }
+        let status = sample.status
+        member.role = known.isLearner ? .learner : status.leader == known.id ? .leader : .follower
+        member.version = status.version
+        member.fileBytes = UInt64(clamping: status.dbSize)
+        member.usedBytes = UInt64(clamping: status.dbSizeInUse)
+        member.quotaBytes = UInt64(clamping: status.dbSizeQuota)
+        guard let metrics = sample.metrics else { return member }
+        if member.quotaBytes == 0 {
+            member.quotaBytes = metrics.count("etcd_server_quota_backend_bytes") ?? 0
+        }
+        member.requestsPerSecond = history.rate("grpc_server_msg_received_total")
+        member.connections = metrics.count("moonraft_client_connections")
+        member.watchers = metrics.count("etcd_debugging_mvcc_watcher_total")
+        member.slowWatchers = metrics.count("etcd_debugging_mvcc_slow_watcher_total")
+        member.pendingEvents = metrics.count("etcd_debugging_mvcc_pending_events_total")
+        member.processor = history.rate("process_cpu_seconds_total")
+        member.memoryBytes = metrics.count("process_resident_memory_bytes")
+        member.syncSeconds = history.spread("etcd_disk_wal_fsync_duration_seconds")?.quantile(0.99)
+        return member
+    }
+
+    /// The leader knows how far the others are. etcd's leader does not tell, but the positions in the log do.
+    private static func addLag(_ member: inout Member, _ sample: MemberSample?, _ leader: MemberSample?) {
+        guard let leader, leader.status.header.memberID != member.id else { return }
+        let id = String(member.id, radix: 16)
+        func value(_ name: String) -> Double? { leader.metrics?[name].first { $0.labels["To"] == id }?.value }
+        member.lagSeconds = value("moonraft_follower_lag_seconds")
+        member.lagEntries =
+            value("moonraft_follower_lag_entries").flatMap { UInt64(exactly: $0.rounded()) }
+            ?? sample.map { leader.status.raftIndex - min(leader.status.raftIndex, $0.status.raftIndex) }
+    }
+
+    // MARK: Work
+
+    private mutating func addWork(_ histories: [MemberHistory]) {
+        let live = histories.filter { $0.failure == nil }
+        calls = Self.work(live, "etcd_server_request_duration_seconds", by: "type") { history, name in
+            history.rate("etcd_server_request_duration_seconds_count") {
+                $0["type"] == name && $0["success"] == "false"
+            }
+        }
+        // etcd counts calls, but does not measure how long they take.
+        if calls.isEmpty { calls = Self.counted(live) }
+        hooks = Self.work(live, "moonraft_plugin_duration_seconds", by: "plugin") { history, name in
+            history.rate("moonraft_plugin_denies_total") { $0["plugin"] == name }
+        }
+        slowCalls = live.reduce(0) { $0 + ($1.rate("moonraft_slow_requests_total") ?? 0) }
+    }
+
+    private static func counted(_ histories: [MemberHistory]) -> [Work] {
+        let name = "grpc_server_handled_total"
+        let unary = histories.flatMap { $0.new?.metrics?[name] ?? [] }.filter { $0.labels["grpc_type"] == "unary" }
+        return Set(unary.compactMap { $0.labels["grpc_method"] }).compactMap { method -> Work? in
+            func rate(_ isWanted: ([String: String]) -> Bool) -> Double {
+                histories.reduce(0) { sum, history in
+                    sum + (history.rate(name) { $0["grpc_method"] == method && isWanted($0) } ?? 0)
+                }
+            }
+            let all = rate { _ in true }
+            return all > 0
+                ? Work(
+                    name: method, perSecond: all, meanSeconds: 0, slowSeconds: 0,
+                    failuresPerSecond: rate { $0["grpc_code"] != "OK" }) : nil
+        }.sorted { ($0.perSecond, $1.name) > ($1.perSecond, $0.name) }
+    }
+
+    /// The work of all members by kind, the one that takes most time first.
+    private static func work(
+        _ histories: [MemberHistory], _ name: String, by label: String,
+        failures: (MemberHistory, String) -> Double?
+    ) -> [Work] {
+        var spreads: [String: (spread: DurationSpread, perSecond: Double)] = [:]
+        for history in histories {
+            guard let seconds = history.seconds else { continue }
+            for (kind, spread) in history.spreads(name, by: label) {
+                let rate = spread.count / seconds
+                if let known = spreads[kind] {
+                    var sum = known.spread
+                    sum.add(spread)
+                    spreads[kind] = (sum, known.perSecond + rate)
+                } else {
+                    spreads[kind] = (spread, rate)
+                }
+            }
+        }
+        return spreads.map { kind, known in
+            Work(
+                name: kind, perSecond: known.perSecond, meanSeconds: known.spread.mean ?? 0,
+                slowSeconds: known.spread.quantile(0.99) ?? 0,
+                failuresPerSecond: histories.reduce(0) { $0 + (failures($1, kind) ?? 0) })
+        }.sorted { ($0.load, $1.name) > ($1.load, $0.name) }
+    }
+}

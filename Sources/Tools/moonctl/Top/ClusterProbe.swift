@@ -1,0 +1,90 @@
+import RPC
+import Synchronization
+import Wire
+
+struct ProbeFailure: Error, Sendable {
+    let reason: String
+}
+
+/// Asks all members for their state again and again, each on its own, so that a dead one delays nobody.
+///
+/// It begins with the endpoints of the command line. Members that are not among them are asked at their own client URLs.
+final class ClusterProbe: Sendable {
+    /// More than any cluster has members.
+    private static let maximumEndpoints = 32
+
+    private let options: GlobalOptions
+    private let interval: Duration
+    private let histories = Mutex<[String: MemberHistory]>([:])
+
+    init(_ options: GlobalOptions, interval: Duration) {
+        self.options = options
+        self.interval = interval
+    }
+
+    /// The endpoints with what is known about them.
+    var state: [String: MemberHistory] { histories.withLock { $0 } }
+
+    /// Begins to ask an endpoint. Does nothing if it is asked already.
+    func follow(_ endpoint: Endpoint) {
+        let isNew = histories.withLock { histories in
+            guard histories[endpoint.text] == nil, histories.count < Self.maximumEndpoints else { return false }
+            histories[endpoint.text] = MemberHistory()
+            return true
+        }
+        if isNew { Task { await run(endpoint) } }
+    }
+
+    private func run(_ endpoint: Endpoint) async {
+        let client = ClusterClient([endpoint], options)
+        client.waitsForServer = false
+        while !Task.isCancelled {
+            let start = ContinuousClock.now
+            let result = await sample(endpoint, client)
+            histories.withLock { $0[endpoint.text, default: MemberHistory()].add(result) }
+            if case .success(let sample) = result { followOthers(sample) }
+            try? await Task.sleep(until: start + interval, clock: .continuous)
+        }
+    }
+
+    private func sample(_ endpoint: Endpoint, _ client: ClusterClient) async -> Result<MemberSample, ProbeFailure> {
+        // A member that hangs is seen soon, and asked again soon after it is back.
+        let timeout = min(options.commandTimeout, max(interval, .seconds(1)))
+        let status: Etcdserverpb_StatusResponse
+        let members: Etcdserverpb_MemberListResponse
+        do throws(RPCStatus) {
+            try await client.authenticate()
+            status = try await client.call(.status, Etcdserverpb_StatusRequest(), timeout: timeout)
+            // Not linearizable: it must work without a leader.
+            members = try await client.call(.memberList, Etcdserverpb_MemberListRequest(), timeout: timeout)
+        } catch {
+            return .failure(ProbeFailure(reason: client.connectFailure ?? error.clientText))
+        }
+        let page = try? await HTTPExchange.send("GET", "/metrics", to: endpoint, options.security, timeout: timeout)
+        let metrics = page.flatMap { $0.status == 200 ? MetricsPage($0.body, names: MemberSample.series) : nil }
+        return .success(MemberSample(at: .now, status: status, members: members.members, metrics: metrics))
+    }
+
+    /// Follows the members that no known endpoint belongs to.
+    private func followOthers(_ sample: MemberSample) {
+        let state = state
+        // An endpoint that has not answered yet may belong to any of them.
+        if state.values.contains(where: { !$0.isSettled }) { return }
+        let known = Set(state.values.compactMap { $0.new?.status.header.memberID })
+        for member in sample.members where !known.contains(member.id) {
+            if state.keys.contains(where: member.isAt) { continue }
+            if let url = member.clientUrls.first, let endpoint = try? Endpoint(url) { follow(endpoint) }
+        }
+    }
+}
+
+extension Etcdserverpb_Member {
+    /// Whether this member says that it listens there.
+    func isAt(_ endpoint: String) -> Bool {
+        clientUrls.contains { Endpoint.place($0) == Endpoint.place(endpoint) }
+    }
+}
+
+extension MemberHistory {
+    fileprivate var isSettled: Bool { new != nil || failure != nil }
+}

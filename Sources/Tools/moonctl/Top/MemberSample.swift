@@ -1,0 +1,79 @@
+import Wire
+
+/// What one member says about itself at one time.
+struct MemberSample: Sendable {
+    /// The series that `top` uses.
+    static let series: Set<String> = [
+        "etcd_debugging_mvcc_keys_total", "etcd_debugging_mvcc_pending_events_total",
+        "etcd_debugging_mvcc_slow_watcher_total", "etcd_debugging_mvcc_watcher_total",
+        "etcd_disk_wal_fsync_duration_seconds_bucket", "etcd_disk_wal_fsync_duration_seconds_count",
+        "etcd_disk_wal_fsync_duration_seconds_sum", "etcd_server_quota_backend_bytes",
+        "etcd_server_request_duration_seconds_bucket", "etcd_server_request_duration_seconds_count",
+        "etcd_server_request_duration_seconds_sum", "grpc_server_handled_total", "grpc_server_msg_received_total",
+        "moonraft_client_connections", "moonraft_follower_lag_entries", "moonraft_follower_lag_seconds",
+        "moonraft_plugin_denies_total", "moonraft_plugin_duration_seconds_count",
+        "moonraft_plugin_duration_seconds_sum",
+        "moonraft_plugin_duration_seconds_bucket", "moonraft_slow_requests_total", "process_cpu_seconds_total",
+        "process_resident_memory_bytes",
+    ]
+
+    let at: ContinuousClock.Instant
+    let status: Etcdserverpb_StatusResponse
+    /// The members as this one knows them.
+    let members: [Etcdserverpb_Member]
+    /// Nil if the page could not be read.
+    let metrics: MetricsPage?
+}
+
+/// The newest samples of one endpoint.
+struct MemberHistory: Sendable {
+    private(set) var old: MemberSample?
+    private(set) var new: MemberSample?
+    /// Why the last attempt failed; nil after an answer.
+    private(set) var failure: String?
+
+    mutating func add(_ result: Result<MemberSample, ProbeFailure>) {
+        switch result {
+        case .success(let sample):
+            old = new
+            new = sample
+            failure = nil
+        case .failure(let error): failure = error.reason
+        }
+    }
+
+    /// Whether there is enough to say how fast things go.
+    var isReady: Bool { failure != nil || old != nil }
+
+    // MARK: Between the two samples
+
+    private var pages: (new: MetricsPage, old: MetricsPage, seconds: Double)? {
+        guard let new, let old, let newPage = new.metrics, let oldPage = old.metrics else { return nil }
+        let seconds = Double((new.at - old.at).nanoseconds) / 1e9
+        return seconds > 0 ? (new: newPage, old: oldPage, seconds: seconds) : nil
+    }
+
+    /// The growth of a counter per second, over all its series that pass `isWanted`.
+    func rate(_ name: String, where isWanted: ([String: String]) -> Bool = { _ in true }) -> Double? {
+        guard let pages else { return nil }
+        func sum(_ page: MetricsPage) -> Double { page[name].reduce(0) { $0 + (isWanted($1.labels) ? $1.value : 0) } }
+        let (new, old) = (sum(pages.new), sum(pages.old))
+        // A member that was restarted counts from the beginning.
+        return (new >= old ? new - old : new) / pages.seconds
+    }
+
+    /// Calls of each kind and how long they took. The kinds are the values of a label.
+    func spreads(_ name: String, by label: String) -> [String: DurationSpread] {
+        guard let pages else { return [:] }
+        let kinds = Set(pages.new[name + "_count"].compactMap { $0.labels[label] })
+        return Dictionary(
+            uniqueKeysWithValues: kinds.map { ($0, DurationSpread(name, [label: $0], in: pages.new, since: pages.old)) }
+        ).filter { $0.value.count > 0 }
+    }
+
+    func spread(_ name: String) -> DurationSpread? {
+        pages.map { DurationSpread(name, in: $0.new, since: $0.old) }
+    }
+
+    var seconds: Double? { pages?.seconds }
+}

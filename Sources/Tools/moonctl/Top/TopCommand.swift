@@ -1,0 +1,123 @@
+import CTerminal
+import Glibc
+
+/// `top`: what the cluster is doing now. A live view on a terminal, one look otherwise.
+enum TopCommand {
+    static let command = Command(
+        name: "top", usage: "top [options]",
+        summary: "Shows members, requests, space, lag and alarms, and keeps the view up to date",
+        flags: [
+            .bool("once", "print one view and exit, as without a terminal"),
+            Flag("interval", .duration(.seconds(2)), "time between two looks at the members"),
+        ],
+        run: run)
+
+    private static let shortestInterval = Duration.milliseconds(200)
+
+    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
+        if !invocation.arguments.isEmpty { throw .badArguments("top command accepts no arguments") }
+        let session = try Session(invocation, printing: TopReport.self)
+        let interval = max(shortestInterval, invocation.duration("interval"))
+        // Asks for a password, if there is one to ask for, before the members are asked all at once.
+        let probe = ClusterProbe(session.options, interval: interval)
+        for endpoint in session.client.endpoints { probe.follow(endpoint) }
+        let isLive = !invocation.bool("once") && session.options.format == .simple && Screen.isPossible
+        if isLive { return await watch(probe, session, interval) }
+
+        // Rates need two samples of each member.
+        let deadline = ContinuousClock.now + interval * 3 + session.options.commandTimeout
+        try? await Task.sleep(for: interval)
+        while ContinuousClock.now < deadline, !probe.state.values.allSatisfy(\.isReady) {
+            try? await Task.sleep(for: .milliseconds(50))
+        }
+        let overview = ClusterOverview(probe.state)
+        try session.print(TopReport(overview: overview))
+        if overview.members.allSatisfy({ $0.role == .down }) { throw CommandError(.error, "no member answers") }
+    }
+
+    private static func watch(_ probe: ClusterProbe, _ session: Session, _ interval: Duration) async {
+        guard let screen = Screen() else { return }
+        let context = session.options.context.map { "   context \($0.name)" } ?? ""
+        var shown = ContinuousClock.now - interval
+        var size = screen.size
+        while true {
+            let now = ContinuousClock.now
+            let isResized = screen.size != size
+            // Until the first answers are there, every moment counts.
+            let isWaiting = probe.state.values.contains { !$0.isReady }
+            if now - shown >= (isWaiting ? shortestInterval : interval) || isResized {
+                shown = now
+                size = screen.size
+                var lines = TopReport(overview: ClusterOverview(probe.state)).lines(.output)
+                lines.insert(Palette.output.paint("moonctl top\(context)   q: quit", .faint), at: 0)
+                screen.draw(lines)
+            }
+            if let key = await screen.key(within: .milliseconds(100)), "qQ\u{4}".contains(key) { return }
+        }
+    }
+}
+
+/// The whole terminal, until this value ends.
+final class Screen {
+    struct Size: Equatable {
+        var columns: Int32 = 80
+        var rows: Int32 = 24
+    }
+
+    static var isPossible: Bool {
+        isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1 && environment("TERM") != "dumb"
+    }
+
+    init?() { if moonraft_screen_take() != 0 { return nil } }
+
+    deinit { moonraft_screen_release() }
+
+    var size: Size {
+        var size = Size()
+        _ = moonraft_terminal_size(STDOUT_FILENO, &size.columns, &size.rows)
+        return size
+    }
+
+    /// Replaces everything on the screen, without a moment in which it is empty. Cuts what does not fit.
+    func draw(_ lines: [String]) {
+        let size = size
+        var text = "\u{1B}[H"
+        for (row, line) in lines.prefix(Int(size.rows)).enumerated() {
+            // Erased first: after a full line, some terminals would erase its last character.
+            text += (row > 0 ? "\n" : "") + "\u{1B}[K" + Self.cut(line, to: Int(size.columns))
+        }
+        var output = Output()
+        output.text(text + "\u{1B}[J")
+        output.flush()
+    }
+
+    /// The beginning of a line that has colours. Their codes take no room.
+    static func cut(_ line: String, to width: Int) -> String {
+        var result = ""
+        var room = width
+        var isCode = false
+        for character in line {
+            if character == "\u{1B}" { isCode = true }
+            if isCode {
+                result.append(character)
+                if character.isLetter { isCode = false }
+            } else if room > 0 {
+                result.append(character)
+                room -= 1
+            }
+        }
+        return result
+    }
+
+    /// The next key, or nil if none was pressed within this time.
+    func key(within timeout: Duration) async -> Character? {
+        var descriptor = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+        if poll(&descriptor, 1, 0) == 0 {
+            try? await Task.sleep(for: timeout)
+            if poll(&descriptor, 1, 0) <= 0 { return nil }
+        }
+        var byte: UInt8 = 0
+        // A terminal that is gone is as good as a quit.
+        return read(STDIN_FILENO, &byte, 1) == 1 ? Character(Unicode.Scalar(byte)) : "q"
+    }
+}

@@ -1,0 +1,201 @@
+import Progress
+
+/// The overview as text: for the live view, for one look, and for programs.
+struct TopReport: Report {
+    static var formats: Set<OutputFormat> { [.simple, .json, .table] }
+
+    let overview: ClusterOverview
+
+    func simple(_ output: inout Output, _ style: OutputStyle) {
+        for line in lines(.output) { output.line(line) }
+    }
+
+    // MARK: Lines
+
+    /// More than this share of the quota, or this age of a lag, has a colour.
+    private static let highShare = 0.8
+    private static let longLag = 5.0
+
+    func lines(_ palette: Palette) -> [String] {
+        let members = overview.members
+        let up = members.count { $0.role != .down }
+        let leader = members.first { $0.role == .leader }
+        var head = "Cluster \(String(overview.clusterID, radix: 16))   revision \(overview.revision)"
+        if let keys = overview.keys { head += "   keys \(keys)" }
+        var lines = [head]
+        let count = "\(up) of \(members.count) members answer"
+        lines.append(
+            (up < members.count ? palette.paint(count, .red) : count) + "   "
+                + (leader.map { "leader \($0.name), term \(overview.term)" } ?? palette.paint("no leader", .red)))
+        for alarm in overview.alarms { lines.append(palette.paint("Alarm: \(alarm)", .red)) }
+        lines.append("")
+        lines += Self.grid(
+            [
+                "MEMBER", "ROLE", "REQ/S", "DB", "IN USE", "QUOTA", "LAG", "CLIENTS", "WATCHERS", "BEHIND", "CPU",
+                "MEMORY", "SYNC",
+            ],
+            members.map { Self.row($0, palette) }, palette)
+        for (title, works, failures) in [("CALL", overview.calls, "FAIL/S"), ("PLUGIN", overview.hooks, "DENY/S")] {
+            if works.isEmpty { continue }
+            lines.append("")
+            lines += Self.grid(
+                [title, "PER S", "MEAN", "99 %", failures, "BUSY"],
+                works.map { work in
+                    [
+                        Cell(work.name), Cell(Self.number(work.perSecond)),
+                        Cell(work.slowSeconds > 0 ? Self.time(work.meanSeconds) : nil),
+                        Cell(work.slowSeconds > 0 ? "<" + Self.time(work.slowSeconds) : nil),
+                        Cell(Self.number(work.failuresPerSecond), work.failuresPerSecond > 0 ? .yellow : nil),
+                        Cell(work.slowSeconds > 0 ? Self.percent(work.load) : nil),
+                    ]
+                }, palette)
+        }
+        if overview.slowCalls > 0 {
+            lines.append("")
+            lines.append(
+                palette.paint(
+                    "\(Self.number(overview.slowCalls)) slow calls per second. The logs of the members name them",
+                    .yellow))
+        }
+        return lines
+    }
+
+    private struct Cell {
+        let text: String
+        let color: Palette.Color?
+
+        init(_ text: String?, _ color: Palette.Color? = nil) {
+            self.text = text ?? "-"
+            self.color = color
+        }
+    }
+
+    private static func row(_ member: ClusterOverview.Member, _ palette: Palette) -> [Cell] {
+        let name = Cell(member.name.isEmpty ? member.endpoint : member.name)
+        if member.role == .down { return [name, Cell("down: " + member.failure, .red)] }
+        let share = member.quotaBytes > 0 ? Double(member.usedBytes) / Double(member.quotaBytes) : nil
+        let lag = member.lagEntries.map { entries in
+            "\(entries)" + (member.lagSeconds.map { $0 >= 0.1 ? " (\(time($0)))" : "" } ?? "")
+        }
+        let behind = member.slowWatchers.map { slow in
+            slow > 0 || (member.pendingEvents ?? 0) > 0 ? "\(slow) (\(member.pendingEvents ?? 0) events)" : "0"
+        }
+        return [
+            name, Cell(member.role.rawValue, member.role == .leader ? .bold : nil),
+            Cell(member.requestsPerSecond.map(number)), Cell(ByteSize.text(member.fileBytes)),
+            Cell(ByteSize.text(member.usedBytes)),
+            Cell(share.map(percent), (share ?? 0) > highShare ? .red : nil),
+            Cell(lag, (member.lagSeconds ?? 0) > longLag ? .yellow : nil), Cell(member.connections.map { "\($0)" }),
+            Cell(member.watchers.map { "\($0)" }), Cell(behind, (member.slowWatchers ?? 0) > 0 ? .yellow : nil),
+            Cell(member.processor.map(percent)),
+            Cell(member.memoryBytes.map(ByteSize.text)),
+            Cell(member.syncSeconds.map { "<" + time($0) }),
+        ]
+    }
+
+    /// Aligns the cells. The first two columns are on the left, numbers on the right. A short row ends with a text of any
+    /// length.
+    private static func grid(_ headings: [String], _ rows: [[Cell]], _ palette: Palette) -> [String] {
+        let widths = headings.indices.map { column in
+            max(
+                headings[column].count,
+                rows.filter { $0.count == headings.count }.map { $0[column].text.count }.max() ?? 0)
+        }
+        let firstWidth = max(widths[0], rows.map { $0[0].text.count }.max() ?? 0)
+        func line(_ cells: [Cell]) -> String {
+            cells.enumerated().map { column, cell in
+                let width = column == 0 ? firstWidth : widths[column]
+                let gap = String(repeating: " ", count: max(0, width - cell.text.count))
+                let text = cell.color.map { palette.paint(cell.text, $0) } ?? cell.text
+                let isLeft = column == 0 || column == 1 && headings[1] == "ROLE"
+                if column == cells.count - 1, isLeft { return text }
+                return isLeft ? text + gap : gap + text
+            }.joined(separator: "  ")
+        }
+        return [palette.paint(line(headings.map { Cell($0) }), .bold)] + rows.map(line)
+    }
+
+    private static func number(_ value: Double) -> String {
+        let tenths = (value * 10).rounded()
+        if value > 0, value < 10, tenths.truncatingRemainder(dividingBy: 10) != 0 { return "\(tenths / 10)" }
+        return whole(value)
+    }
+
+    /// Members can say anything, also what is no number.
+    private static func whole(_ value: Double) -> String { Int(exactly: value.rounded()).map { "\($0)" } ?? "?" }
+
+    private static func percent(_ share: Double) -> String { whole(share * 100) + " %" }
+
+    /// Seconds with two digits: `0.8 ms`, `12 ms`, `1.5 s`.
+    static func time(_ seconds: Double) -> String {
+        if seconds.isInfinite { return "∞" }
+        let (value, unit) =
+            seconds >= 1 ? (seconds, "s") : seconds >= 0.0001 ? (seconds * 1000, "ms") : (seconds * 1e6, "µs")
+        return "\(number(value)) \(unit)"
+    }
+
+    // MARK: For programs
+
+    func table() -> Table {
+        Table(
+            headings: ["member", "role", "requests/s", "db", "in use", "lag", "watchers", "error"],
+            rows: overview.members.map { member in
+                [
+                    member.name.isEmpty ? member.endpoint : member.name, member.role.rawValue,
+                    member.requestsPerSecond.map(Self.number) ?? "", ByteSize.text(member.fileBytes),
+                    ByteSize.text(member.usedBytes), member.lagEntries.map { "\($0)" } ?? "",
+                    member.watchers.map { "\($0)" } ?? "", member.failure,
+                ]
+            })
+    }
+
+    func json(_ style: OutputStyle) -> JSONValue {
+        var object = JSONObject()
+        object.set("cluster_id", .id(overview.clusterID))
+        object.set("revision", .integer(overview.revision))
+        object.set("raft_term", .unsigned(overview.term))
+        object.set("keys", overview.keys.map { .unsigned($0) } ?? .null)
+        object.set("alarms", .array(overview.alarms.map { .string($0) }))
+        object.set("slow_calls_per_second", .decimal(overview.slowCalls))
+        object.set("members", .array(overview.members.map(Self.json)))
+        object.set("calls", .array(overview.calls.map(Self.json)))
+        object.set("plugins", .array(overview.hooks.map(Self.json)))
+        return .object(object)
+    }
+
+    private static func json(_ work: ClusterOverview.Work) -> JSONValue {
+        var object = JSONObject()
+        object.set("name", .string(work.name))
+        object.set("per_second", .decimal(work.perSecond))
+        object.set("mean_seconds", .decimal(work.meanSeconds))
+        object.set("p99_seconds", .decimal(work.slowSeconds))
+        object.set("failures_per_second", .decimal(work.failuresPerSecond))
+        return .object(object)
+    }
+
+    private static func json(_ member: ClusterOverview.Member) -> JSONValue {
+        func number(_ value: UInt64?) -> JSONValue { value.map { .unsigned($0) } ?? .null }
+        func decimal(_ value: Double?) -> JSONValue { value.map { .decimal($0) } ?? .null }
+        var object = JSONObject()
+        object.set("ID", .id(member.id))
+        object.set("name", .string(member.name))
+        object.set("endpoint", .string(member.endpoint))
+        object.set("role", .string(member.role.rawValue))
+        object.set("error", .string(member.failure))
+        object.set("version", .string(member.version))
+        object.set("dbSize", .unsigned(member.fileBytes))
+        object.set("dbSizeInUse", .unsigned(member.usedBytes))
+        object.set("dbSizeQuota", .unsigned(member.quotaBytes))
+        object.set("lag_entries", member.lagEntries.map { .unsigned($0) } ?? .null)
+        object.set("lag_seconds", decimal(member.lagSeconds))
+        object.set("requests_per_second", decimal(member.requestsPerSecond))
+        object.set("connections", number(member.connections))
+        object.set("watchers", number(member.watchers))
+        object.set("slow_watchers", number(member.slowWatchers))
+        object.set("pending_events", number(member.pendingEvents))
+        object.set("cpu_cores", decimal(member.processor))
+        object.set("memory_bytes", member.memoryBytes.map { .unsigned($0) } ?? .null)
+        object.set("log_sync_p99_seconds", decimal(member.syncSeconds))
+        return .object(object)
+    }
+}

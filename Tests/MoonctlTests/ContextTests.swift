@@ -1,0 +1,69 @@
+import Configuration
+import Testing
+
+@testable import moonctl
+
+// Contexts fill in what the command line and the environment leave open.
+struct ContextTests {
+    private let prod = ClusterContext(
+        name: "prod",
+        values: [
+            "endpoints": "https://10.0.0.1:2379,10.0.0.2:2379", "user": "root", "password": "s", "cacert": "/ca.pem",
+        ])
+
+    private func parse(_ line: String) throws(CommandError) -> Invocation {
+        try Invocation(try TxnText.words(Array(line.utf8)), root: Moonctl.root, globals: GlobalOptions.flags)
+    }
+
+    private func applied(_ line: String) throws(CommandError) -> Invocation {
+        var invocation = try parse(line)
+        try prod.apply(to: &invocation, GlobalOptions.flags)
+        return invocation
+    }
+
+    @Test func flagsComeFirst() throws {
+        let all = try applied("get a")
+        #expect(all.list("endpoints") == prod.endpoints)
+        #expect(all.text("user") == "root" && all.text("password") == "s" && all.text("cacert") == "/ca.pem")
+        #expect(try applied("get a --endpoints=b:1").list("endpoints") == ["b:1"])
+        // Nobody's name gets root's password.
+        let alice = try applied("get a --user alice")
+        #expect(alice.text("user") == "alice" && alice.text("password").isEmpty)
+        #expect(try applied("get a --discovery-srv=b").list("endpoints") == ["127.0.0.1:2379"])
+    }
+
+    @Test func aPasswordStaysWithItsCluster() {
+        #expect(prod.covers(["10.0.0.1:2379"]))
+        #expect(prod.covers(["https://10.0.0.2:2379/", "http://10.0.0.1:2379"]))
+        #expect(!prod.covers(["10.0.0.1:2379", "10.0.0.3:2379"]))
+        #expect(!prod.covers(["10.0.0.1:2380"]))
+    }
+
+    @Test func theFileKeepsEverything() throws {
+        var file = ContextFile()
+        file.set(prod)
+        file.set(
+            ClusterContext(name: "a \"b\"", values: ["discovery-srv": "example.com", "insecure-discovery": "false"]))
+        file.current = "prod"
+        let again = try ContextFile(text: file.text, path: "contexts.toml")
+        #expect(again == file)
+        #expect(again["prod"]?.hasSecrets == true && again["a \"b\""]?.hasSecrets == false)
+        file.remove("prod")
+        #expect(file.current.isEmpty && file["prod"] == nil)
+    }
+
+    @Test func mistakesInTheFileHaveAPlace() {
+        for (text, message) in [
+            ("[context.a]\nendpoint = \"b:1\"\n", "f:2:1: a context has no endpoint"),
+            ("currant = \"a\"\n", "f:1:1: expected current or [context.NAME], found currant"),
+            ("[context.a]\nuser = 1\n", "f:2:8: user cannot be an integer"),
+        ] {
+            do throws(ConfigurationError) {
+                _ = try ContextFile(text: text, path: "f")
+                Issue.record("\(text) was accepted")
+            } catch {
+                #expect("\(error)" == message)
+            }
+        }
+    }
+}
