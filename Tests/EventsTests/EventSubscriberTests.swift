@@ -92,3 +92,16 @@ private func revisions(_ delivery: EventDelivery) -> [Int64] {
     #expect(wakes.load(ordering: .relaxed) == 2)
     #expect(revisions(subscriber.take()) == [3])
 }
+
+@Test func aChangeOfUsersIsNeverDropped() {
+    let subscriber = EventSubscriber(
+        maxEvents: 2, maxBytes: 1 << 20, startRevision: 1, isActive: true, notify: {})
+    let events = batches(4)
+    subscriber.publish(
+        Array(events[..<3]) + [.auth(revision: 7), events[3], .compaction(revision: 1), .auth(revision: 8)])
+    let delivery = subscriber.take()
+    #expect(delivery.events.map(\.name) == ["revision", "revision", "auth_changed"])
+    guard case .auth(revision: 8)? = delivery.events.last else { return #expect(Bool(false), "the newest must stay") }
+    #expect(delivery.gap == 4...5)
+    #expect(delivery.droppedFacts == 1)
+}

@@ -2,6 +2,8 @@
 
 import itertools
 import re
+import shutil
+import signal
 import sys
 from pathlib import Path
 
@@ -16,6 +18,8 @@ from cluster import Cluster  # noqa: E402
 
 
 def pytest_configure(config):
+    # A shell starts background jobs with SIGINT ignored, and programs started here would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "moonraft: only meaningful against moonraft, skipped when the target is etcd")
     config.addinivalue_line(
         "markers", "differs_on_351(reason, run=True): etcd 3.5.1 fails this test, newer etcd and moonraft pass it; "
@@ -37,6 +41,26 @@ def pytest_collection_modifyitems(items):
                 item.add_marker(pytest.mark.skip(reason=reason))
             else:
                 item.add_marker(pytest.mark.xfail(reason=reason, strict=True))
+
+
+_kept = set()
+_failures = 0
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item, nextitem):
+    """Removes the folders of a module that passed: each node's log takes 64 MiB, which filled a disk over all modules."""
+    global _failures
+    yield
+    if nextitem is not None and nextitem.path == item.path:
+        return
+    made = set(item.config._tmp_path_factory.getbasetemp().iterdir()) - _kept
+    if item.session.testsfailed > _failures:
+        _kept.update(made)
+        _failures = item.session.testsfailed
+    else:
+        for folder in made:
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

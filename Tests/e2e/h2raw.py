@@ -41,9 +41,9 @@ def _integer(value, bits, first=0):
 class Connection:
     """One HTTP/2 connection; frames are read only inside the methods that wait."""
 
-    def __init__(self, address, initial_window=1 << 24, preface=True):
+    def __init__(self, address, initial_window=1 << 24, preface=True, source=""):
         host, port = address.split(":")
-        self.socket = socket.create_connection((host, int(port)), 5)
+        self.socket = socket.create_connection((host, int(port)), 5, (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.next_stream, self.buffer, self.decoder = 1, b"", HPACKDecoder()
         self.streams, self.pings, self.goaway, self.closed = {}, [], None, False

@@ -14,6 +14,7 @@ from pathlib import Path
 from harness import ROOT, eventually, free_port
 
 RULES = ROOT / "deploy/prometheus/alerts.yml"
+RECORDING = ROOT / "deploy/prometheus/recording.yml"
 #: Seconds over which rates are taken here; the rules say minutes and hours.
 WINDOW = 10
 
@@ -29,7 +30,7 @@ def hurried(rules):
     """The rules with every window and forecast cut to WINDOW, and no waiting time."""
     rules = re.sub(r"\[\d+[smhd](:\d+[smhd])?\]", lambda m: "[%ds%s]" % (WINDOW, ":1s" if m[1] else ""), rules)
     rules = re.sub(r"4 ?\* ?(3600|60 ?\* ?60)", str(WINDOW), rules)
-    return re.sub(r"^ +'?for'?: .*\n", "", rules, flags=re.M)
+    return re.sub(r"^ +'?(for|interval)'?: .*\n", "", rules, flags=re.M)
 
 
 class Prometheus:

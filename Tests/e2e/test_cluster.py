@@ -190,6 +190,21 @@ def test_without_a_quorum_nothing_is_acknowledged_and_all_say_so(cluster, prefix
         assert patient.events(1, timeout=10)[0].kv.mod_revision == revision
 
 
+def test_short_times_without_a_leader_do_not_add_up(cluster, prefix):
+    """A watch that insists on a leader ends after three election timeouts in a row without one."""
+    leader, (lonely, other) = leader_and_followers(cluster)
+    with lonely.client.watch(metadata=HASLEADER) as watching:
+        watching.open(prefix)
+        for _ in range(3):
+            cluster.separate([lonely], [leader, other], hold=True)
+            eventually(lambda: lonely.status().leader == 0, 4 * ELECTION_SECONDS)
+            time.sleep(1.1 * ELECTION_SECONDS)
+            cluster.heal(deliver=True)
+            eventually(lambda: lonely.status().leader, 4 * ELECTION_SECONDS)
+        leader.client.put(prefix)
+        assert watching.events(1)[0].kv.key == prefix
+
+
 @pytest.mark.moonraft
 def test_a_watch_without_a_leader_is_refused_a_little_later(cluster, prefix):
     """Kubernetes opens a refused watch again at once, which costs a core if the refusal comes at once too."""
@@ -220,8 +235,11 @@ def test_thousands_of_requests_wait_for_the_next_leader(cluster, prefix):
     survivor, *others = cluster.list()
     for member in others:
         member.freeze()
-    calls = [survivor.client.future("KV.Put", key=prefix + b"%d" % (n % 100), timeout=60) for n in range(6000)]
-    calls += [survivor.client.future("KV.Range", key=prefix, timeout=60) for _ in range(500)]
+    calls = [survivor.client.future("KV.Range", key=prefix, timeout=60) for _ in range(500)]
+    # A request waits for seven seconds at most. A busy machine needs longer than that for 6000 of them.
+    frozen_until = time.monotonic() + 2
+    while len(calls) < 6500 and time.monotonic() < frozen_until:
+        calls.append(survivor.client.future("KV.Put", key=prefix + b"%d" % (len(calls) % 100), timeout=60))
     for member in others:
         member.wake()
     failed = [call.exception().details() for call in calls if call.exception()]

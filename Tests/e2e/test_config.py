@@ -9,7 +9,7 @@ import urllib.request
 
 import pytest
 
-from harness import SERVER_BINARY, Server, run, run_to_end
+from harness import SERVER_BINARY, Server, free_port, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 
@@ -75,7 +75,7 @@ def test_missing_file(tmp_path, binary):
     (["--nmae", "x"], ["--nmae", "--name"]),
     (["--max-txn-ops", "many"], ["--max-txn-ops"]),
     (["--data-dir"], ["--data-dir"]),
-    (["--cert-file", "x"], ["--cert-file", "TLS"]),
+    (["--listen-client-urls", "https://127.0.0.1:1"], ["--cert-file"]),
     (["--listen-client-urls", "nonsense"], ["--listen-client-urls"]),
     (["stray"], ["stray"]),
     (["--listen-client-urls", "http://0.0.0.0:2379"], ["advertise"]),
@@ -166,6 +166,15 @@ def test_log_is_structured_and_names_no_values(tmp_path, binary):
     lines = [line for line in text.splitlines() if line.strip()]
     assert lines and all(isinstance(json.loads(line), dict) for line in lines)
     assert any("ready" in line for line in lines) and any("stop" in line for line in lines)
+
+
+def test_a_member_with_data_may_have_a_new_address(tmp_path, binary):
+    """As in etcd, --initial-cluster may still name the old one."""
+    member = Server(tmp_path).start()
+    member.kill()
+    member.flags += ["--initial-advertise-peer-urls", "http://127.0.0.1:%d" % free_port()]
+    member.start()
+    member.stop()
 
 
 def test_version_and_help(binary):

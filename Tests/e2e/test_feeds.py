@@ -162,6 +162,21 @@ def test_a_refusal_delays_and_loses_nothing(feed):
     assert metric(feed, "moonraft_plugin_event_lag_revisions") == 0
 
 
+def test_a_feed_whose_binding_was_away_misses_nothing(feed):
+    """A binding that moves from a file to the cluster's set is away for a moment."""
+    bound = feed.config.read_text()
+    with feed.client() as client:
+        client.put(b"/shop/before", b"")
+        eventually(holds(feed.data, [b"/shop/before"]))
+        feed.config.write_text(bound[:bound.index("[[plugin]]")])
+        feed.signal(signal.SIGHUP)
+        eventually(lambda: "feed feed" not in verbose(feed))
+        client.put(b"/shop/away", b"")
+        feed.config.write_text(bound)
+        feed.signal(signal.SIGHUP)
+        eventually(holds(feed.data, [b"/shop/away"]))
+
+
 def test_compacted_history_is_reported(feed):
     with feed.client() as client:
         client.put(b"/shop/before", b"")
@@ -183,7 +198,8 @@ def test_compacted_history_is_reported(feed):
         eventually(holds(feed.data, [b"/shop/after"]), 40)
     gap = next(r for r in lines(feed.data) if r["type"] == "gap")
     assert gap["to"] == last - 1 and gap["reason"] == "compacted"
-    assert "a feed has lost events" in feed.log_text() and metric(feed, "moonraft_plugin_event_gaps_total") == 1
+    assert "events were compacted before a plugin received them" in feed.log_text()
+    assert metric(feed, "moonraft_plugin_event_gaps_total") == 1
 
 
 def test_an_event_that_breaks_the_budget_is_left_out_with_a_record(feed):
@@ -196,7 +212,7 @@ def test_an_event_that_breaks_the_budget_is_left_out_with_a_record(feed):
     assert [r["from"] for r in skipped][0] == revision and len(skipped) == 2
     assert skipped[1]["id"].endswith(".1") and {r["reason"] for r in skipped} == {"skipped"}
     assert metric(feed, "moonraft_plugin_event_skipped_total") == 2
-    assert "an event is left out of a feed" in feed.log_text()
+    assert "skipped an event because the plugin's hook fails on it" in feed.log_text()
 
 
 def test_every_member_has_the_whole_feed(tmp_path, binary):

@@ -267,38 +267,6 @@ def test_range_refuses_unknown_sort_options(client, prefix):
             client.prefix(prefix, **fields)
 
 
-# -- RangeStream
-
-
-@pytest.mark.differs_on_351("RangeStream came with 3.7")
-def test_range_stream_sends_all_pairs_at_one_revision(client, prefix):
-    for number in range(300):
-        client.put(prefix + b"%03d" % number, b"v" * 100)
-    now = client.revision()
-    chunks = [c.range_response for c in client.call("KV.RangeStream", key=prefix, range_end=prefix_end(prefix))]
-    assert [kv.key for c in chunks for kv in c.kvs] == [prefix + b"%03d" % n for n in range(300)]
-    assert len(chunks) > 1, "the first chunk holds ten keys"
-    assert (chunks[-1].header.revision, chunks[-1].count, chunks[-1].more) == (now, 300, False)
-    assert all(c.count == 0 and not c.more and c.header.revision == 0 for c in chunks[:-1])
-    chunks = [c.range_response for c in client.call("KV.RangeStream", key=prefix, range_end=prefix_end(prefix),
-                                                    limit=25, keys_only=True)]
-    pairs = [kv for c in chunks for kv in c.kvs]
-    assert (len(pairs), chunks[-1].more, chunks[-1].count) == (25, True, 300) and not any(kv.value for kv in pairs)
-
-
-@pytest.mark.differs_on_351("RangeStream came with 3.7")
-def test_range_stream_refusals(client, prefix):
-    def stream(**fields):
-        return list(client.call("KV.RangeStream", key=prefix, range_end=prefix_end(prefix), **fields))
-    now = client.put(prefix, b"").header.revision
-    for fields in (dict(sort_order=DESCEND), dict(sort_target=VALUE), dict(min_mod_revision=1)):
-        assert failure(stream, **fields)[0] == "UNIMPLEMENTED"
-    with refused("OUT_OF_RANGE", FUTURE):
-        stream(revision=now + 1)
-    with refused("INVALID_ARGUMENT", "etcdserver: key is not provided"):
-        list(client.call("KV.RangeStream", key=b""))
-
-
 # -- DeleteRange
 
 

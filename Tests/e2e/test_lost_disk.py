@@ -7,6 +7,7 @@ the order of starts is that in which the loss of a disk costs acknowledged write
 import re
 import shutil
 
+import grpc
 import pytest
 
 from cluster import Cluster
@@ -124,7 +125,9 @@ def test_two_histories_of_one_cluster_stay_apart(cluster):
     one.spawn()
     for member in (one, two):
         wait_for_log(member, "another data folder")
-    eventually(lambda: written(one, serializable=True) == 20)
+    # Without a quorum, the port opens some seconds after the start.
+    grpc.channel_ready_future(one.client.channel).result(timeout=15)
+    assert written(one, serializable=True) == 20
     assert accepts(two) and accepts(three) and not accepts(one)
     assert written(two) == 0 and one.client.get(b"new", serializable=True) is None
     assert all(member.alive for member in (one, two, three))

@@ -246,11 +246,5 @@ def test_health_service(client):
 
 
 @pytest.mark.moonraft
-@pytest.mark.parametrize("method, payload", [
-    ("Maintenance/Downgrade", b""),
-    ("Auth/AuthEnable", b""), ("Auth/UserAdd", M.AuthUserAddRequest(name="u", password="p").SerializeToString()),
-    ("Auth/RoleList", b""),
-])
-def test_what_is_not_there_yet_says_unimplemented(client, method, payload):
-    code, _ = failure(client.raw, "/etcdserverpb." + method, payload)
-    assert code == "UNIMPLEMENTED"
+def test_what_is_not_there_yet_says_unimplemented(client):
+    assert failure(client.call, "Maintenance.Downgrade")[0] == "UNIMPLEMENTED"

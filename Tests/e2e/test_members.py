@@ -11,7 +11,7 @@ import pytest
 
 from cluster import Cluster
 from clusters import ELECTION_SECONDS, FLAGS, accepts, ctl, hand_over, leader_and_followers, settled
-from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, eventually, failure, run
+from harness import ETCDCTL_34, ETCDCTL_35, IS_ETCD, Client, eventually, failure, free_port, run
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("whole")]
 HASLEADER = (("hasleader", "true"),)
@@ -184,6 +184,51 @@ def test_a_second_unstarted_member_is_refused(tmp_path, binary):
         code, text = failure(member.client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:2"])
         assert text == "etcdserver: re-configuration failed due to not enough started members"
         assert code in ("UNKNOWN", "FAILED_PRECONDITION")
+
+
+@pytest.mark.moonraft
+def test_a_member_that_was_away_follows_a_leader_it_does_not_know(tmp_path, binary):
+    """Members are replaced while one is down. When it returns, the only other member that runs is new to it."""
+    with Cluster(tmp_path, 3, FLAGS) as cluster:
+        away, second, third = cluster.start().list()
+        away.kill()
+        cluster.wait_leader()
+        new = cluster.add(second)
+        eventually(lambda: promoted(second, new.id), 15)
+        eventually(lambda: accepts(new), 10)
+        leader = cluster.wait_leader()
+        if leader is not new:
+            hand_over(leader, new)
+        settled(new.client.call, "Cluster.MemberRemove", ID=third.id)
+        third.reap(20)
+        new.client.put(b"written", b"while away")
+        second.kill()
+
+        away.spawn()
+        eventually(lambda: accepts(away), 10)
+        assert away.client.get(b"written").value == b"while away"
+        assert {m.name for m in Cluster.member_list(away)} == {away.name, second.name, new.name}
+        assert "(%s) at %s is not a known member yet" % (new.name, new.peer_url) in away.log_text()
+
+
+def test_a_member_that_was_away_follows_a_leader_to_its_new_address(tmp_path, binary):
+    """Nobody answers at the old one."""
+    with Cluster(tmp_path, 3, FLAGS) as cluster:
+        away, moved, other = cluster.start().list()
+        away.kill()
+        cluster.wait_leader()
+        moved.listen_port = free_port()
+        moved.peer_url = "http://127.0.0.1:%d" % moved.listen_port
+        settled(other.client.call, "Cluster.MemberUpdate", ID=moved.id, peerURLs=[moved.peer_url])
+        moved.terminate()
+        moved.spawn()
+        eventually(lambda: accepts(moved), 10)
+        leader = cluster.wait_leader()
+        if leader is not moved:
+            hand_over(leader, moved)
+
+        away.spawn()
+        eventually(lambda: accepts(away), 10)
 
 
 @pytest.mark.moonraft

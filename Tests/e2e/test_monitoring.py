@@ -111,10 +111,12 @@ def test_a_cluster_is_healthy_changes_its_leader_and_loses_a_member(cluster, who
 
         lost = followers[1]
         lost.kill()
+        ended = time.monotonic()
         eventually(lambda: "MoonraftMemberDown" in prometheus.alerts(), 5)
         if not IS_ETCD:
             for unit in ("entries", "seconds"):
                 eventually(lambda: prometheus.value("max(moonraft_follower_lag_%s) > 1" % unit), 10)
+            assert prometheus.value("max(moonraft_follower_lag_seconds)") < time.monotonic() - ended + 1
         assert not prometheus.alerts() & {"MoonraftNoQuorum", "MoonraftNoLeader"}
         lost.spawn()
         eventually(lambda: prometheus.alerts() <= SPEED, 2 * WINDOW + 10, 0.5)

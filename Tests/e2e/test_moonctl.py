@@ -8,10 +8,16 @@ two runs (lease ids, times, revisions, terms).
 
 import json
 import re
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 import pytest
 
-from harness import ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, moonctl_binary, run
+from harness import (
+    ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, Server, eventually, free_port, moonctl_binary, run)
+from monitoring import scrape
 
 pytestmark = pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")
 
@@ -139,6 +145,71 @@ def test_watch(server, client):
         assert command.lines(5) == ["DELETE", "t/w", "2", "t/w", ""]
     finally:
         command.close()
+
+
+@pytest.mark.moonraft
+def test_a_watch_goes_on_after_a_restart_and_repeats_nothing(tmp_path, binary):
+    server = Server(tmp_path).start()
+    with server.client() as client:
+        client.put(b"t/w", b"1")
+    command = Command([moonctl_binary(), "--endpoints", server.address, "watch", "t/w", "--rev", "2"])
+    try:
+        assert command.lines(3) == ["PUT", "t/w", "1"]
+        server.kill()
+        server.start()
+        with server.client() as client:
+            client.put(b"t/w", b"2")
+        assert command.lines(3, timeout=10) == ["PUT", "t/w", "2"]
+    finally:
+        command.close()
+        server.stop()
+
+
+@pytest.mark.moonraft
+def test_a_watch_without_an_event_so_far_misses_none(tmp_path, binary):
+    """The first change is made between the loss of the connection and the next one."""
+    server = Server(tmp_path).start()
+    command = Command([moonctl_binary(), "--endpoints", server.address, "watch", "t/w"])
+    try:
+        eventually(lambda: scrape(server)[1]["etcd_debugging_mvcc_watcher_total"] == 1)
+        time.sleep(0.2)  # For the answer to reach the client.
+        command.process.send_signal(signal.SIGSTOP)
+        server.kill()
+        server.start()
+        with server.client() as client:
+            client.put(b"t/w", b"1")
+        command.process.send_signal(signal.SIGCONT)
+        assert command.lines(3, timeout=10) == ["PUT", "t/w", "1"]
+    finally:
+        command.close()
+        server.stop()
+
+
+@pytest.mark.parametrize("arguments, method, is_repeated", [
+    (["put", "k", "v"], "KV/Put", False), (["del", "k"], "KV/DeleteRange", False),
+    (["lease", "grant", "60"], "Lease/LeaseGrant", False), (["get", "k"], "KV/Range", True)],
+    ids=["put", "del", "lease grant", "get"])
+def test_only_reads_are_repeated_when_the_answer_is_lost(arguments, method, is_repeated):
+    """A write may have been made. Whoever sent it again could make it twice."""
+    received = []
+
+    class Lossy(grpc.GenericRpcHandler):
+        def service(self, details):
+            received.append(details.method)
+            return grpc.unary_unary_rpc_method_handler(
+                lambda _, context: context.abort(grpc.StatusCode.UNAVAILABLE, "the connection was lost"))
+
+    address = "127.0.0.1:%d" % free_port()
+    server = grpc.server(ThreadPoolExecutor(2), handlers=[Lossy()])
+    server.add_insecure_port(address)
+    server.start()
+    try:
+        done = run([moonctl_binary(), "--endpoints", address, "--command-timeout", "1s", *arguments], check=False)
+    finally:
+        server.stop(0).wait()
+    assert done.returncode != 0
+    sent = received.count("/etcdserverpb." + method)
+    assert sent > 1 if is_repeated else sent == 1
 
 
 def test_unreachable_endpoint(server):

@@ -14,7 +14,8 @@ import urllib.request
 import grpc
 import pytest
 
-from harness import SERVER_BINARY, Server, eventually, failure, put_op, refused, run, txn_op
+from gateway import ask, b64
+from harness import SERVER_BINARY, Server, eventually, failure, put_op, refused, run, txn_op, without_id
 
 pytestmark = pytest.mark.moonraft
 
@@ -211,6 +212,21 @@ def test_policy_judges_whatever_state_the_node_is_in(client, server, alarm):
     finally:
         client.call("Maintenance.Alarm", action="DEACTIVATE", **raised)
     client.delete(b"/fine/a")
+
+
+def test_requests_in_json_pass_the_same_plugins(server, client):
+    for key, value, status, text in (("/forbidden/a", "v", 403, "etcdserver: permission denied"),
+                                     ("/strict/a", "longer than ten", 400, "plugin gate: value is too long"),
+                                     ("/warn/k", "v", 200, None), ("/upper/json", "v", 200, None)):
+        answered, body, headers = ask(server, "/v3/kv/put", {"key": b64(key), "value": b64(value)})
+        message = json.loads(body).get("message")
+        assert (answered, message and without_id(message)) == (status, text)
+        assert ("would be refused" in headers.get("Grpc-Trailer-moonraft-plugin-warning", "")) == (key == "/warn/k")
+    assert client.get(b"/upper/json").value == b"V"
+    audited = eventually(lambda: [line for path in server.directory.rglob("audit.log") for line in path.read_text().splitlines()
+                                  if "/upper/json" in line])
+    assert '"rpc":"put"' in audited[0]
+    client.delete(b"/upper/json")
 
 
 def test_authz_denial_of_a_watch_keeps_the_stream(client):

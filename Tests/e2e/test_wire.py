@@ -61,7 +61,8 @@ def test_messages(files):
 def test_services(files):
     found = {}
     for file in files:
-        for service in file.service:
+        # Our own services have no clients but moonctl.
+        for service in file.service if file.package != "moonraftpb" else ():
             for method in service.method:
                 found["/%s.%s/%s" % (file.package, service.name, method.name)] = (
                     method.input_type.rsplit(".", 1)[-1], method.output_type.rsplit(".", 1)[-1],

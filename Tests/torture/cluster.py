@@ -45,10 +45,12 @@ class Member:
         self.disk = faultfs.Control(self.directory / "faultfs") if cluster.faulty_disks else None
         #: Flags of this member alone.
         self.flags = []
+        #: Another server than that of the cluster.
+        self.binary = None
 
     def command(self):
         return [
-            str(self.cluster.binary), "--name", self.name, "--data-dir", str(self.data),
+            str(self.binary or self.cluster.binary), "--name", self.name, "--data-dir", str(self.data),
             "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
             "--listen-peer-urls", "http://127.0.0.1:%d" % self.listen_port,
             "--initial-advertise-peer-urls", self.peer_url,

@@ -1,0 +1,186 @@
+"""A headless Chromium, driven by its debugging protocol over a pipe."""
+
+import base64
+import fcntl
+import json
+import mimetypes
+import os
+import select
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+
+
+class Browser:
+    """One page. Scripts run in it with `run`; `wait` runs one until its result is true."""
+
+    def __init__(self, profile, width=1400, height=1000, flags=()):
+        to_browser, self._input = os.pipe()
+        self._output, from_browser = os.pipe()
+
+        def connect():
+            # The protocol expects the numbers 3 and 4, which the pipes may have themselves the other way round.
+            pipes = [fcntl.fcntl(pipe, fcntl.F_DUPFD, 100) for pipe in (to_browser, from_browser)]
+            for number, pipe in enumerate(pipes, 3):
+                os.dup2(pipe, number)
+
+        self.process = subprocess.Popen(
+            [CHROMIUM, "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
+             "--disable-background-networking", "--remote-debugging-pipe", "--user-data-dir=%s" % profile,
+             *flags, "about:blank"],
+            preexec_fn=connect, close_fds=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            start_new_session=True)
+        os.close(to_browser)
+        os.close(from_browser)
+        self._buffer, self._number, self._session = b"", 0, None
+        #: Errors of scripts, refusals by the Content-Security-Policy, and failed requests.
+        self.complaints = []
+        #: Answers requests whose address has this text from a folder, to try pages without a build.
+        self.pages = None
+        target = self.send("Target.createTarget", url="about:blank")["targetId"]
+        self._session = self.send("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
+        for domain in ("Page", "Runtime", "Log", "Accessibility"):
+            self.send(domain + ".enable")
+        self.resize(width, height)
+
+    def send(self, method, timeout=20, **parameters):
+        self._number += 1
+        message = {"id": self._number, "method": method, "params": parameters}
+        if self._session:
+            message["sessionId"] = self._session
+        os.write(self._input, json.dumps(message).encode() + b"\0")
+        deadline, number = time.monotonic() + timeout, self._number
+        while True:
+            answer = self._next(deadline)
+            if answer.get("id") == number:
+                assert "error" not in answer, "%s: %s" % (method, answer["error"])
+                return answer["result"]
+            self._take(answer)
+
+    def _next(self, deadline):
+        while b"\0" not in self._buffer:
+            ready, _, _ = select.select([self._output], [], [], max(0, deadline - time.monotonic()))
+            assert ready, "the browser does not answer"
+            received = os.read(self._output, 1 << 20)
+            assert received, "the browser has ended"
+            self._buffer += received
+        message, self._buffer = self._buffer.split(b"\0", 1)
+        return json.loads(message)
+
+    def _take(self, event):
+        parameters = event.get("params", {})
+        if event.get("method") == "Runtime.exceptionThrown":
+            details = parameters["exceptionDetails"]
+            self.complaints.append(details.get("exception", {}).get("description") or details["text"])
+        elif event.get("method") == "Log.entryAdded" and parameters["entry"]["level"] == "error":
+            self.complaints.append("%(text)s %(url)s" % dict({"url": ""}, **parameters["entry"]))
+        elif event.get("method") == "Fetch.requestPaused":
+            self._answer(parameters)
+
+    # -- Pages
+
+    def serve_from(self, folder, mark="/console/"):
+        """Takes the pages from a folder instead of the server."""
+        self.pages = Path(folder)
+        self.send("Fetch.enable", patterns=[{"urlPattern": "*%s*" % mark, "requestStage": "Response"}])
+
+    def _answer(self, paused):
+        name = paused["request"]["url"].split("/console/")[1].split("#")[0].split("?")[0] or "index.html"
+        body = base64.b64encode((self.pages / name).read_bytes()).decode()
+        headers = {"Content-Type": mimetypes.guess_type(name)[0] + "; charset=utf-8",
+                   "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+                                              "connect-src 'self'"}
+        self._number += 1
+        message = {"id": self._number, "method": "Fetch.fulfillRequest", "sessionId": self._session, "params": {
+            "requestId": paused["requestId"], "responseCode": 200, "body": body,
+            "responseHeaders": [{"name": name, "value": value} for name, value in headers.items()]}}
+        os.write(self._input, json.dumps(message).encode() + b"\0")
+
+    def open(self, url):
+        self.send("Page.navigate", url=url)
+        self.wait("document.readyState === 'complete'")
+
+    def resize(self, width, height=1000):
+        self.send("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1,
+                  mobile=False)
+        # They would take part of the width, as they do on few screens.
+        self.send("Emulation.setScrollbarsHidden", hidden=True)
+
+    def use_dark_colours(self, is_dark=True):
+        self.send("Emulation.setEmulatedMedia",
+                  features=[{"name": "prefers-color-scheme", "value": "dark" if is_dark else "light"}])
+
+    def picture(self, path, whole=True):
+        picture = self.send("Page.captureScreenshot", captureBeyondViewport=whole)
+        Path(path).write_bytes(base64.b64decode(picture["data"]))
+
+    # -- Scripts and input
+
+    def run(self, script):
+        answer = self.send("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+        if "exceptionDetails" in answer:
+            raise AssertionError("%s: %s" % (script, answer["result"].get("description")))
+        return answer["result"].get("value")
+
+    def wait(self, script, timeout=20):
+        deadline = time.monotonic() + timeout
+        while True:
+            try:
+                result = self.run(script)
+            except AssertionError as error:
+                result, reason = None, error
+            else:
+                reason = script
+            if result:
+                return result
+            if time.monotonic() > deadline:
+                raise AssertionError("%s\n%s\n%s" % (reason, self.text(), self.complaints))
+            time.sleep(0.05)
+
+    def text(self):
+        """What the page shows."""
+        return self.run("document.body.innerText")
+
+    def wait_text(self, text, within="body", timeout=20):
+        return self.wait("document.querySelector(%s).innerText.includes(%s)" % (json.dumps(within), json.dumps(text)),
+                         timeout)
+
+    def click(self, selector):
+        """Clicks in the middle of an element with the mouse, as a person would."""
+        self.wait("(e => e && e.getClientRects().length && !e.disabled)(document.querySelector(%s))"
+                  % json.dumps(selector))
+        x, y = self.run("(e => { e.scrollIntoView({block: 'center', behavior: 'instant'}); const r = e.getBoundingClientRect();"
+                        " return [r.x + r.width / 2, r.y + r.height / 2] })(document.querySelector(%s))"
+                        % json.dumps(selector))
+        for kind in ("mousePressed", "mouseReleased"):
+            self.send("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+    def type(self, selector, text):
+        """Replaces the text of a field."""
+        self.run("(e => { e.focus(); e.select() })(document.querySelector(%s))" % json.dumps(selector))
+        self.send("Input.insertText", text=text)
+
+    def press(self, key, code=None, **more):
+        text = {"Enter": "\r"}.get(key, "")
+        number = {"Tab": 9, "Enter": 13, "Escape": 27}.get(key, 0)
+        for kind in ("keyDown", "keyUp"):
+            self.send("Input.dispatchKeyEvent", type=kind, key=key, code=code or key, windowsVirtualKeyCode=number,
+                      **({"text": text} if text and kind == "keyDown" else {}), **more)
+
+    def close(self):
+        try:
+            os.killpg(self.process.pid, 9)
+        except ProcessLookupError:
+            pass
+        self.process.wait()
+        os.close(self._input)
+        os.close(self._output)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()

@@ -1,0 +1,231 @@
+"""Backups that a cluster makes by itself.
+
+Method: backups every second into a folder, read back with the commands that an operator would use.
+"""
+
+import json
+import os
+import re
+import shutil
+import signal
+import time
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from cluster import Cluster
+from harness import SERVER_BINARY, Server, eventually, run
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
+
+
+def flags(folder, keep=3, interval="1s", *others):
+    return ["--backup.folder", str(folder), "--backup.interval", interval, "--backup.keep", str(keep), *others]
+
+
+def backups(folder):
+    return sorted(Path(folder).glob("moonraft-*.db"))
+
+
+def metric(server, name):
+    page = urllib.request.urlopen(server.url + "/metrics", timeout=5).read().decode()
+    found = re.search(r"^%s (\S+)$" % name, page, re.MULTILINE)
+    return float(found.group(1)) if found else None
+
+
+def lines(server, message):
+    return [line for line in map(json.loads, filter(lambda text: text[:1] == "{", server.log_text().splitlines()))
+            if line["msg"] == message]
+
+
+def end_between_backups(server, folder, condition=lambda kept: True):
+    """Ends the server when it has three backups that meet the condition, and no other one is under way. Returns them.
+
+    The server is paused for each look, or it would replace the files while they are read.
+    """
+    def look():
+        server.signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, server.process.pid, os.WSTOPPED)
+        kept = backups(folder)
+        if len(kept) == 3 and not list(folder.glob("*.part")) and condition(kept):
+            server.kill()
+            return kept
+        server.signal(signal.SIGCONT)
+    return eventually(look, 40, 0.3)
+
+
+@pytest.fixture
+def start(tmp_path):
+    servers = []
+
+    def make(*arguments):
+        servers.append(Server(tmp_path, flags=arguments).start())
+        return servers[-1]
+
+    yield make
+    for server in servers:
+        server.stop()
+
+
+def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
+    folder = tmp_path / "backups"
+    server = start(*flags(folder))
+    client = server.client()
+    client.put(b"first", b"1")
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
+    client.put(b"last", b"2")
+    made = metric(server, "moonraft_backup_successes_total")
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= made + 2, 20)
+
+    kept = end_between_backups(server, folder, lambda kept: str(kept[-1]) in server.log_text())
+    assert all(file.stat().st_mode & 0o777 == 0o600 for file in kept)
+    assert "2 keys" in run([SERVER_BINARY, "snapshot", "verify", str(kept[-1])]).stdout
+    saved = lines(server, "backup saved")
+    assert saved[-1]["file"] == str(kept[-1]) and saved[-1]["removed-backups"] == 1
+
+
+def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):
+    folder = tmp_path / "backups"
+    server = start(*flags(folder, 3, "1h"))
+    eventually(lambda: len(backups(folder)) == 1)
+    server.terminate()
+    server.start()
+    eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds") > time.time() - 60)
+    time.sleep(1)
+    assert len(backups(folder)) == 1 and metric(server, "moonraft_backup_successes_total") == 0
+
+
+def test_a_failure_is_told_and_costs_no_good_backup(start, tmp_path):
+    folder = tmp_path / "mount/backups"
+    server = start(*flags(folder, 1))
+    eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 1)
+    assert "No such file or directory" in eventually(lambda: lines(server, "backup failed"))[0]["reason"]
+    assert metric(server, "moonraft_backup_last_success_timestamp_seconds") == 0
+    folder.parent.mkdir()
+    eventually(lambda: backups(folder), 10)
+    server.stop()
+
+    good = backups(folder)
+    folder.rename(tmp_path / "kept")
+    folder.write_text("a file where the folder was")
+    server.start()
+    eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 1)
+    assert (tmp_path / "kept" / good[0].name).exists()
+
+
+def test_what_was_saved_can_be_restored(start, tmp_path):
+    folder = tmp_path / "backups"
+    server = start(*flags(folder, 2))
+    for number in range(300):
+        server.client().put(b"key/%d" % number, b"value %d" % number)
+    now = metric(server, "moonraft_backup_successes_total")
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= now + 2, 10)
+    server.stop()
+    target = tmp_path / "again"
+    target.mkdir()
+    other = Server(target)
+    run([SERVER_BINARY, "snapshot", "restore", str(backups(folder)[-1]), *other.command()[1:]])
+    other.start()
+    try:
+        assert other.client().get(b"key/299").value == b"value 299"
+        assert len(other.client().prefix(b"key/").kvs) == 300
+    finally:
+        other.stop()
+
+
+def revision(file):
+    return json.loads(run([SERVER_BINARY, "snapshot", "status", str(file), "-w", "json"]).stdout)["revision"]
+
+
+def test_a_cluster_that_lost_its_data_keeps_its_old_backups(start, tmp_path):
+    folder = tmp_path / "backups"
+    server = start(*flags(folder))
+    for number in range(5):
+        server.client().put(b"key/%d" % number, b"precious")
+    old = end_between_backups(server, folder, lambda kept: revision(kept[0]) == 6)
+
+    server.data.rename(tmp_path / "lost")
+    server.start()
+    # The new data also gets past the old revision.
+    for _ in range(9):
+        server.client().put(b"other")
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
+    eventually(lambda: len(backups(folder)) == 6)
+    assert set(old) < set(backups(folder))
+    warned = lines(server, "backups of other data")
+    assert len(warned) == 1 and warned[0]["count"] == 3 and warned[0]["newest"] in {file.name for file in old}
+
+
+def test_a_cluster_on_an_old_copy_of_its_disk_keeps_its_newer_backups(start, tmp_path):
+    folder = tmp_path / "backups"
+    server = start(*flags(folder))
+    server.client().put(b"early")
+    server.terminate()
+    shutil.copytree(server.data, tmp_path / "copy")
+    server.start()
+    for _ in range(9):
+        server.client().put(b"late")
+    newer = set(end_between_backups(server, folder, lambda kept: revision(kept[0]) == 11))
+
+    server.data.rename(tmp_path / "lost")
+    (tmp_path / "copy").rename(server.data)
+    server.start()
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
+    eventually(lambda: len(backups(folder)) == 6)
+    assert newer < set(backups(folder)) and lines(server, "backups of other data")
+
+
+def test_a_member_that_was_away_saves_no_old_data(tmp_path):
+    """It needs a snapshot that takes seconds to arrive. Until then it has only what it knew before."""
+    few = ["--snapshot-count", "50", "--snapshot-catchup-entries", "10", "--peers.snapshot-rate", "1MiB"]
+    with Cluster(tmp_path, 3, few) as cluster:
+        folders = {member: member.directory / "backups" for member in cluster.list()}
+        for member, folder in folders.items():
+            member.flags = flags(folder, 100, "1s", "--backup.every-member=true")
+            member.spawn()
+        leader = cluster.wait_leader()
+        eventually(lambda: all(backups(folder) for folder in folders.values()), 30)
+        away = next(member for member in cluster.list() if member is not leader)
+        away.kill()
+        old = set(backups(folders[away]))
+        for _ in range(4):
+            leader.client.put(b"large", os.urandom(1 << 20))
+        for number in range(100):
+            leader.client.put(b"small", b"%d" % number)
+        expected = leader.client.revision()
+
+        away.spawn()
+        eventually(lambda: set(backups(folders[away])) - old, 60)
+        assert all(revision(file) >= expected for file in set(backups(folders[away])) - old)
+
+        for member in cluster.list():
+            if member is not away:
+                member.kill()
+        eventually(lambda: "has not caught up with a leader" in away.log_path.read_text(), 60)
+
+
+def test_one_member_works_for_all_and_others_take_over(tmp_path):
+    """Each member has a folder of its own, so the files show who did it."""
+    with Cluster(tmp_path, 3) as cluster:
+        folders = {}
+        for member in cluster.list():
+            folders[member] = member.directory / "backups"
+            member.flags = flags(folders[member], 100)
+            member.spawn()
+        leader = cluster.wait_leader()
+        eventually(lambda: sum(len(backups(folder)) for folder in folders.values()) >= 3, 30)
+        [busy] = [member for member in folders if backups(folders[member])]
+        assert busy is not leader
+
+        # Its disk is gone, but it still answers the others. The pause keeps it from making the folder again.
+        busy.freeze()
+        os.waitid(os.P_PID, busy.process.pid, os.WSTOPPED)
+        folders[busy].rename(tmp_path / "kept")
+        folders[busy].write_text("a file where the folder was")
+        busy.wake()
+        third = next(member for member in folders if member not in (leader, busy))
+        eventually(lambda: backups(folders[third]), 30)
+
+        third.kill()
+        eventually(lambda: backups(folders[leader]), 30)

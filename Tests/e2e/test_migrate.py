@@ -1,0 +1,548 @@
+"""`moonctl migrate` moves a running etcd into Moonraft while clients write to it: every revision arrives whole and under its
+own number, between the last write to etcd and the first one to Moonraft none is lost, and until then nobody can read the copy.
+
+Method: real etcd with writers that remember their answers, real Moonraft with one and three members, kills of either side at
+every stage. etcd 3.4 is the one that scripts/install-deps.sh unpacks.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import threading
+import time
+
+import grpc
+import pytest
+
+import accounts
+import clusters
+import gateway
+import test_etcd_snapshots
+from certificates import HOSTS, Authority, SecureClient
+from cluster import Cluster
+from harness import ROOT, Client, Server, eventually, moonctl_binary, put_op, range_op, refused, run
+from terminals import Terminal
+from test_etcd_snapshots import check_people, etcd, everything, fill, hashes, moonraft, people
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
+ETCD_34 = os.environ.get("ETCD_34") or str(ROOT / ".build-etcd/usr/bin/etcd")
+ROOT_USER = ["--from-user", "root:" + accounts.password("root")]
+#: The member that the alarm of a cut-over names.
+MOONRAFT = 0x6D6F6F6E72616674
+
+
+def migrate(target, source, *flags, check=True):
+    return run([moonctl_binary(), "--endpoints", target, "migrate", "--from", source, *flags], check=check, timeout=120)
+
+
+def following(target, source, *flags):
+    """A migration that goes on beside the test."""
+    return subprocess.Popen([moonctl_binary(), "--endpoints", target, "migrate", "--from", source, *flags],
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+
+def end(tool, timeout=60):
+    """What a migration has said until it ended by itself."""
+    told = tool.communicate(timeout=timeout)[0].decode()
+    assert tool.returncode == 0, told
+    return told
+
+
+def as_root(address):
+    return accounts.sign_in(address, "root")
+
+
+def is_level(old, new, connect=Client):
+    """The copy cannot be read, but its status tells the revision."""
+    try:
+        with connect(old.address) as client, connect(new.address) as copy:
+            return client.revision() == copy.call("Maintenance.Status").header.revision
+    except grpc.RpcError:
+        return False
+
+
+def wait_served(member, connect=Client):
+    """A member refuses clients until it has learned of the cut-over."""
+    def serves():
+        try:
+            with connect(member.address) as client:
+                return client.revision()
+        except grpc.RpcError:
+            return False
+    eventually(serves, 30)
+
+
+def closed(client):
+    """Whether etcd refuses writes because of a cut-over."""
+    return any(alarm.memberID == MOONRAFT for alarm in client.call("Maintenance.Alarm").alarms)
+
+
+class Writers:
+    """Clients that write to etcd until it refuses them. `acked` holds the revision of each answered write."""
+
+    def __init__(self, address, count=3):
+        self.acked, self.ends = {}, []
+        self.threads = [threading.Thread(target=self.write, args=(address, number)) for number in range(count)]
+        for thread in self.threads:
+            thread.start()
+
+    def write(self, address, number):
+        with Client(address) as client:
+            count = 0
+            while True:
+                key = b"writer/%d/%d" % (number, count % 200)
+                try:
+                    if count % 7 == 3:
+                        revision = client.delete(key).header.revision
+                        self.acked[key] = (revision, None)
+                    else:
+                        revision = client.put(key, b"%d" % count).header.revision
+                        self.acked[key] = (revision, b"%d" % count)
+                except grpc.RpcError as error:
+                    self.ends.append(error.details())
+                    return
+                count += 1
+
+    def join(self):
+        for thread in self.threads:
+            thread.join(30)
+        assert set(self.ends) == {"etcdserver: corrupt cluster"}, self.ends
+
+    def check(self, client):
+        """Every answered write is there."""
+        for key, (revision, value) in self.acked.items():
+            found = client.get(key)
+            if value is None:
+                assert found is None or found.mod_revision > revision, key
+            else:
+                assert found.value == value and found.mod_revision == revision, key
+
+
+def test_nothing_is_lost_while_clients_write(tmp_path):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        fill(client)
+    writers = Writers(old.address)
+    time.sleep(1)
+    told = migrate(new.address, old.address, "--cut-over").stdout
+    writers.join()
+    assert "HashKV" in told and "the new cluster accepts writes" in told, told
+    stopped = int(told.split("Writes stopped for ")[1].split()[0])
+    assert stopped < 1000, told
+    with old.client() as before, new.client() as after:
+        expected = everything(before)
+        assert everything(after) == expected
+        last = expected["revision"]
+        assert hashes(after, range(last - 50, last + 1)) == hashes(before, range(last - 50, last + 1))
+        writers.check(after)
+        for lease in before.leases():
+            left = before.time_to_live(lease).TTL
+            assert left - 3 <= after.time_to_live(lease).TTL <= left + 2
+        # A watch that resumes sees the history of etcd, and then what is new.
+        with after.watch() as watch:
+            watch.create(b"writer/", b"writer0", start_revision=last - 20)
+            assert [event.kv.mod_revision for event in watch.events(21)] == list(range(last - 20, last + 1))
+            assert after.put(b"writer/new", b"").header.revision == last + 1
+            assert watch.events(1)[0].kv.mod_revision == last + 1
+    new.kill()
+    new.start()
+    with new.client() as after:
+        assert after.revision() == last + 1
+        writers.check(after)
+    new.stop()
+    old.stop()
+
+
+def test_a_terminal_shows_how_far_it_is(tmp_path):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        for number in range(30):
+            client.put(b"large/%d" % number, b"x" * 100_000)
+    command = [moonctl_binary(), "--endpoints", new.address, "migrate", "--from", old.address, "--rate", "1", "--cut-over"]
+    with Terminal(command) as terminal:
+        assert terminal.finish(60) == 0
+        assert re.search(r"Reading from etcd  [\d.]+ MB", terminal.text), terminal.text
+        assert re.search(r"Copying  \[=*>? *\]  \d+ %  \d+ of \d+ revisions", terminal.text), terminal.text
+        assert "the new cluster accepts writes" in terminal.text
+    new.stop()
+    old.stop()
+
+
+def test_users_move_too(tmp_path):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new", flags=accounts.FLAGS).start()
+    with old.client() as client:
+        fill(client)
+        people(client)
+        # The newest record is gone when the migration begins.
+        client.put(b"gone too", b"")
+        client.compact(client.delete(b"gone too").header.revision, physical=True)
+        expected = everything(client)
+    tool = following(new.address, old.address, *ROOT_USER)
+    eventually(lambda: is_level(old, new, as_root), 20)
+    # From the beginning, only a user of etcd with role root can do anything with the data.
+    with new.client() as stranger:
+        for path in ("/moonraftpb.Migration/Import", "/etcdserverpb.Maintenance/HashKV"):
+            with refused(*accounts.NO_USER):
+                stranger.raw(path)
+    # A change of the users reaches the new cluster.
+    with accounts.sign_in(old.address, "root") as client:
+        client.call("Auth.UserChangePassword", name="bob", password="new")
+        expected = everything(client)
+    tool.terminate()
+    tool.wait()
+    told = migrate(new.address, old.address, *ROOT_USER, "--cut-over").stdout
+    assert "the new cluster accepts writes" in told
+    with accounts.sign_in(new.address, "root") as client:
+        assert everything(client) == expected
+        accounts.token(client, "bob", "new")
+    check_people(new)
+    assert "has moved in already" in migrate(new.address, old.address, *ROOT_USER, "--cut-over").stdout
+    new.stop()
+    old.stop()
+
+
+def test_a_break_of_either_side(tmp_path):
+    """The tool is killed and started again; the new member is killed; the old one is restarted."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        fill(client)
+
+    def level():
+        return is_level(old, new)
+
+    tool = following(new.address, old.address)
+    eventually(level, 30)
+    tool.send_signal(signal.SIGKILL)
+    tool.wait()
+    with old.client() as client:
+        for number in range(100):
+            client.put(b"between", b"%d" % number)
+    tool = following(new.address, old.address)
+    eventually(level, 30)
+    new.kill()
+    with old.client() as client:
+        client.put(b"without the new one", b"")
+    new.spawn()
+    eventually(level, 30)
+    old.terminate()
+    old.start()
+    with old.client() as client:
+        client.put(b"after a restart", b"")
+    eventually(level, 30)
+    told = migrate(new.address, old.address, "--cut-over").stdout
+    assert "the new cluster accepts writes" in told
+    told = tool.communicate(timeout=20)[0].decode()
+    assert tool.returncode == 1 and ("has taken over" in told or "no data is moving in from this cluster" in told), told
+    with old.client() as before, new.client() as after:
+        assert everything(after) == everything(before)
+        assert hashes(after, [0]) == hashes(before, [0])
+    new.stop()
+    old.stop()
+
+
+def test_three_members_one_of_which_fails(tmp_path, cluster):
+    old = etcd(tmp_path / "old").start()
+    with old.client() as client:
+        fill(client)
+        for number in range(2000):
+            client.put(b"more/%d" % number, b"x" * 2000)
+        expected = everything(client)
+    endpoints = ",".join(member.address for member in cluster.list())
+    leader = cluster.wait_leader()
+    tool = subprocess.Popen([moonctl_binary(), "--endpoints", endpoints, "migrate", "--from", old.address, "--cut-over"],
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    time.sleep(0.3)
+    leader.kill()
+    told = tool.communicate(timeout=100)[0].decode()
+    assert tool.returncode == 0, told
+    leader.spawn()
+    cluster.wait_leader()
+    for member in cluster.list():
+        wait_served(member)
+        assert everything(member.client) == expected
+    old.stop()
+
+
+def test_only_etcd_fills_the_cluster(tmp_path):
+    """An empty cluster is needed, and until the cut-over it serves nobody else."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    other = etcd(tmp_path / "other", "o1").start()
+    with old.client() as client:
+        client.put(b"k", b"v")
+    told = migrate(new.address, old.address, "--dry-run").stdout
+    assert "revision 2, 1 keys" in told and "new cluster: empty" in told
+    tool = following(new.address, old.address)
+    eventually(lambda: is_level(old, new), 20)
+    waiting = "moonraft: data is moving in from etcd; clients are served after the cut-over"
+    with new.client() as client:
+        for call in [lambda: client.put(b"mine", b""), lambda: client.delete(b"k"), lambda: client.grant(10),
+                     lambda: client.compact(2), lambda: client.call("Auth.RoleAdd", name="r"), lambda: client.get(b"k"),
+                     lambda: client.get(b"k", serializable=True), lambda: client.txn(success=[range_op(b"k")]),
+                     lambda: client.txn(success=[put_op(b"k")]), client.leases, lambda: client.call("Auth.UserList"),
+                     lambda: client.call("Lock.Lock", name=b"l"), lambda: list(client.call("Maintenance.Snapshot"))]:
+            with refused("UNAVAILABLE", waiting):
+                call()
+        with client.watch() as stream:
+            stream.create(b"k", start_revision=1)
+            assert stream.ended() == ("UNAVAILABLE", waiting)
+        assert client.call("Maintenance.Status").leader
+        assert client.call("Cluster.MemberList").members
+    for path, body in [("/v3/kv/range", {"key": "aw=="}), ("/v3/kv/put", {"key": "aw=="}), ("/v3/watch", {})]:
+        status, text, _ = gateway.ask(new, path, body)
+        assert status == 503 and waiting in text
+    assert gateway.call(new, "/v3/maintenance/status")["leader"]
+    assert clusters.http_status(new.url + "/health") == (200, b'{"health":"true","reason":""}')
+    assert clusters.http_status(new.url + "/readyz")[0] == 200
+    assert "has data up to revision 2" in migrate(new.address, old.address, "--dry-run").stdout
+    tool.terminate()
+    tool.wait()
+    done = migrate(new.address, other.address, check=False)
+    assert done.returncode == 1 and "data of another etcd cluster" in done.stderr, done
+    migrate(new.address, old.address, "--cut-over")
+    done = migrate(new.address, other.address, check=False)
+    assert done.returncode == 1 and "data can only move into an empty cluster" in done.stderr
+    for server in (old, other, new):
+        server.stop()
+
+
+def test_scheduled_backups_wait_for_the_cut_over(tmp_path):
+    folder = tmp_path / "backups"
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        client.put(b"k", b"v")
+    tool = following(new.address, old.address)
+    eventually(lambda: is_level(old, new), 20)
+    tool.terminate()
+    tool.wait()
+    # Backups are switched on only now, so that none is under way when the migration begins.
+    new.terminate()
+    new.flags += ["--backup.folder", str(folder), "--backup.interval", "1s"]
+    new.spawn()
+    eventually(folder.exists, 20)
+    migrate(new.address, old.address, "--cut-over")
+    eventually(lambda: "backup saved" in new.log_text(), 30)
+    assert "backup failed" not in new.log_text()
+    new.stop()
+    old.stop()
+
+
+def test_a_cluster_does_not_move_into_itself(tmp_path):
+    member = Server(tmp_path).start()
+    try:
+        told = migrate(member.address, member.address, check=False)
+        assert told.returncode != 0 and "name the same cluster" in told.stdout + told.stderr
+        with Client(member.address) as client:
+            client.put(b"still", b"open")
+    finally:
+        member.stop()
+
+
+def test_the_longest_values(tmp_path):
+    """No step is longer than the new cluster accepts, whatever the sizes of the records in it."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        lease = client.grant(5000).ID
+        for number in range(3):
+            client.put(b"short/%d" % number, b"s" * 900_000)
+            client.put(b"long/%d" % number, b"l" * 1_572_820, lease=lease)
+        expected = everything(client)
+    migrate(new.address, old.address, "--cut-over")
+    with new.client() as client:
+        assert everything(client) == expected
+    new.stop()
+    old.stop()
+
+
+def test_data_that_does_not_fit(tmp_path):
+    """That must be told before etcd stops to accept writes."""
+    old = etcd(tmp_path / "old").start()
+    new = moonraft(tmp_path / "new", flags=["--quota-backend-bytes", "4000000"]).start()
+    with old.client() as client:
+        for number in range(20):
+            client.put(b"%d" % number, b"v" * 500_000)
+        done = migrate(new.address, old.address, "--cut-over", check=False)
+        assert done.returncode == 1 and "database space exceeded" in done.stderr, done
+        client.put(b"open", b"")
+    new.stop()
+    old.stop()
+
+
+def test_the_times_of_many_leases(tmp_path):
+    """etcd tells them one by one, and must not stay closed for so long."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        for _ in range(10):
+            for call in [client.future("Lease.LeaseGrant", TTL=3000) for _ in range(1000)]:
+                call.result()
+        expected = client.leases()
+    told = migrate(new.address, old.address, "--cut-over").stdout
+    assert int(told.split("Writes stopped for ")[1].split()[0]) < 1500, told
+    with new.client() as client:
+        assert sorted(client.leases()) == sorted(expected)
+        assert 2900 < client.time_to_live(expected[0]).TTL <= 3000
+    new.stop()
+    old.stop()
+
+
+def make_cut_over_slow(old):
+    """Leases whose times are asked for make the cut-over long enough to interrupt it."""
+    with old.client() as client:
+        for _ in range(4):
+            for call in [client.future("Lease.LeaseGrant", TTL=3000) for _ in range(1000)]:
+                call.result()
+
+
+def when_closed(old, strike):
+    """Strikes as soon as etcd refuses writes."""
+    with old.client() as client:
+        deadline = time.monotonic() + 60
+        while not closed(client):
+            assert time.monotonic() < deadline
+        strike()
+
+
+def test_a_tool_killed_in_the_cut_over(tmp_path):
+    """The next run opens etcd at once, and what the killed one had sent can no longer open the new cluster."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    make_cut_over_slow(old)
+    tool = following(new.address, old.address, "--cut-over")
+    when_closed(old, tool.kill)
+    tool.wait()
+    with old.client() as client:
+        with refused("DATA_LOSS", "etcdserver: corrupt cluster"):
+            client.put(b"k", b"v")
+        tool = following(new.address, old.address)
+        eventually(lambda: not closed(client), 20)
+        client.put(b"k", b"v")
+        eventually(lambda: is_level(old, new), 30)
+        tool.terminate()
+        assert "etcd accepts writes again" in tool.communicate()[0].decode()
+        # An interrupt waits for the end of the cut-over.
+        tool = following(new.address, old.address, "--cut-over")
+        when_closed(old, lambda: tool.send_signal(signal.SIGINT))
+        told = tool.communicate(timeout=60)[0].decode()
+        assert "the new cluster accepts writes" in told and closed(client)
+        expected = everything(client)
+    with new.client() as client:
+        assert everything(client)["pairs"] == expected["pairs"]
+    new.stop()
+    old.stop()
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+def test_a_member_struck_in_the_cut_over(tmp_path, number):
+    """etcd accepts writes again soon, and the tool goes on when the new cluster is back."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    make_cut_over_slow(old)
+    tool = following(new.address, old.address, "--cut-over")
+    when_closed(old, lambda: new.signal(number))
+    with old.client() as client:
+        eventually(lambda: not closed(client), 15)
+        client.put(b"meanwhile", b"")
+    if number == signal.SIGSTOP:
+        new.signal(signal.SIGCONT)
+    else:
+        new.process.wait()
+        new.spawn()
+    assert "the new cluster accepts writes" in end(tool)
+    with old.client() as before, new.client() as after:
+        assert closed(before) and everything(after)["pairs"] == everything(before)["pairs"]
+    new.stop()
+    old.stop()
+
+
+@pytest.mark.skipif(not os.access(ETCD_34, os.X_OK), reason="etcd 3.4 is missing")
+def test_users_of_etcd_34_change_until_the_end(tmp_path, monkeypatch):
+    """This version tells only among its metrics that users have changed, and no alarm stops such changes."""
+    monkeypatch.setattr(test_etcd_snapshots, "ETCD", ETCD_34)
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new", flags=accounts.FLAGS).start()
+    with old.client() as client:
+        fill(client)
+        people(client)
+        tool = following(new.address, old.address, *ROOT_USER, "--cut-over")
+        number = 0
+        # While they change all the time, there is no cut-over.
+        until = time.monotonic() + 6
+        while time.monotonic() < until:
+            number += 1
+            client.call("Auth.UserChangePassword", name="bob", password="secret %d" % number)
+        told = end(tool)
+        assert not closed(client) or "the new cluster accepts writes" in told
+        expected = everything(client)
+    with accounts.sign_in(new.address, "root") as client:
+        assert everything(client) == expected
+        accounts.token(client, "bob", "secret %d" % number)
+    new.stop()
+    old.stop()
+
+
+def secure_etcd(tmp_path, authority):
+    """Three members of etcd that speak TLS, and a function that makes a client."""
+    certificate, key = authority.issue("etcd", "serverAuth,clientAuth", HOSTS)
+    members = [Server(tmp_path / name, name, flags=[]) for name in ("e1", "e2", "e3")]
+    initial = ",".join("%s=https://127.0.0.1:%d" % (member.name, member.peer_port) for member in members)
+    for member in members:
+        member.directory.mkdir()
+        peer = "https://127.0.0.1:%d" % member.peer_port
+        member.url = "https://" + member.address
+        member.command = lambda member=member, peer=peer: [
+            test_etcd_snapshots.ETCD, "--name", member.name, "--data-dir", str(member.data), "--log-level", "error",
+            "--listen-client-urls", member.url, "--advertise-client-urls", member.url,
+            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", initial,
+            "--cert-file", certificate, "--key-file", key,
+            "--peer-cert-file", certificate, "--peer-key-file", key, "--peer-trusted-ca-file", authority.path("ca.crt"),
+            "--peer-client-cert-auth"]
+        member.client = lambda member=member: SecureClient(member.address, authority)
+        member.spawn()
+    return members
+
+
+def test_as_operators_do_it(tmp_path):
+    """Three members of etcd with users and TLS, one of them down, move into three of Moonraft, one of which is killed."""
+    authority = Authority(tmp_path / "ca")
+    members = secure_etcd(tmp_path, authority)
+
+    def answers():
+        with members[1].client() as client:
+            try:
+                return client.put(b"ready", b"", timeout=2)
+            except grpc.RpcError:
+                return False
+    eventually(answers, 30)
+    with members[1].client() as client:
+        fill(client)
+        people(client)
+    members[0].kill()
+    source = [",".join("https://" + member.address for member in members), *ROOT_USER,
+              "--from-cacert", authority.path("ca.crt")]
+    with Cluster(tmp_path / "new", 3, clusters.FLAGS + accounts.FLAGS, token="e2e") as cluster:
+        cluster.start()
+        leader = cluster.wait_leader()
+        target = ",".join(member.address for member in cluster.list())
+        tool = following(target, *source)
+        time.sleep(1)
+        leader.kill()
+        time.sleep(2)
+        assert tool.poll() is None, tool.communicate()[0].decode()
+        leader.spawn()
+        with members[2].client() as client:
+            client.metadata = accounts.bearing(accounts.token(client, "root"))
+            client.put(b"late", b"")
+            tool.terminate()
+            tool.wait()
+            told = migrate(target, *source, "--cut-over").stdout
+            assert "the new cluster accepts writes" in told
+            expected = everything(client)
+            hashed = hashes(client, range(expected["revision"] - 20, expected["revision"] + 1))
+        for member in cluster.list():
+            wait_served(member, as_root)
+            with as_root(member.address) as client:
+                assert everything(client) == expected
+                assert hashes(client, range(expected["revision"] - 20, expected["revision"] + 1)) == hashed
+                with client.watch(metadata=client.metadata) as watch:
+                    watch.create(b"\0", b"\0", start_revision=expected["revision"])
+                    assert watch.events(1)[0].kv.key == b"late"
+        assert "has moved in already" in migrate(target, *source).stdout
+    for member in members[1:]:
+        member.stop()

@@ -1,0 +1,381 @@
+"""The plugins that a whole cluster shares take effect on all members at one revision, or on none.
+
+Method: three members without plugins of their own; `moonctl plugin` pushes small plugins and activates them while clients
+write through all members. Every value says by which plugin it was judged.
+"""
+
+import json
+import re
+import signal
+import threading
+
+import grpc
+import pytest
+
+from accounts import add_user, password, switch_on
+from cluster import Cluster
+from clusters import FLAGS, endpoints, http_status
+from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, prefix_end, run
+from test_plugins import Plugins
+from test_snapshot import restored
+from wire import METHODS
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
+
+STAMP = 'return { admit_mutate = function(req) for _, op in req:ops() do op:set_value(op.value .. "#%s") end end }'
+LIMIT = """return { admit_validate = function(req)
+  for _, op in req:ops() do if #(op.key or "") > %d then return false, "too long" end end
+end }"""
+HIDE = 'return { authz = function(req) if req.key == "secret" then return false, "not yours" end end }'
+#: What a client hears of an authz hook.
+HIDDEN = "etcdserver: permission denied"
+
+
+def refusal(call, *arguments):
+    """Why a call fails; None if it does not."""
+    try:
+        call(*arguments)
+        return None
+    except grpc.RpcError as error:
+        return error.details()
+
+
+def readiness(member):
+    """Status and text of /readyz; None while the member does not listen yet."""
+    try:
+        return http_status(member.url + "/readyz")
+    except OSError:
+        return None
+
+
+class Shared:
+    """A cluster, and a folder from which plugins are pushed to it."""
+
+    def __init__(self, cluster, directory):
+        self.cluster = cluster
+        self.plugins = Plugins(directory)
+
+    def ctl(self, *arguments, via=None, check=True, timeout=60):
+        where = "--endpoints=" + via.address if via else endpoints(self.cluster)
+        return run([moonctl_binary(), where, "plugin", *arguments], check=check, timeout=timeout)
+
+    def push(self, name, hook, lua, *flags, manifest=""):
+        folder = self.plugins.write(name, [hook], lua, manifest)
+        return self.ctl("push", str(folder), *flags)
+
+    def put_in_force(self, name, hook, lua):
+        self.push(name, hook, lua)
+        return self.ctl("activate")
+
+    def list(self, via=None):
+        return json.loads(self.ctl("list", "-w", "json", via=via).stdout)
+
+
+@pytest.fixture
+def shared(tmp_path):
+    with Cluster(tmp_path, 3, FLAGS, token="sets") as made:
+        yield Shared(made.start(), tmp_path / "pushed")
+
+
+class Writers:
+    """Clients that write through all members without a pause, each under keys of its own."""
+
+    def __init__(self, members):
+        self.members, self.stopped, self.errors, self.written = members, threading.Event(), [], 0
+        self.threads = [threading.Thread(target=self.write, args=(m, n)) for m in members for n in range(2)]
+
+    def write(self, member, number):
+        with Client(member.address) as client:
+            count = 0
+            while not self.stopped.is_set():
+                try:
+                    client.put(b"w/%s/%d/%d" % (member.name.encode(), number, count), b"v")
+                except grpc.RpcError as error:
+                    self.errors.append(error.details())
+                count += 1
+            self.written += count
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.stopped.set()
+        for thread in self.threads:
+            thread.join()
+
+
+def test_a_set_takes_effect_at_one_revision_under_load(shared):
+    client = shared.cluster.list()[0].client
+    shared.push("stamp", "admit_mutate", STAMP % 1)
+    bounds = [0]
+    with Writers(shared.cluster.list()) as writers:
+        def activate(*command):
+            bounds.append(int(shared.ctl(*command).stdout.split()[-1]))
+            before = client.revision()
+            eventually(lambda: client.revision() > before + 50, 20)
+        activate("activate")
+        shared.push("stamp", "admit_mutate", STAMP % 2)
+        activate("activate")
+        activate("rollback")
+        activate("deactivate")
+    assert writers.errors == [] and writers.written > 200
+    # Every change between two activations was judged by the same plugin, and by no other before.
+    expected = [b"v", b"v#1", b"v#2", b"v#1", b"v"]
+    found = {value: 0 for value in expected}
+    for kv in client.prefix(b"w/").kvs:
+        period = sum(kv.mod_revision > bound for bound in bounds[1:])
+        assert kv.value == expected[period], (kv.key, kv.mod_revision, bounds)
+        found[kv.value] += 1
+    assert all(found.values()), found
+
+
+def test_one_member_that_cannot_load_a_set_stops_it(shared):
+    first, second, third = shared.cluster.list()
+    shared.put_in_force("limit", "admit_validate", LIMIT % 10)
+    own = Plugins(third.directory)
+    own.write("mine", ["admit_validate"], LIMIT % 99)
+    assert third.terminate() == 0
+    third.flags = ["--config", str(own.bind('[[plugin]]\nname = "mine"\nid = "second"\norder = 7\n'))]
+    third.spawn()
+    eventually(lambda: refusal(third.client.put, b"x" * 11) == "plugin limit: too long", 20)
+    shared.push("second", "admit_validate", LIMIT % 5)
+    done = shared.ctl("activate", check=False)
+    assert done.returncode == 1
+    assert "member m3 refuses the set" in done.stderr and "this member binds \"second\" itself" in done.stderr
+    for member in (first, second, third):
+        assert member.client.put(b"x" * 6)
+        assert failure(member.client.put, b"x" * 11)[1] == "plugin limit: too long"
+    assert [s["state"] for s in shared.list()["sets"]] == ["active", "refused"]
+
+
+def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):
+    folder = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
+    (folder / "tests").mkdir()
+    (folder / "tests" / "limit_test.lua").write_text('test("never", function() error("as planned") end)\n')
+    done = shared.ctl("push", str(folder), check=False)
+    assert done.returncode == 1 and "as planned" in done.stderr
+    assert shared.list()["sets"] == []
+
+
+def test_push_finds_mistakes_in_the_code(shared):
+    assert "hide/init.lua:1: req has no field \"kex\"" in shared.push("hide", "authz", HIDE.replace("key", "kex")).stderr
+    folder = shared.plugins.write("hide", ["authz"], HIDE[:-1])
+    done = shared.ctl("push", str(folder), check=False)
+    assert done.returncode == 1 and "hide/init.lua:1" in done.stderr
+    assert len(shared.list()["sets"]) == 1
+
+
+def test_a_set_that_forbids_everything_can_be_taken_back(shared):
+    """The command also tells the outcome then."""
+    deny = "return { authz = function() return false end }"
+    assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is in force after revision")
+    shared.push("broken", "init", 'return { init = function() return false, "not here" end }')
+    assert "not here\nNothing has changed" in shared.ctl("activate", check=False).stderr
+    assert shared.ctl("rollback").stdout.startswith("No set is in force after revision")
+    assert shared.cluster.list()[0].client.put(b"k")
+
+
+def answer_of_the_first_request(member, call, *arguments, **fields):
+    """What a member that starts says to the first request that reaches it."""
+    def attempt():
+        with Client(member.address) as client:
+            try:
+                call(client, *arguments, **fields)
+                return "served"
+            except grpc.RpcError as error:
+                return None if "connect" in error.details().lower() else error.details()
+    return eventually(attempt, 40, 0.01)
+
+
+def test_a_member_that_was_away_has_the_set_before_it_serves(shared):
+    first, second, third = shared.cluster.list()
+    third.kill()
+    shared.push("hide", "authz", HIDE)
+    done = shared.ctl("activate")
+    assert "Member m3 was away" in done.stderr
+    third.spawn()
+    answer = answer_of_the_first_request(third, Client.range, b"secret", serializable=True)
+    assert answer == HIDDEN
+    # And from its own disk, as long as the others are away.
+    eventually(lambda: http_status(third.url + "/readyz")[0] == 200, 20)
+    for member in (first, second, third):
+        member.kill()
+    third.spawn()
+    answer = answer_of_the_first_request(third, Client.range, b"secret", serializable=True)
+    assert answer == HIDDEN
+
+
+def test_a_member_that_cannot_load_the_set_serves_nobody_until_it_can(shared):
+    third = shared.cluster.list()[2]
+    assert third.terminate() == 0
+    shared.put_in_force("limit", "admit_validate", LIMIT % 5)
+    own = Plugins(third.directory)
+    own.write("limit", ["admit_validate"], LIMIT % 99)
+    third.flags = ["--config", str(own.bind('[[plugin]]\nname = "limit"\n'))]
+    third.spawn()
+    answer = eventually(lambda: readiness(third), 20)
+    assert answer[0] == 503 and b"has not loaded the plugins of the cluster" in answer[1]
+    eventually(lambda: 'this member binds \\"limit\\" itself' in third.log_text())
+    assert refusal(third.client.get, b"k") == "moonraft: this member has not loaded the plugins of the cluster; see its log"
+    assert third.terminate() == 0
+    third.flags = []
+    third.spawn()
+    assert answer_of_the_first_request(third, Client.put, b"longer") == "plugin limit: too long"
+
+
+def test_a_new_member_joins_with_the_set(shared):
+    shared.put_in_force("hide", "authz", HIDE)
+    for number in range(700):
+        shared.cluster.list()[0].client.put(b"k%d" % number)
+    member = shared.cluster.add(shared.cluster.list()[0], learner=False)
+    answer = answer_of_the_first_request(member, Client.range, b"secret", serializable=True)
+    assert answer == HIDDEN
+    eventually(lambda: refusal(member.client.get, b"secret") == HIDDEN, 20)
+
+
+def test_an_activation_survives_its_leader(shared):
+    leader, followers = shared.cluster.wait_leader(), shared.cluster.followers()
+    slow, other = followers
+    shared.push("limit", "admit_validate", LIMIT % 5)
+    slow.freeze()
+    awake = "--endpoints=%s,%s" % (leader.address, other.address)
+    command = Command([moonctl_binary(), awake, "plugin", "activate"])
+    eventually(lambda: "pending" in shared.list(via=leader), 10)
+    assert other.client.put(b"longer", timeout=3)
+    leader.kill()
+    slow.wake()
+    shared.cluster.wait_leader()
+    for member in (slow, other):
+        eventually(lambda: refusal(member.client.put, b"longer") == "plugin limit: too long", 30)
+    command.finish(30)
+    leader.spawn()
+    assert answer_of_the_first_request(leader, Client.put, b"longer") == "plugin limit: too long"
+
+
+def test_sets_are_listed_compared_and_taken_back(shared):
+    shared.put_in_force("limit", "admit_validate", LIMIT % 5)
+    bindings = shared.plugins.folder.parent / "bindings.toml"
+    bindings.write_text('[[plugin]]\nname = "limit"\norder = 3\nmatch = { prefixes = ["a"] }\n')
+    shared.push("hide", "authz", HIDE, "--bindings", str(bindings))
+    difference = shared.ctl("diff").stdout
+    assert "--- bindings (set 1)\n+++ bindings (set 2)\n" in difference and "+order = 3" in difference
+    assert "--- /dev/null\n+++ hide/init.lua (set 2)" in difference
+    shared.ctl("activate")
+    client = shared.cluster.list()[2].client
+    assert client.put(b"longer") and failure(client.put, b"a longer")[1] == "plugin limit: too long"
+    assert shared.ctl("activate").stdout == "Set 2 is in force already\n"
+    assert [s["state"] for s in shared.list()["sets"]] == ["old", "active"]
+    shared.ctl("rollback")
+    assert failure(client.put, b"longer")[1] == "plugin limit: too long"
+    assert client.get(b"secret") is None
+    shared.ctl("rollback")
+    assert client.put(b"longer")
+    assert "no such plugin set" in shared.ctl("rollback", check=False).stderr
+    shared.ctl("activate", "2")
+    assert failure(client.get, b"secret")[1] == HIDDEN
+    for member in shared.cluster.list():
+        eventually(lambda: b"\nmoonraft_plugin_set 2\n" in http_status(member.url + "/metrics")[1])
+        assert http_status(member.url + "/readyz?verbose")[1].count(b"[+]plugin") == 2
+
+
+def test_bundled_plugins_pass_their_tests_on_every_member(shared):
+    bindings = shared.plugins.folder.parent / "bindings.toml"
+    bindings.write_text("""
+[[plugin]]
+name = "key-validation"
+[plugin.config]
+rules = [{ prefix = "", max_key_bytes = 4 }]
+[[plugin]]
+name = "audit-log"
+""")
+    folders = [str(ROOT / "plugins" / name) for name in ("key-validation", "audit-log")]
+    shared.ctl("push", *folders, "--bindings", str(bindings))
+    shared.ctl("activate")
+    for member in shared.cluster.list():
+        assert failure(member.client.put, b"longer")[1].startswith("plugin key-validation: ")
+        assert not (member.data / "plugin-tests").exists()
+        assert eventually(lambda: list((member.data / "sinks").iterdir()))
+    # Two plugins cannot write one file. That is found before the set takes effect.
+    bindings.write_text('[[plugin]]\nname = "audit-log"\nid = "second"\n')
+    shared.ctl("push", "--bindings", str(bindings))
+    assert "another plugin has it open" in shared.ctl("activate", check=False).stderr
+
+
+def test_a_snapshot_keeps_the_set(shared, tmp_path):
+    shared.put_in_force("limit", "admit_validate", LIMIT % 5)
+    member = shared.cluster.list()[0]
+    file = tmp_path / "backup.db"
+    run([moonctl_binary(), "--endpoints", member.address, "snapshot", "save", str(file)])
+    server = restored(tmp_path, file)
+    try:
+        with server.start().client() as client:
+            assert failure(client.put, b"longer")[1] == "plugin limit: too long"
+    finally:
+        server.stop()
+
+
+def test_only_the_plugins_in_force_warn(shared):
+    """A request that is judged again does not show the warnings of the plugins before."""
+    warn = 'return { admit_validate = function(req) req:warn("%d") end }'
+    shared.put_in_force("warner", "admit_validate", warn % 1)
+    shared.push("warner", "admit_validate", warn % 2)
+    stopped, found = threading.Event(), set()
+
+    def write(member):
+        with Client(member.address) as client:
+            while not stopped.is_set():
+                _, call = client._call("KV.Put").with_call(METHODS["KV.Put"].request(key=b"k"), timeout=10)
+                found.add(tuple(value for name, value in call.trailing_metadata() if name == "moonraft-plugin-warning"))
+    threads = [threading.Thread(target=write, args=(member,)) for member in shared.cluster.list() * 2]
+    for thread in threads:
+        thread.start()
+
+    def judged_again():
+        pages = [http_status(member.url + "/metrics")[1] for member in shared.cluster.list()]
+        return any(re.search(rb"^moonraft_plugin_judged_again_total [1-9]", page, re.M) for page in pages)
+    for number in (2, 1) * 10:
+        shared.ctl("activate", str(number))
+        if judged_again() and len(found) > 1:
+            break
+    stopped.set()
+    for thread in threads:
+        thread.join()
+    assert judged_again() and found == {("warner: 1",), ("warner: 2",)}
+
+
+def test_locks_and_leases_go_on_while_a_set_takes_effect(shared):
+    """Requests that the server makes for its clients, and leases, are judged again as well."""
+    shared.push("limit", "admit_validate", LIMIT % 99)
+    client, stopped, errors = shared.cluster.followers()[0].client, threading.Event(), []
+
+    def work():
+        while not stopped.is_set():
+            try:
+                lease = client.grant(30).ID
+                held = client.call("Lock.Lock", name=b"l", lease=lease)
+                client.call("Lock.Unlock", key=held.key)
+                client.revoke(lease)
+            except grpc.RpcError as error:
+                errors.append(error.details())
+    thread = threading.Thread(target=work)
+    thread.start()
+    for command in ("activate", "deactivate") * 5:
+        shared.ctl(command)
+    stopped.set()
+    thread.join()
+    assert errors == []
+
+
+def test_only_root_manages_plugins_while_users_are_on(shared):
+    folder = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
+    client = switch_on(shared.cluster.list()[0].client)
+    add_user(client, "ann", ("READWRITE", b"\0", b"\0"))
+    for user, hasRight in (("ann", False), ("root", True)):
+        login = "--user=%s:%s" % (user, password(user))
+        for command in (["push", str(folder)], ["activate"], ["list"], ["deactivate"]):
+            done = shared.ctl(*command, login, check=False)
+            assert (done.returncode == 0) == hasRight, done.stderr
+            assert hasRight or "permission denied" in done.stderr
+    assert "user name is empty" in shared.ctl("list", check=False).stderr
