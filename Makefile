@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build test test-clients torture failover sim sim-long sim-mutations lint format bench proto docs clean
+.PHONY: run cluster build package test test-clients torture failover sim sim-long sim-mutations lint format bench proto docs clean
 
 run: build
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
@@ -11,6 +11,11 @@ cluster: build
 build:
 	scripts/install-deps.sh
 	scripts/build.sh
+
+# A Debian package, an archive and their symbols, in dist/ (docs/installation.md).
+package:
+	scripts/install-deps.sh
+	scripts/package.sh
 
 test:
 	scripts/install-deps.sh
@@ -38,7 +43,7 @@ format:
 	swift format --in-place --parallel --recursive Sources Tests Package.swift
 
 bench: build
-	scripts/bench.sh
+	scripts/bench.sh $(ARGS)
 
 proto:
 	scripts/proto.sh
@@ -59,4 +64,4 @@ sim-mutations:
 	scripts/sim.sh --mutations $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-tools .build-venv bin
+	rm -rf .build .build-debug .build-release .build-tools .build-venv .build-package bin dist

@@ -9,6 +9,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+# Only a small target is compiled again when this changes.
+MOONRAFT_COMMIT="$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)"
+export MOONRAFT_COMMIT
+
 options=(
     --configuration release --scratch-path .build-release
     --static-swift-stdlib -Xswiftc -enforce-exclusivity=unchecked -debug-info-format none "$@"

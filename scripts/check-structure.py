@@ -80,7 +80,8 @@ def upward_uses():
         for path, uses in sorted(dependencies(list(module.rglob("*.swift"))).items()):
             for other, names in sorted(uses.items()):
                 user, used = path.relative_to(module).parts[0], other.relative_to(module).parts[0]
-                if folders.index(used) < folders.index(user):
+                # Files beside the folders put them together, or hold what all of them share.
+                if user in folders and used in folders and folders.index(used) < folders.index(user):
                     yield "%s uses %s of %s, a higher folder" % (
                         path.relative_to(ROOT), ", ".join(sorted(names)), other.relative_to(module))
 

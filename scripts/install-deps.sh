@@ -2,17 +2,22 @@
 # Installs the Debian packages that are missing, and asks for nothing when none is.
 #
 #   install-deps.sh             what building and running needs
-#   install-deps.sh --test      what the end-to-end tests need besides, with Prometheus in .build-prometheus
+#   install-deps.sh --test      what the end-to-end tests need besides, with Prometheus in .build-prometheus and etcd 3.4 in
+#                               .build-etcd
+#   install-deps.sh --package   what scripts/package.sh needs besides
 #   install-deps.sh PACKAGE...  these packages
 set -euo pipefail
 
-build=(liblua5.4-dev liblmdb-dev libnghttp2-dev zlib1g-dev libcrypt-dev g++ pkg-config git ca-certificates)
-# etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. The package etcd-server is left out on purpose: it would start
-# a server on port 2379.
-test=(etcd-client python3 python3-venv)
+build=(liblua5.4-dev liblmdb-dev libnghttp2-dev zlib1g-dev libcrypt-dev libssl-dev g++ pkg-config git ca-certificates)
+# etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
+# for the time of day, and Chromium for the console.
+test=(etcd-client python3 python3-venv curl postgresql tzdata chromium)
+
+packing=(debhelper python3)
 
 case "${1:-}" in
     "") wanted=("${build[@]}") ;;
+    --package) wanted=("${packing[@]}") ;;
     --test) wanted=("${test[@]}") ;;
     *) wanted=("$@") ;;
 esac
@@ -28,17 +33,19 @@ fi
 
 is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
 
-# Debian's package of Prometheus starts a service when it is installed, so it is only unpacked.
-unpack_prometheus() {
+# Some packages start a service when they are installed, so they are only unpacked. $1: package, $2: program, $3: folder.
+unpack() {
     local folder
-    folder="$(dirname "$0")/../.build-prometheus"
-    command -v prometheus >/dev/null || [ -x "$folder/usr/bin/prometheus" ] && return
-    echo "unpacking prometheus"
+    folder="$(dirname "$0")/../$3"
+    [ -x "$folder/usr/bin/$2" ] && return
+    echo "unpacking $1"
     mkdir -p "$folder"
-    (cd "$folder" && apt-get download -qq prometheus && dpkg -x prometheus_*.deb . && rm prometheus_*.deb)
+    (cd "$folder" && apt-get download -qq "$1" && dpkg -x "$1"_*.deb . && rm "$1"_*.deb)
 }
 if [ "${1:-}" = --test ]; then
-    unpack_prometheus || echo "there is no Prometheus, so the tests of alerts are skipped" >&2
+    command -v prometheus >/dev/null || unpack prometheus prometheus .build-prometheus ||
+        echo "there is no Prometheus, so the tests of alerts are skipped" >&2
+    unpack etcd-server etcd .build-etcd || echo "there is no etcd 3.4, so the tests that need it are skipped" >&2
 fi
 
 missing=()
@@ -60,4 +67,9 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 echo "installing ${missing[*]}"
 "${as_root[@]}" apt-get update -qq
+# Debian's PostgreSQL would make a database and start it. With this file it does not.
+if [[ " ${missing[*]} " == *" postgresql "* ]]; then
+    "${as_root[@]}" mkdir -p /etc/postgresql-common
+    echo "create_main_cluster = false" | "${as_root[@]}" tee /etc/postgresql-common/createcluster.conf >/dev/null
+fi
 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"

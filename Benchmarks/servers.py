@@ -1,0 +1,121 @@
+"""Starts servers with etcd's flags and fresh data, and measures what they use."""
+
+import json
+import re
+import shlex
+import shutil
+import ssl
+import subprocess
+import tempfile
+import time
+import urllib.request
+from pathlib import Path
+
+from calls import framed
+
+START_SECONDS = 120
+
+
+class Cluster:
+    def __init__(self, command, port, members=1, tls=False, flags=()):
+        self.folder = Path(tempfile.mkdtemp(prefix="moonraft-bench-"))
+        self.command = [*shlex.split(command), "--quota-backend-bytes", str(16 << 30), *flags]
+        self.scheme = "https" if tls else "http"
+        self.ports = [port + 2 * number for number in range(members)]
+        self.processes, self.token = {}, None
+        if tls:
+            certificate, key = self.folder / "certificate", self.folder / "key"
+            subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
+                            "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key],
+                           check=True, capture_output=True)
+            self.command += ["--cert-file", certificate, "--key-file", key]
+        self.context = ssl.create_default_context(cafile=certificate) if tls else None
+
+    def __enter__(self):
+        try:
+            for port in self.ports:
+                self.start(port)
+            for port in self.ports:
+                self.wait(port)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
+        shutil.rmtree(self.folder)
+
+    def url(self, port=None):
+        return "%s://127.0.0.1:%d" % (self.scheme, port or self.ports[0])
+
+    def start(self, port, *flags):
+        peer = "http://127.0.0.1:%d" % (port + 1)
+        peers = ",".join("m%d=http://127.0.0.1:%d" % (each, each + 1) for each in self.ports)
+        with open(self.folder / ("%d.log" % port), "a") as log:
+            self.processes[port] = subprocess.Popen(
+                [*self.command, "--name", "m%d" % port, "--data-dir", self.folder / str(port), "--listen-client-urls",
+                 self.url(port), "--advertise-client-urls", self.url(port), "--listen-peer-urls", peer,
+                 "--initial-advertise-peer-urls", peer, "--initial-cluster", peers, *flags], stdout=log, stderr=log)
+
+    def wait(self, port):
+        """Until the member answers a linearizable read."""
+        deadline = time.monotonic() + START_SECONDS
+        while time.monotonic() < deadline and self.processes[port].poll() is None:
+            try:
+                return self.post("kv/range", port, key="AA==")
+            except OSError:
+                time.sleep(0.02)
+        raise SystemExit("the server did not start:\n" + (self.folder / ("%d.log" % port)).read_text()[-2000:])
+
+    def post(self, path, port=None, **body):
+        request = urllib.request.Request("%s/v3/%s" % (self.url(port), path), json.dumps(body).encode())
+        return json.load(urllib.request.urlopen(request, timeout=900, context=self.context))
+
+    def metric(self, series, port=None):
+        page = urllib.request.urlopen(self.url(port) + "/metrics", timeout=30, context=self.context).read().decode()
+        return sum(float(value) for value in re.findall(r"^%s (\S+)$" % series, page, re.MULTILINE))
+
+    def log_in(self):
+        """Turns authentication on. Further load comes from a user with one role."""
+        for name in ("root", "app"):
+            self.post("auth/user/add", name=name, password=name)
+            self.post("auth/role/add", name=name)
+            self.post("auth/user/grant", user=name, role=name)
+        self.post("auth/role/grant", name="app", perm={"permType": "READWRITE", "key": "Lw==", "range_end": "MA=="})
+        self.post("auth/enable")
+        self.token = self.post("auth/authenticate", name="app", password="app")["token"]
+
+    def cpu(self):
+        """Microseconds of CPU time of all members. The expression is Linux's clock_getcpuclockid."""
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes.values()) * 1e6
+
+    def memory(self):
+        """Anonymous memory of the first member, in bytes."""
+        status = Path("/proc/%d/status" % self.processes[self.ports[0]].pid).read_text()
+        return int(re.search(r"RssAnon:\s+(\d+)", status).group(1)) << 10
+
+    def load(self, method, message, connections, streams, count):
+        """Sends one message `count` times with h2load, through all members unless there is only one connection."""
+        def succeeded():
+            series = r'grpc_server_handled_total\{grpc_code="OK",grpc_method="%s"[^}]*\}' % method
+            return sum(self.metric(series, port) for port in self.ports)
+
+        (self.folder / "message").write_bytes(framed(message))
+        ports = self.ports if connections > 1 else [port for port in self.ports if self.metric("etcd_server_is_leader", port)]
+        each, before = count // len(ports), succeeded()
+        headers = ["content-type: application/grpc", "te: trailers"] + (["token: " + self.token] if self.token else [])
+        cpu, start = self.cpu(), time.monotonic()
+        clients = [subprocess.Popen(["h2load", "-n", str(each), "-c", str(connections // len(ports)), "-m", str(streams), "-d",
+                                     self.folder / "message", *("-H" + header for header in headers),
+                                     "%s/etcdserverpb.KV/%s" % (self.url(port), method)], stdout=subprocess.DEVNULL)
+                   for port in ports]
+        for client in clients:
+            client.wait()
+        seconds, cpu, done = time.monotonic() - start, self.cpu() - cpu, succeeded() - before
+        # h2load counts refusals as successes, because their HTTP status is 200.
+        if done < each * len(ports):
+            raise SystemExit("only %d of %d calls succeeded" % (done, each * len(ports)))
+        return {"calls per second": done / seconds, "CPU per call, µs": cpu / done}

@@ -1,0 +1,305 @@
+# Every alert fires when it should: `promtool test rules alerts.test.yml`. One value a minute.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: A member is down, the others go on
+    interval: 1m
+    input_series:
+      - {series: 'up{job="moonraft",instance="a:2379"}', values: '1x300'}
+      - {series: 'up{job="moonraft",instance="b:2379"}', values: '1x300'}
+      - {series: 'up{job="moonraft",instance="c:2379"}', values: '0x300'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: MoonraftMemberDown
+        exp_alerts:
+          - exp_labels: {instance: "c:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-member-is-down
+              summary: "c:2379 does not answer."
+
+  - name: No majority is left
+    interval: 1m
+    input_series:
+      - {series: 'up{job="moonraft",instance="a:2379"}', values: '1x300'}
+      - {series: 'up{job="moonraft",instance="b:2379"}', values: '0x300'}
+      - {series: 'up{job="moonraft",instance="c:2379"}', values: '0x300'}
+      - {series: 'etcd_server_has_leader{job="moonraft",instance="a:2379"}', values: '0x300'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: MoonraftNoQuorum
+        exp_alerts:
+          - exp_labels: {job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#no-leader
+              summary: "No majority of the members answers, so nothing can be written."
+      - eval_time: 10m
+        alertname: MoonraftNoLeader
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#no-leader
+              summary: "a:2379 knows of no leader."
+
+  - name: The leader is too busy
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="moonraft",instance="a:2379"}', values: '0+1x300'}
+      - {series: 'etcd_server_heartbeat_send_failures_total{job="moonraft",instance="a:2379"}', values: '0+10x300'}
+      - {series: 'moonraft_follower_lag_seconds{job="moonraft",instance="a:2379",To="b1"}', values: '90x300'}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="moonraft",instance="a:2379",To="b1",le="0.064"}', values: '0+50x300'}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="moonraft",instance="a:2379",To="b1",le="1.024"}', values: '0+100x300'}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="moonraft",instance="a:2379",To="b1",le="+Inf"}', values: '0+100x300'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: MoonraftLeaderChanges
+        exp_alerts:
+          - exp_labels: {job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-leader-changes-often
+              summary: "The leader changed 15 times in 15 minutes."
+      - eval_time: 20m
+        alertname: MoonraftHeartbeatsLate
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-leader-changes-often
+              summary: "a:2379 leads, but is too busy to send heartbeats on time."
+      - eval_time: 20m
+        alertname: MoonraftFollowerBehind
+        exp_alerts:
+          - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-follower-is-behind
+              summary: "Member b1 is 1m 30s behind the leader."
+      - eval_time: 20m
+        alertname: MoonraftPeersSlow
+        exp_alerts:
+          - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-network-is-slow
+              summary: "a:2379 needs 1.005s to reach member b1."
+
+  - name: Requests fail and take long
+    interval: 1m
+    input_series:
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+900x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="Unavailable"}', values: '0+100x300'}
+      - {series: 'etcd_server_proposals_failed_total{job="moonraft",instance="a:2379"}', values: '0+120x300'}
+      - {series: 'etcd_server_request_duration_seconds_bucket{job="moonraft",instance="a:2379",type="Put",success="true",le="0.064"}', values: '0+50x300'}
+      - {series: 'etcd_server_request_duration_seconds_bucket{job="moonraft",instance="a:2379",type="Put",success="true",le="1.024"}', values: '0+100x300'}
+      - {series: 'etcd_server_request_duration_seconds_bucket{job="moonraft",instance="a:2379",type="Put",success="true",le="+Inf"}', values: '0+100x300'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: MoonraftRequestsFail
+        exp_alerts:
+          - exp_labels: {grpc_method: "Put", grpc_service: "etcdserverpb.KV", instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              summary: "a:2379 fails more than 5 % of its Put calls."
+      - eval_time: 30m
+        alertname: MoonraftRequestsSlow
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning", type: "Put"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              summary: "1 % of the Put calls to a:2379 take 1.005s or more."
+      - eval_time: 30m
+        alertname: MoonraftProposalsFail
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              summary: "a:2379 loses 2.0 writes a second to timeouts or elections."
+
+  - name: The disk is slow
+    interval: 1m
+    input_series:
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="moonraft",instance="a:2379",le="0.512"}', values: '0+50x300'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="moonraft",instance="a:2379",le="2.048"}', values: '0+100x300'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="moonraft",instance="a:2379",le="+Inf"}', values: '0+100x300'}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="moonraft",instance="a:2379",le="0.512"}', values: '0+50x300'}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="moonraft",instance="a:2379",le="2.048"}', values: '0+100x300'}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="moonraft",instance="a:2379",le="+Inf"}', values: '0+100x300'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: MoonraftLogDiskSlow
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-disk-is-slow
+              summary: "1 % of the syncs of a:2379's log take 2.017s or more."
+      - eval_time: 30m
+        alertname: MoonraftDatabaseDiskSlow
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-disk-is-slow
+              summary: "1 % of the commits of a:2379's database take 2.017s or more."
+
+  - name: The database runs full
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_alarms{job="moonraft",instance="a:2379",type="NOSPACE"}', values: '0x230 1x70'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="moonraft",instance="a:2379"}', values: '0+8000000x300'}
+      - {series: 'etcd_server_quota_backend_bytes{job="moonraft",instance="a:2379"}', values: '2000000000x300'}
+    alert_rule_test:
+      - eval_time: 240m
+        alertname: MoonraftNoSpace
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", type: "NOSPACE"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-database-is-full
+              summary: "The alarm NOSPACE stands: nothing can be written but deletes."
+      - eval_time: 240m
+        alertname: MoonraftQuotaNearlyUsed
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-database-is-full
+              summary: "a:2379 has used more than 90 % of its quota."
+      - eval_time: 240m
+        alertname: MoonraftQuotaSoonUsed
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-database-is-full
+              summary: "a:2379 will have used its quota in four hours."
+
+  - name: The file has much free space
+    interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="moonraft",instance="a:2379"}', values: '2000000000x300'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="moonraft",instance="a:2379"}', values: '500000000x300'}
+    alert_rule_test:
+      - eval_time: 90m
+        alertname: MoonraftFileLargerThanContent
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-file-is-larger-than-its-content
+              summary: "More than half of a:2379's database file is free space."
+
+  - name: The process has trouble
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_alarms{job="moonraft",instance="a:2379",type="CORRUPT"}', values: '1x300'}
+      - {series: 'moonraft_tls_certificate_expiry_seconds{job="moonraft",instance="a:2379",name="a",file="cert-file"}', values: '87600x300'}
+      - {series: 'moonraft_tls_files_broken{job="moonraft",instance="a:2379"}', values: '1x300'}
+      - {series: 'process_open_fds{job="moonraft",instance="a:2379"}', values: '900x300'}
+      - {series: 'process_max_fds{job="moonraft",instance="a:2379"}', values: '1024x300'}
+      - {series: 'moonraft_log_lines_dropped_total{job="moonraft",instance="a:2379"}', values: '0+3x300'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: MoonraftCorrupt
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", type: "CORRUPT"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-member-differs
+              summary: "The alarm CORRUPT stands: members hold different data."
+      - eval_time: 20m
+        alertname: MoonraftCertificateExpires
+        exp_alerts:
+          - exp_labels: {file: "cert-file", instance: "a:2379", job: "moonraft", name: "a", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-certificate-expires
+              summary: "The certificate a (cert-file) on a:2379 expires in 1d 0h 0m 0s."
+      - eval_time: 20m
+        alertname: MoonraftCertificatesBroken
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-certificate-expires
+              summary: "a:2379 cannot use its new certificate files and keeps the old ones."
+      - eval_time: 20m
+        alertname: MoonraftFilesNearlyUsed
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#too-many-open-files
+              summary: "a:2379 has 900 files and connections open, close to its limit."
+      - eval_time: 20m
+        alertname: MoonraftLogLinesDropped
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-log-loses-lines
+              summary: "a:2379 could not write 30 lines of its log."
+
+  - name: Plugins have trouble
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_plugin_set_loaded{job="moonraft",instance="a:2379"}', values: '0x300'}
+      - {series: 'moonraft_plugin_event_lag_seconds{job="moonraft",instance="a:2379",plugin="change-feed"}', values: '400x300'}
+      - {series: 'moonraft_plugin_event_gaps_total{job="moonraft",instance="a:2379",plugin="change-feed"}', values: '0+1x300'}
+      - {series: 'moonraft_plugin_event_skipped_total{job="moonraft",instance="a:2379",plugin="change-feed"}', values: '0x300'}
+      - {series: 'moonraft_plugin_sink_up{job="moonraft",instance="a:2379",plugin="change-feed",sink="webhook"}', values: '0x300'}
+      - {series: 'moonraft_plugin_sink_dead_letters_total{job="moonraft",instance="a:2379",plugin="change-feed",sink="webhook"}', values: '0+2x300'}
+    alert_rule_test:
+      - eval_time: 90m
+        alertname: MoonraftPluginsMissing
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#plugins-are-missing
+              summary: "a:2379 cannot load the plugins of the cluster and refuses requests."
+      - eval_time: 90m
+        alertname: MoonraftFeedBehind
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-change-feed-is-behind
+              summary: "The change feed change-feed on a:2379 has been behind for 5 minutes."
+      - eval_time: 90m
+        alertname: MoonraftFeedIncomplete
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-change-feed-is-behind
+              summary: "The change feed change-feed on a:2379 has left out changes."
+      - eval_time: 90m
+        alertname: MoonraftReceiverAway
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning", sink: "webhook"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              summary: "The sink webhook of change-feed on a:2379 cannot deliver."
+      - eval_time: 90m
+        alertname: MoonraftDeadLetters
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning", sink: "webhook"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              summary: "120 lines of change-feed on a:2379 were given up."
+
+  - name: No member has made a backup since the first one
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_backup_interval_seconds{job="moonraft",instance="a:2379"}', values: '3600x300'}
+      - {series: 'moonraft_backup_interval_seconds{job="moonraft",instance="b:2379"}', values: '3600x300'}
+      - {series: 'moonraft_backup_last_success_timestamp_seconds{job="moonraft",instance="a:2379"}', values: '0x300'}
+      - {series: 'moonraft_backup_last_success_timestamp_seconds{job="moonraft",instance="b:2379"}', values: '600x300'}
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: MoonraftBackupsMissing
+        exp_alerts: []
+      - eval_time: 3h
+        alertname: MoonraftBackupsMissing
+        exp_alerts:
+          - exp_labels: {job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#backups-are-missing
+              summary: "The newest backup was made 2h 50m 0s ago."
+
+  - name: A member fails to make backups
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_backup_failures_total{job="moonraft",instance="a:2379"}', values: '0x20 1+1x100'}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: MoonraftBackupsFail
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#backups-are-missing
+              summary: "a:2379 cannot make backups."

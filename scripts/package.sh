@@ -1,0 +1,86 @@
+#!/usr/bin/env bash
+# Builds the release and packs it into dist/: a Debian package, a .tar.gz for any folder, and the symbols of both.
+#
+#   package.sh              builds first
+#   package.sh --no-build   packs what was built last
+#
+# Server and client are one program here, whose name decides what it is. They share most of their code and the Swift
+# runtime, so this takes 32 MB instead of 58.
+#
+# The package is made with debhelper, which knows how Debian starts, upgrades and removes services. It packs finished
+# programs, because Debian has no Swift to build them.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+scripts/install-deps.sh --package
+if [ "${1:-}" != --no-build ]; then scripts/build.sh; fi
+
+version="$(bin/moonraft version | sed -n '1s/^moonraft \([^,]*\),.*/\1/p')"
+architecture="$(dpkg --print-architecture)"
+# The same commit gives the same files.
+SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
+export SOURCE_DATE_EPOCH
+
+# ---- the folder that debhelper packs ----
+work=.build-package
+source="$work/source"
+rm -rf "$source"
+mkdir -p "$source/config"
+cp -r deploy/debian "$source/debian"
+cp deploy/systemd/moonraft.service "$source/debian/"
+for unit in service timer; do
+    cp "deploy/systemd/moonraft-backup.$unit" "$source/debian/moonraft.moonraft-backup.$unit"
+done
+cp -r plugins docs deploy/moonraft.toml deploy/systemd/moonraft-backup README.md CHANGELOG.md UPGRADING.md "$source/"
+mkdir "$source/monitoring"
+cp deploy/prometheus/{alerts,recording}.yml deploy/grafana/moonraft.json "$source/monitoring/"
+cp config/*.toml "$source/config/"
+mkdir "$source/bin"
+products=.build-release/release
+sort --unique "$products/moonraft.product/Objects.LinkFileList" "$products/moonctl.product/Objects.LinkFileList" \
+    >"$work/objects"
+clang -O2 -c deploy/program.c -o "$work/program.o"
+swiftc -static-stdlib -emit-executable -o "$source/bin/moonraft" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
+    -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lresolv -lssl -lz 2>"$work/linker.log" || { cat "$work/linker.log"; exit 1; }
+ln -s moonraft "$source/bin/moonctl"
+python3 scripts/manual.py "$source/bin" "$source/manual"
+cat > "$source/debian/changelog" <<END
+moonraft ($version) stable; urgency=medium
+
+  * Changes are in CHANGELOG.md, and what to do about them in UPGRADING.md.
+
+ -- Moonraft maintainers <moonraft@localhost>  $(date -u -R -d "@$SOURCE_DATE_EPOCH")
+END
+
+(cd "$source" && dpkg-buildpackage --build=binary --no-sign --no-check-builddeps) >"$work/debhelper.log" 2>&1 || {
+    cat "$work/debhelper.log"
+    exit 1
+}
+
+# ---- dist/ ----
+rm -rf dist
+mkdir dist
+mv "$work/moonraft_${version}_$architecture.deb" "$work/moonraft-dbgsym_${version}_$architecture.deb" dist/
+rm -f "$work"/moonraft_*.{buildinfo,changes}
+
+# What the package installs, in one folder that works anywhere: a relative path in config/ finds plugins/.
+name="moonraft-$version-linux-$architecture"
+installed="$source/debian/moonraft"
+rm -rf "${work:?}/$name"
+mkdir -p "$work/$name/systemd"
+cp -r "$installed/usr/bin" "$installed/usr/share/moonraft/plugins" "$source/config" "$source/docs" "$work/$name/"
+cp -r "$source/manual" "$source/monitoring" "$work/$name/"
+cp LICENSE README.md CHANGELOG.md UPGRADING.md "$work/$name/"
+cp deploy/systemd/* "$work/$name/systemd/"
+symbols="$source/debian/.debhelper/moonraft/dbgsym-root/usr/lib/debug"
+
+archive() { # FILE FOLDER NAME...
+    tar --create --gzip --file "$1" --directory "$2" --sort=name --owner=0 --group=0 --numeric-owner \
+        --mtime="@$SOURCE_DATE_EPOCH" "${@:3}"
+}
+archive "dist/$name.tar.gz" "$work" "$name"
+archive "dist/$name-symbols.tar.gz" "$symbols" .build-id
+cp deploy/container/* dist/
+(cd dist && sha256sum -- * >SHA256SUMS)
+rm -rf "${work:?}/$name"
+ls -l dist

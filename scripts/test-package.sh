@@ -1,0 +1,204 @@
+#!/usr/bin/env bash
+# Installs the packages of dist/ in a clean Debian, and uses them as an administrator would: install, start, write,
+# upgrade, remove, purge; then the archive and the image. Needs root, debootstrap and Debian's archive.
+#
+#   MOONRAFT_PREVIOUS_DEB  the package to upgrade from. Without it, it is this one with a lower version.
+#
+# No systemd runs in there. The server is started as the unit says, by scripts/start-unit.py.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+[ "$(id -u)" = 0 ] || { echo "needs root" >&2; exit 1; }
+command -v debootstrap >/dev/null || scripts/install-deps.sh debootstrap
+# Never test an older build than the one in bin/.
+if [ ! -e dist/SHA256SUMS ] || [ bin/moonraft -nt dist/SHA256SUMS ]; then scripts/package.sh --no-build; fi
+package="$(ls "$PWD"/dist/moonraft_*.deb)"
+architecture="$(dpkg --print-architecture)"
+work="$PWD/.build-package"
+pristine="$work/root"
+root="$work/test"
+maximum_size_kb=90000
+
+say() { printf '\n== %s\n' "$*"; }
+fail() { printf 'FAILED: %s\n' "$*" >&2; exit 1; }
+
+# ---- a clean Debian, made once ----
+if [ ! -e "$pristine/ready" ]; then
+    say "making a Debian in $pristine"
+    rm -rf "$pristine"
+    debootstrap --variant=minbase --include=cron,procps,systemd bookworm "$pristine" "${DEBIAN_MIRROR:-http://deb.debian.org/debian}" >"$work/debootstrap.log"
+    umount "$pristine/proc" 2>/dev/null || true
+    cp -L /etc/resolv.conf /etc/hosts "$pristine/etc/"
+    chroot "$pristine" apt-get update -qq
+    touch "$pristine/ready"
+fi
+
+keeper=""
+clean_up() {
+    # Ends everything that was started inside.
+    if [ -n "$keeper" ]; then
+        kill -9 "$keeper"
+        wait
+    fi 2>/dev/null
+    mountpoint -q "$root/proc" && umount "$root/proc"
+    rm -rf "$root" "$work/images" "$work/images.run"
+}
+trap clean_up EXIT
+
+fresh_root() {
+    mountpoint -q "$root/proc" && umount "$root/proc"
+    rm -rf "$root"
+    cp -a "$pristine" "$root"
+    mount -t proc proc "$root/proc"
+}
+
+# Servers get a network of their own, so that they can have their usual ports, and processes that end with the first one.
+unshare --net --pid --fork --kill-child bash -c 'sleep 3600 & wait' &
+keeper=$!
+until read -r -d " " first <"/proc/$keeper/task/$keeper/children"; do sleep 0.05; done
+inside() { nsenter --target "$first" --net --pid "$@"; }
+inside ip link set lo up
+here() { inside chroot "$root" "$@"; }
+apt() {
+    chroot "$root" env DEBIAN_FRONTEND=noninteractive apt-get -qq -y --no-install-recommends "$@" >"$work/apt.log" 2>&1 ||
+        { cat "$work/apt.log"; fail "apt-get $*"; }
+}
+start() {
+    inside python3 scripts/start-unit.py "$root" moonraft.service >"$work/started"
+    read -r server seconds <"$work/started"
+    echo "ready after $seconds s"
+}
+stop() {
+    inside kill "$server"
+    while inside kill -0 "$server" 2>/dev/null; do sleep 0.05; done
+}
+
+say "install, start, write"
+fresh_root
+cp "$package" "$root/tmp/moonraft.deb"
+apt --download-only install /tmp/moonraft.deb
+begun="$(date +%s%N)"
+apt install /tmp/moonraft.deb
+start
+here moonctl put hello world
+echo "from apt install to the first put: $((($(date +%s%N) - begun) / 1000000)) ms, without the download"
+size="$(chroot "$root" dpkg-query -W -f '${Installed-Size}' moonraft)"
+echo "installed size: $size KiB"
+[ "$size" -le "$maximum_size_kb" ] || fail "the package takes $size KiB, more than $maximum_size_kb"
+[ "$(chroot "$root" stat -c %U:%a /var/lib/moonraft)" = moonraft:700 ] || fail "others can read the data"
+here moonraft check --config /etc/moonraft/moonraft.toml
+# The examples in its comments are valid too.
+sed 's/^#\([a-z[]\)/\1/' "$root/etc/moonraft/moonraft.toml" >"$root/tmp/everything.toml"
+here moonraft check --config /tmp/everything.toml
+
+say "the crontab line of the documents, by cron"
+line="$(sed -n 's/^    17 \(\* \* \* \* .*snapshot save.*\)/* \1/p' docs/disaster-recovery.md)"
+[ -n "$line" ] || fail "docs/disaster-recovery.md has no crontab line"
+mkdir "$root/backup"
+echo "${line//10.0.0.1/127.0.0.1}" | chroot "$root" crontab -
+here cron
+
+say "man pages and completions"
+for page in man1/moonraft.1 man1/moonctl.1 man5/moonraft.toml.5; do
+    [ -s "$root/usr/share/man/$page.gz" ] || fail "no $page"
+done
+complete() { # WORD... completes the last one
+    # shellcheck disable=SC2016
+    here bash -c 'source "/usr/share/bash-completion/completions/$1"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
+        "_$1" "$1" "${@: -1}" "${@: -2:1}"; echo "${COMPREPLY[@]}"' - "$@"
+}
+[ "$(complete moonctl snap)" = snapshot ] || fail "moonctl snap<TAB>: $(complete moonctl snap)"
+[ "$(complete moonctl --endpoints x snapshot sa)" = save ] || fail "moonctl snapshot sa<TAB>"
+[ "$(complete moonctl get -w js)" = json ] || fail "moonctl get -w js<TAB>"
+[ "$(complete moonraft --backup.fo)" = --backup.folder ] || fail "moonraft --backup.fo<TAB>"
+
+say "the units"
+systemd-analyze verify --man=no --root="$root" moonraft.service moonraft-backup.service moonraft-backup.timer
+[ -L "$root/etc/systemd/system/multi-user.target.wants/moonraft.service" ] || fail "the service does not start at boot"
+[ ! -e "$root/etc/systemd/system/timers.target.wants/moonraft-backup.timer" ] || fail "the timer starts by itself"
+systemd-analyze security --offline=yes --threshold=20 --root="$root" moonraft.service | tail -1
+
+say "a backup by the timer's service"
+inside python3 scripts/start-unit.py "$root" moonraft-backup.service
+ls "$root"/var/backups/moonraft/saved-*.db >/dev/null || fail "no backup"
+
+say "what cron has done"
+for _ in $(seq 70); do
+    if ls "$root"/backup/*.db >/dev/null 2>&1; then break; fi
+    sleep 1
+done
+here sh -c 'kill "$(cat /run/crond.pid)"'
+here moonraft snapshot verify "/backup/$(ls "$root/backup")" || fail "cron made no backup"
+stop
+
+say "upgrade"
+fresh_root
+if [ -n "${MOONRAFT_PREVIOUS_DEB:-}" ]; then
+    cp "$MOONRAFT_PREVIOUS_DEB" "$root/tmp/previous.deb"
+else
+    dpkg-deb --raw-extract "$package" "$work/repacked"
+    sed -i 's/^Version: .*/Version: 0.0.1/' "$work/repacked/DEBIAN/control"
+    dpkg-deb --root-owner-group -Zgzip -z1 --build "$work/repacked" "$root/tmp/previous.deb" >/dev/null
+    rm -rf "$work/repacked"
+fi
+apt install /tmp/previous.deb
+echo '# edited' >>"$root/etc/moonraft/moonraft.toml"
+start
+here moonctl put kept yes
+stop
+cp "$package" "$root/tmp/moonraft.deb"
+apt install /tmp/moonraft.deb
+tail -1 "$root/etc/moonraft/moonraft.toml" | grep -q edited || fail "the upgrade lost a change of the configuration"
+start
+[ "$(here moonctl get --print-value-only kept)" = yes ] || fail "the upgrade lost data"
+stop
+
+say "remove and purge"
+apt remove moonraft
+[ ! -e "$root/usr/bin/moonraft" ] || fail "the server is still there"
+[ -e "$root/etc/moonraft/moonraft.toml" ] && [ -e "$root/var/lib/moonraft/member" ] || fail "remove deleted too much"
+apt purge moonraft
+[ ! -e "$root/etc/moonraft" ] || fail "purge left the configuration"
+[ -e "$root/var/lib/moonraft/member" ] || fail "purge deleted data without being told to"
+apt install /tmp/moonraft.deb
+start
+[ "$(here moonctl get --print-value-only kept)" = yes ] || fail "the data is gone"
+stop
+echo "moonraft moonraft/remove-data boolean true" | chroot "$root" debconf-set-selections
+apt purge moonraft
+[ ! -e "$root/var/lib/moonraft" ] || fail "purge kept data that was to go"
+
+say "the archive in any folder"
+fresh_root
+cp "$package" "$root/tmp/moonraft.deb"
+apt install /tmp/moonraft.deb
+apt remove moonraft # leaves the libraries
+(cd dist && sha256sum --quiet --check SHA256SUMS)
+tar -xzf "$(ls dist/moonraft-*-linux-"$architecture".tar.gz)" -C "$root/srv"
+folder="$(basename "$root"/srv/moonraft-*)"
+here "/srv/$folder/bin/moonraft" check --config "/srv/$folder/config/moonraft.toml"
+
+say "the image"
+command -v buildah >/dev/null || scripts/install-deps.sh buildah
+images() { buildah --root "$work/images" --runroot "$work/images.run" --storage-driver vfs "$@"; }
+rm -rf "$work/images" "$work/images.run"
+container="$(images from scratch)"
+images add --quiet "$container" "$pristine" / >/dev/null
+images commit --quiet "$container" docker.io/library/debian:bookworm-slim >/dev/null
+images bud --isolation chroot --pull=never --format docker --tag moonraft dist >"$work/image.log" 2>&1 ||
+    { cat "$work/image.log"; fail "the image cannot be built"; }
+container="$(images from --pull=never localhost/moonraft)"
+run() {
+    inside buildah --root "$work/images" --runroot "$work/images.run" --storage-driver vfs run --isolation chroot \
+        "$container" -- "$@"
+}
+run moonraft --name n1 2>"$work/image.log" &
+health="$(sed -n 's/^HEALTHCHECK.* CMD \[\(.*\)\]$/\1/p' deploy/container/Containerfile | tr -d '",')"
+for _ in $(seq 20); do
+    # shellcheck disable=SC2086
+    if run $health 2>/dev/null; then healthy=yes; break; fi
+    sleep 0.5
+done
+[ "${healthy:-}" = yes ] || { cat "$work/image.log"; fail "the image is not healthy"; }
+
+say "all well"
