@@ -23,15 +23,40 @@ debian_packages() {
     PATH=$work/debian/usr/bin:$PATH
 }
 
-# start_etcd [FLAG...]: an etcd of its own. Its client address is in $address, and etcdctl finds it.
+# debian_13_packages NAME=VERSION...: the same from Debian 13. The system's own lists of packages stay as they are.
+debian_13_packages() {
+    mkdir -p "$work/apt/partial"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main" >"$work/13.list"
+    cat >"$work/apt.conf" <<END
+Dir::Etc::sourcelist "$work/13.list"; Dir::Etc::sourceparts "-"; Dir::State::lists "$work/apt"; Dir::Cache "$work/apt";
+END
+    apt-get -c "$work/apt.conf" update -qq 2>/dev/null
+    debian_packages -c "$work/apt.conf" "$@"
+}
+
+# start_etcd [FLAG...]: an etcd of its own. Its client address is in $address, and etcdctl finds it. $scheme may be https.
 start_etcd() {
     address=127.0.0.1:$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
     etcd --data-dir "$(mktemp -d -p "$work")" --listen-peer-urls http://127.0.0.1:0 \
-        --listen-client-urls "http://$address" --advertise-client-urls "http://$address" "$@" >"$work/etcd.log" 2>&1 &
+        --listen-client-urls "${scheme:-http}://$address" --advertise-client-urls "${scheme:-http}://$address" \
+        "$@" >"$work/etcd.log" 2>&1 &
     pids="$! $pids"
     export ETCDCTL_API=3 ETCDCTL_ENDPOINTS="$address"
     for _ in $(seq 100); do etcdctl endpoint health >/dev/null 2>&1 && return; sleep 0.1; done
     echo "etcd does not start"; exit 1
+}
+
+# enable_auth: turns authentication on, with the users root and app, both with the password "secret". app may read app/.
+enable_auth() {
+    {
+        etcdctl user add root:secret
+        etcdctl user grant-role root root
+        etcdctl user add app:secret
+        etcdctl role add app
+        etcdctl role grant-permission app read --prefix app/
+        etcdctl user grant-role app app
+        etcdctl auth enable
+    } >/dev/null
 }
 
 # page URL: its content.
