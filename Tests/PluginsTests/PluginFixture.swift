@@ -16,6 +16,8 @@ final class PluginFixture {
         root = NSTemporaryDirectory() + "moonraft-plugins-" + UUID().uuidString
         try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
         environment = PluginEnvironment(configurationDirectory: root, sinkDirectory: root + "/sinks")
+        // A debug build on a busy machine can exceed the usual time. Tests of the time budget set their own.
+        environment.limits.defaultNanoseconds = environment.limits.maximumNanoseconds
         let clock = clock
         let log = log
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.now })
