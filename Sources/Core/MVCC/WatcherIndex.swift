@@ -1,19 +1,23 @@
 // Finds the watchers of a changed key with a hash table for single keys and an interval tree for ranges. Watchers
 // of the same range share a group, so an event is encoded only once for all of them.
 
-/// Identifies a watcher. Never valid again after its removal.
+/// Identifies a watcher. It is not valid after its removal.
 package struct WatcherToken: Hashable, Sendable {
-    fileprivate var slot: Int
-    fileprivate var generation: Int
+    fileprivate var slot: UInt32
+    fileprivate var generation: UInt32
 }
 
 /// All watchers of the same key or range.
 package final class WatcherGroup<Watcher> {
     /// The key and range end as the watchers gave them. This object owns the memory.
-    package let key: UnsafeRawBufferPointer
-    package let rangeEnd: UnsafeRawBufferPointer
+    package var key: UnsafeRawBufferPointer { .init(start: memory, count: Int(keyLength)) }
+    package var rangeEnd: UnsafeRawBufferPointer { .init(start: memory + Int(keyLength), count: Int(endLength)) }
     package fileprivate(set) var watchers: [Watcher] = []
-    fileprivate var slots: [Int] = []
+    /// Free for the user of the index, to find its own data about this group without a search.
+    package var mark = 0
+    fileprivate var slots: [UInt32] = []
+    private let keyLength: UInt32
+    private let endLength: UInt32
     private let memory: UnsafeMutableRawPointer
 
     init(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) {
@@ -22,8 +26,8 @@ package final class WatcherGroup<Watcher> {
         if let base = rangeEnd.baseAddress {
             (memory + key.count).copyMemory(from: base, byteCount: rangeEnd.count)
         }
-        self.key = UnsafeRawBufferPointer(start: memory, count: key.count)
-        self.rangeEnd = UnsafeRawBufferPointer(start: memory + key.count, count: rangeEnd.count)
+        keyLength = UInt32(key.count)
+        endLength = UInt32(rangeEnd.count)
     }
 
     deinit { memory.deallocate() }
@@ -35,8 +39,8 @@ package final class WatcherIndex<Watcher> {
 
     private struct Slot {
         var group: Group?
-        var position = 0
-        var generation = 0
+        var position: UInt32 = 0
+        var generation: UInt32 = 0
     }
 
     private var slots: [Slot] = []
@@ -47,6 +51,9 @@ package final class WatcherIndex<Watcher> {
     package private(set) var watcherCount = 0
     /// Number of different keys and ranges that are watched.
     package var groupCount: Int { points.count + ranges.count }
+
+    /// All watchers, in no particular order.
+    package var watchers: [Watcher] { slots.compactMap { $0.group?.watchers[Int($0.position)] } }
 
     /// - Parameter seed: prevents clients from choosing keys with colliding hashes. Any value works.
     package init(seed: UInt64 = 0) {
@@ -65,27 +72,27 @@ package final class WatcherIndex<Watcher> {
         let slot = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(Slot()) }
         slots[slot].group = group
-        slots[slot].position = group.watchers.count
+        slots[slot].position = UInt32(group.watchers.count)
         group.watchers.append(watcher)
-        group.slots.append(slot)
+        group.slots.append(UInt32(slot))
         watcherCount += 1
-        return WatcherToken(slot: slot, generation: slots[slot].generation)
+        return WatcherToken(slot: UInt32(slot), generation: slots[slot].generation)
     }
 
     /// Removes a watcher; nil when it has been removed already.
     @discardableResult
     package func remove(_ token: WatcherToken) -> Watcher? {
         guard let group = group(of: token) else { return nil }
-        let position = slots[token.slot].position
+        let position = Int(slots[Int(token.slot)].position)
         let last = group.watchers.count - 1
         group.watchers.swapAt(position, last)
         group.slots.swapAt(position, last)
-        slots[group.slots[position]].position = position
+        slots[Int(group.slots[position])].position = UInt32(position)
         let watcher = group.watchers.removeLast()
         group.slots.removeLast()
-        slots[token.slot].group = nil
-        slots[token.slot].generation &+= 1
-        freeSlots.append(token.slot)
+        slots[Int(token.slot)].group = nil
+        slots[Int(token.slot)].generation &+= 1
+        freeSlots.append(Int(token.slot))
         watcherCount -= 1
         if group.watchers.isEmpty {
             if group.rangeEnd.isEmpty { points.remove(group.key) } else { ranges.remove(group) }
@@ -95,10 +102,10 @@ package final class WatcherIndex<Watcher> {
 
     /// The group of a watcher; nil when the watcher has been removed.
     package func group(of token: WatcherToken) -> Group? {
-        guard slots.indices.contains(token.slot),
-            slots[token.slot].generation == token.generation
+        guard slots.indices.contains(Int(token.slot)),
+            slots[Int(token.slot)].generation == token.generation
         else { return nil }
-        return slots[token.slot].group
+        return slots[Int(token.slot)].group
     }
 
     /// Visits the groups that match `key`: first the single key, then ranges by begin and end. `body` must not add

@@ -17,10 +17,11 @@ import RPC
 final class WatchHub {
     private let context: LoopContext
     private let access: AccessControl
-    private let live = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
+    private let all = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
+    /// The unsynced watchers once more, so that a step through history does not visit the others.
     private let behind = WatcherIndex<Watcher>(seed: UInt64.random(in: .min ... .max))
-    private var behindWatchers: [ObjectIdentifier: Watcher] = [:]
-    private var allWatchers: [ObjectIdentifier: Watcher] = [:]
+    private var behindEntries: [ObjectIdentifier: (watcher: Watcher, token: WatcherToken)] = [:]
+    private var syncedCount = 0
     private var subscriber: EventSubscriber?
     private var isActive = false
     private var isPassScheduled = false
@@ -28,7 +29,7 @@ final class WatchHub {
     private(set) var deliveredRevision: Int64 = 0
     private(set) var streamCount = 0
     /// Watchers in any state.
-    private(set) var watcherCount = 0
+    var watcherCount: Int { all.watcherCount }
     private(set) var eventsSent: UInt64 = 0
     private var groups: [(group: WatcherGroup<Watcher>, events: [Int])] = []
 
@@ -54,11 +55,12 @@ final class WatchHub {
     }
 
     /// Watchers that have not received all events yet.
-    var slowWatcherCount: Int { watcherCount - live.watcherCount }
+    var slowWatcherCount: Int { watcherCount - syncedCount }
 
     /// The number of revisions that lagging watchers have not received, summed over these watchers.
     var pendingRevisions: Int {
-        allWatchers.values.reduce(0) { sum, watcher in
+        if slowWatcherCount == 0 { return 0 }
+        return all.watchers.reduce(0) { sum, watcher in
             watcher.state == .synced
                 ? sum : sum + Int(clamping: max(0, deliveredRevision - watcher.nextRevision + 1))
         }
@@ -67,10 +69,11 @@ final class WatchHub {
     /// The watchers that lack the most revisions.
     func slowest(_ limit: Int) -> [SlowWatcher] {
         if slowWatcherCount == 0 { return [] }
-        let behind = allWatchers.values.filter { $0.state != .synced && $0.nextRevision <= deliveredRevision }
-        return behind.sorted { $0.nextRevision < $1.nextRevision }.prefix(limit).map { watcher in
-            SlowWatcher(
-                peer: watcher.stream.peer, key: watcher.key, rangeEnd: watcher.rangeEnd,
+        let behind = all.watchers.filter { $0.state != .synced && $0.nextRevision <= deliveredRevision }
+        return behind.sorted { $0.nextRevision < $1.nextRevision }.prefix(limit).compactMap { watcher in
+            guard let range = group(of: watcher) else { return nil }
+            return SlowWatcher(
+                peer: watcher.stream.peer, key: range.key.array, rangeEnd: range.rangeEnd.array,
                 behind: deliveredRevision - watcher.nextRevision + 1)
         }
     }
@@ -81,34 +84,27 @@ final class WatchHub {
     func streamClosed() { streamCount -= 1 }
 
     /// Adds a watcher after its creation has been confirmed to the client.
-    func add(_ watcher: Watcher) {
+    func add(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8]) {
         activate()
-        watcherCount += 1
-        allWatchers[ObjectIdentifier(watcher)] = watcher
+        watcher.token = key.withUnsafeBytes { key in
+            rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
+        }
         // A change may have been published between the answer to the client and the start of the subscription. The watcher
         // then reads it from history.
-        if watcher.nextRevision > deliveredRevision {
-            join(watcher)
-        } else {
-            fallBehind(watcher)
-        }
+        move(watcher, to: watcher.nextRevision > deliveredRevision ? .synced : .unsynced)
         // Users may have changed between the check of the request and the start of the subscription.
-        if let refusal = access.refusal(ofWatch: watcher.key, watcher.rangeEnd, by: watcher.caller) {
-            watcher.stream.refused(watcher, refusal)
-        }
+        endIfRefused(watcher)
     }
 
     func remove(_ watcher: Watcher) {
-        detach(watcher)
-        allWatchers[ObjectIdentifier(watcher)] = nil
-        watcherCount -= 1
+        move(watcher, to: .detached)
+        if let token = watcher.token.take() { all.remove(token) }
         if watcherCount == 0 { deactivate() }
     }
 
     /// Continues a stalled watcher once its stream is writable again.
     func resume(_ watcher: Watcher) {
-        guard watcher.state == .stalled else { return }
-        fallBehind(watcher)
+        if watcher.state == .stalled { move(watcher, to: .unsynced) }
     }
 
     private func activate() {
@@ -122,39 +118,22 @@ final class WatchHub {
         subscriber?.deactivate()
     }
 
-    private func detach(_ watcher: Watcher) {
-        if let token = watcher.token {
-            if watcher.state == .synced { live.remove(token) } else { behind.remove(token) }
-        }
-        watcher.token = nil
-        behindWatchers[ObjectIdentifier(watcher)] = nil
-    }
+    /// The group that holds the watcher's range; nil after its removal.
+    private func group(of watcher: Watcher) -> WatcherGroup<Watcher>? { watcher.token.flatMap(all.group) }
 
-    private func join(_ watcher: Watcher) {
-        watcher.state = .synced
-        watcher.token = Self.insert(watcher, into: live)
-    }
-
-    private func fallBehind(_ watcher: Watcher) {
-        watcher.state = .unsynced
-        watcher.token = Self.insert(watcher, into: behind)
-        behindWatchers[ObjectIdentifier(watcher)] = watcher
-        schedulePass()
-    }
-
-    private func stall(_ watcher: Watcher) {
-        detach(watcher)
-        watcher.state = .stalled
-        watcher.stream.stalled(watcher)
-    }
-
-    private static func insert(
-        _ watcher: Watcher, into index: WatcherIndex<Watcher>
-    ) -> WatcherToken {
-        watcher.key.withUnsafeBytes { key in
-            watcher.rangeEnd.withUnsafeBytes { rangeEnd in
-                index.add(key: key, rangeEnd: rangeEnd, watcher)
-            }
+    private func move(_ watcher: Watcher, to state: Watcher.State) {
+        guard let range = group(of: watcher) else { return }
+        if watcher.state == .synced { syncedCount -= 1 }
+        if let entry = behindEntries.removeValue(forKey: ObjectIdentifier(watcher)) { behind.remove(entry.token) }
+        watcher.state = state
+        switch state {
+        case .synced: syncedCount += 1
+        case .unsynced:
+            let token = behind.add(key: range.key, rangeEnd: range.rangeEnd, watcher)
+            behindEntries[ObjectIdentifier(watcher)] = (watcher, token)
+            schedulePass()
+        case .stalled: watcher.stream.stalled(watcher)
+        case .detached: break
         }
     }
 
@@ -168,43 +147,44 @@ final class WatchHub {
         for event in delivery.events {
             switch event {
             case .revision(let batch):
-                deliver(batch, to: live)
+                deliver(batch, to: .synced)
                 deliveredRevision = max(deliveredRevision, batch.revision)
-            case .auth: endWithoutRight()
+            case .auth:
+                // This event stands before the changes that came after it, so no refused watcher gets one of them.
+                for watcher in all.watchers { endIfRefused(watcher) }
             default: break
             }
         }
         if let gap = delivery.gap {
             // The queue was full. The missing events are in the store, so the watchers catch up from there.
-            for watcher in allWatchers.values
+            for watcher in all.watchers
             where watcher.state == .synced && watcher.nextRevision <= gap.upperBound {
                 // The watcher has received everything before the gap.
                 watcher.nextRevision = max(watcher.nextRevision, gap.lowerBound)
-                detach(watcher)
-                fallBehind(watcher)
+                move(watcher, to: .unsynced)
             }
             deliveredRevision = max(deliveredRevision, gap.upperBound)
         }
     }
 
-    /// Ends all watchers whose users may no longer read what they watch. The event stands before the changes that came
-    /// after it, so no such watcher gets one of them.
-    private func endWithoutRight() {
-        for watcher in Array(allWatchers.values) {
-            let refusal = access.refusal(ofWatch: watcher.key, watcher.rangeEnd, by: watcher.caller)
-            if let refusal { watcher.stream.refused(watcher, refusal) }
+    /// Ends a watcher whose user may no longer read its range.
+    private func endIfRefused(_ watcher: Watcher) {
+        guard let range = group(of: watcher) else { return }
+        let (key, rangeEnd) = (range.key.array, range.rangeEnd.array)
+        if let refusal = access.refusal(ofWatch: key, rangeEnd, by: watcher.caller) {
+            watcher.stream.refused(watcher, key: key, rangeEnd: rangeEnd, refusal)
         }
     }
 
-    private func deliver(_ batch: EventBatch, to index: WatcherIndex<Watcher>) {
-        collectGroups(batch, index)
+    private func deliver(_ batch: EventBatch, to state: Watcher.State) {
+        collectGroups(batch, state == .synced ? all : behind)
         if groups.isEmpty { return }
         var head = BatchHead(context, revision: batch.revision)
         for (group, events) in groups {
             var encodings = EventEncodings()
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
-            for watcher in watchers where watcher.nextRevision <= batch.revision {
+            for watcher in watchers where watcher.state == state && watcher.nextRevision <= batch.revision {
                 guard
                     let payload = encodings.payload(
                         watcher.variant, batch: batch, events: events, context: context)
@@ -215,7 +195,7 @@ final class WatchHub {
                 guard watcher.stream.isWritable else {
                     // The watcher has received everything before this batch.
                     watcher.nextRevision = batch.revision
-                    stall(watcher)
+                    move(watcher, to: .stalled)
                     continue
                 }
                 watcher.stream.send(watcher, &head, payload)
@@ -232,11 +212,10 @@ final class WatchHub {
         for (position, event) in batch.events.enumerated() {
             batch.with(event.key) { key in
                 index.forEachGroup(matching: key) { group in
-                    if batch.events.count > 1,
-                        let known = groups.lastIndex(where: { $0.group === group })
-                    {
-                        groups[known].events.append(position)
+                    if group.mark < groups.count, groups[group.mark].group === group {
+                        groups[group.mark].events.append(position)
                     } else {
+                        group.mark = groups.count
                         groups.append((group, [position]))
                     }
                 }
@@ -257,14 +236,14 @@ final class WatchHub {
     /// Reads one step of history for all unsynced watchers together.
     private func pass() {
         isPassScheduled = false
-        guard let from = behindWatchers.values.map(\.nextRevision).min() else { return }
+        guard let from = behindEntries.values.map(\.watcher.nextRevision).min() else { return }
         guard from <= deliveredRevision else { return joinCaughtUp() }
         do throws(MVCCError) {
             let next = try context.node.store.history(
                 from: from, through: deliveredRevision, maxEvents: Self.eventsPerPass,
                 maxBytes: Self.bytesPerPass, reader: context.reader
-            ) { batch in deliver(batch, to: behind) }
-            for watcher in behindWatchers.values where watcher.nextRevision < next {
+            ) { batch in deliver(batch, to: .unsynced) }
+            for (watcher, _) in behindEntries.values where watcher.nextRevision < next {
                 watcher.nextRevision = next
             }
         } catch {
@@ -276,18 +255,17 @@ final class WatchHub {
             }
         }
         joinCaughtUp()
-        if !behindWatchers.isEmpty { schedulePass() }
+        if !behindEntries.isEmpty { schedulePass() }
     }
 
     private func joinCaughtUp() {
         for watcher in sortedBehind where watcher.nextRevision > deliveredRevision {
-            detach(watcher)
-            join(watcher)
+            move(watcher, to: .synced)
         }
     }
 
     private var sortedBehind: [Watcher] {
-        behindWatchers.values.sorted {
+        behindEntries.values.map(\.watcher).sorted {
             $0.nextRevision != $1.nextRevision
                 ? $0.nextRevision < $1.nextRevision : $0.id < $1.id
         }

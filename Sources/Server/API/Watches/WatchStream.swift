@@ -105,7 +105,7 @@ final class WatchStream: CallHandler, WatcherStream {
         let current = context.node.store.currentRevision
         let startsNow = request.startRevision == 0 || request.startRevision > current
         let watcher = Watcher(
-            id: id, stream: self, key: key, rangeEnd: request.rangeEnd, variant: request.variant,
+            id: id, stream: self, variant: request.variant,
             notifiesProgress: request.progressNotify, fragments: request.fragment, caller: caller,
             requestedRevision: request.startRevision,
             nextRevision: startsNow
@@ -116,7 +116,7 @@ final class WatchStream: CallHandler, WatcherStream {
             writer.int64(2, id)
             writer.bool(3, true)
         }
-        hub.add(watcher)
+        hub.add(watcher, key: key, rangeEnd: request.rangeEnd)
         if request.progressNotify { startProgressTimer() }
     }
 
@@ -211,12 +211,12 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
-    func refused(_ watcher: Watcher, _ status: RPCStatus) {
+    func refused(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus) {
         watchers[watcher.id] = nil
         stalledWatchers.removeAll { $0 === watcher }
         hub.remove(watcher)
         path.report(
-            call, .watch, key: watcher.key, rangeEnd: watcher.rangeEnd, watcher.caller?.user,
+            call, .watch, key: key, rangeEnd: rangeEnd, watcher.caller?.user,
             rule: "the user has lost its right to this watch, or its session has ended")
         reply(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, watcher.id)

@@ -7,39 +7,38 @@ import StateMachine
 
 /// A range that a client watches, and its progress.
 ///
-/// A watcher is *synced* (in the hub's live index; gets every batch as it arrives), *unsynced* (reads history until it
+/// A watcher is *synced* (gets every batch as it arrives), *unsynced* (reads history until it
 /// has caught up), or *stalled* (its stream accepts no more data; it becomes unsynced when the client reads again). In
 /// every state, `nextRevision` is the first revision that it has not received. So a change of state can neither lose
 /// nor repeat an event.
+///
+/// The hub's index holds the range, once for all of its watchers. The small fields stand last, which avoids padding.
 final class Watcher {
-    enum State { case synced, unsynced, stalled }
+    enum State { case synced, unsynced, stalled, detached }
 
     let id: Int64
     unowned let stream: any WatcherStream
-    let key: [UInt8]
-    let rangeEnd: [UInt8]
-    let variant: EventVariant
-    let notifiesProgress: Bool
-    let fragments: Bool
     /// The user who created it, as it was then; nil if authentication was off.
     let caller: Caller?
     /// The start revision in the client's request; 0 means only new events.
     let requestedRevision: Int64
     var nextRevision: Int64
-    var state = State.unsynced
-    /// Its entry in the index for its state; nil while stalled.
+    /// Its entry in the hub's index of all watchers.
     var token: WatcherToken?
+    /// Only the hub changes it. A watcher is detached before the hub adds it and after the hub removes it.
+    var state = State.detached
+    let variant: EventVariant
+    let notifiesProgress: Bool
+    let fragments: Bool
     /// Whether something was sent since the last progress tick.
     var wasToldSinceTick = false
 
     init(
-        id: Int64, stream: any WatcherStream, key: [UInt8], rangeEnd: [UInt8], variant: EventVariant,
-        notifiesProgress: Bool, fragments: Bool, caller: Caller?, requestedRevision: Int64, nextRevision: Int64
+        id: Int64, stream: any WatcherStream, variant: EventVariant, notifiesProgress: Bool, fragments: Bool,
+        caller: Caller?, requestedRevision: Int64, nextRevision: Int64
     ) {
         self.id = id
         self.stream = stream
-        self.key = key
-        self.rangeEnd = rangeEnd
         self.variant = variant
         self.notifiesProgress = notifiesProgress
         self.fragments = fragments
@@ -71,5 +70,5 @@ protocol WatcherStream: AnyObject {
     /// Called when a watcher still needs events from before `revision`, which have been compacted.
     func compacted(_ watcher: Watcher, _ revision: Int64)
     /// Called when the user of a watcher may no longer read its range.
-    func refused(_ watcher: Watcher, _ status: RPCStatus)
+    func refused(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus)
 }
