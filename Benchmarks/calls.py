@@ -54,11 +54,14 @@ def frame(kind, flags, stream, payload=b""):
 
 
 class Connection:
-    """One HTTP/2 connection without TLS. The messages of one call must fit into 64 KiB."""
+    """One HTTP/2 connection, with TLS if there is a context. The messages of one call must fit into 64 KiB."""
 
-    def __init__(self, port):
+    def __init__(self, port, context=None):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if context:
+            context.set_alpn_protocols(["h2"])
+            self.socket = context.wrap_socket(self.socket, server_hostname="127.0.0.1")
         self.socket.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, LARGEST_WINDOW))
                             + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", LARGEST_WINDOW - 65535)))
         self.stream, self.window, self.unacknowledged, self.input = -1, 65535, 0, b""

@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from calls import Connection, field, get, put, update, watch
+from calls import field, get, put, update, watch
 
 ROOT = Path(__file__).resolve().parent.parent
 KEY, VALUE = b"/k", b"x" * 256
@@ -34,7 +34,7 @@ def calls(method, connections, streams, **options):
 @contextlib.contextmanager
 def watch_streams(cluster, count):
     """Opens streams on ten connections. Yields them, and discards their events."""
-    connections = [Connection(cluster.ports[0]) for _ in range(10)]
+    connections = [cluster.connect() for _ in range(10)]
     by_socket, stop = {connection.socket: connection for connection in connections}, threading.Event()
     streams = [(connections[number % 10], connections[number % 10].start("Watch/Watch", ends=False)) for number in range(count)]
 
@@ -60,13 +60,13 @@ def wait_for(cluster, series, value, port=None, seconds=60):
         time.sleep(0.1)
 
 
-def paced(cluster, messages, rate=1000):
-    """Puts at a steady rate, one at a time. Returns the p99 of their durations in milliseconds."""
-    connection, start, durations = Connection(cluster.ports[0]), time.monotonic(), []
+def paced(cluster, messages, method="KV/Put", rate=1000):
+    """Calls at a steady rate, one at a time. Returns the p99 of their durations in milliseconds."""
+    connection, start, durations = cluster.connect(), time.monotonic(), []
     for number, message in enumerate(messages):
         time.sleep(max(0, start + number / rate - time.monotonic()))
         begun = time.monotonic()
-        connection.call("KV/Put", message)
+        connection.call(method, message)
         durations.append(time.monotonic() - begun)
     return sorted(durations)[len(durations) * 99 // 100] * 1000
 
@@ -114,7 +114,7 @@ def fill(cluster, key, numbers):
     before, after = field(2, field(2, put(key(0), VALUE))).split(key(0))
     messages = [b"".join(before + key(number) + after for number in numbers[first:first + 100])
                 for first in range(0, len(numbers), 100)]
-    connection, start = Connection(cluster.ports[0]), time.monotonic()
+    connection, start = cluster.connect(), time.monotonic()
     for message in messages:
         connection.start("KV/Txn", message)
         connection.wait(8)

@@ -11,7 +11,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-from calls import framed
+from calls import Connection, framed
 
 START_SECONDS = 120
 
@@ -50,6 +50,9 @@ class Cluster:
 
     def url(self, port=None):
         return "%s://127.0.0.1:%d" % (self.scheme, port or self.ports[0])
+
+    def connect(self):
+        return Connection(self.ports[0], self.context and ssl.create_default_context(cafile=self.folder / "certificate"))
 
     def start(self, port, *flags):
         peer = "http://127.0.0.1:%d" % (port + 1)

@@ -11,6 +11,9 @@
 // Authenticated ciphers with fresh keys for each connection. HTTP/2 forbids most others (RFC 9113, appendix A).
 static const char default_ciphers[] = "ECDHE+AESGCM:ECDHE+CHACHA20";
 
+// Go's order, and so etcd's. OpenSSL would begin with SHA-384, for which few processors have instructions.
+static const char default_ciphers_tls13[] = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
+
 // Curves for the keys of a connection. OpenSSL computes these two fast. Others cost milliseconds, and a client could choose
 // them to keep the server busy.
 static const char groups[] = "X25519:P-256";
@@ -55,6 +58,16 @@ static int select_protocol(
     if (result != OPENSSL_NPN_NEGOTIATED) return SSL_TLSEXT_ERR_ALERT_FATAL;
     *selected = found;
     return SSL_TLSEXT_ERR_OK;
+}
+
+// A client of TLS 1.3 that names no mode of resumption cannot use a ticket (RFC 8446, section 4.2.9). etcd's Go client is
+// one. OpenSSL 3.0 would make a ticket anyway, and decode the client's certificate a second time for it.
+static int skip_useless_ticket(SSL *ssl, int *alert, void *argument) {
+    (void)alert, (void)argument;
+    const unsigned char *modes = NULL;
+    size_t count = 0;
+    if (!SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk_kex_modes, &modes, &count)) SSL_set_num_tickets(ssl, 0);
+    return SSL_CLIENT_HELLO_SUCCESS;
 }
 
 static int set_certificate(SSL_CTX *ssl, const struct ctls_options *options, char *message, enum ctls_part *part) {
@@ -126,8 +139,8 @@ static int set_authorities(
 static int set_rules(SSL_CTX *ssl, const struct ctls_options *options, char *message, enum ctls_part *part) {
     *part = CTLS_PART_CIPHERS;
     const char *ciphers = options->ciphers ? options->ciphers : default_ciphers;
-    if (!SSL_CTX_set_cipher_list(ssl, ciphers)
-        || (options->ciphers_tls13 && !SSL_CTX_set_ciphersuites(ssl, options->ciphers_tls13))) {
+    const char *ciphers_tls13 = options->ciphers_tls13 ? options->ciphers_tls13 : default_ciphers_tls13;
+    if (!SSL_CTX_set_cipher_list(ssl, ciphers) || !SSL_CTX_set_ciphersuites(ssl, ciphers_tls13)) {
         ctls_error_text(message, "unknown cipher suite");
         return 0;
     }
@@ -151,6 +164,7 @@ static int set_rules(SSL_CTX *ssl, const struct ctls_options *options, char *mes
     // the authorities and revocations under which its session was verified.
     SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(ssl, 1);
+    SSL_CTX_set_client_hello_cb(ssl, skip_useless_ticket, NULL);
     SSL_CTX_set_timeout(ssl, TICKET_LIFETIME);
     return SSL_CTX_set_session_id_context(ssl, (const unsigned char *)"moonraft", 8);
 }
