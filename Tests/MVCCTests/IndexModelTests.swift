@@ -6,7 +6,7 @@ import Testing
 @testable import MVCC
 
 private struct IndexTrial {
-    let index = KeyIndex(chunkBytes: 1 << 16)
+    var index = KeyIndex(chunkBytes: 1 << 16)
     /// In key order, each with its versions, oldest first.
     var model: [(key: Bytes, versions: [KeyMetadata])] = []
     var random: SeededGenerator
@@ -133,6 +133,13 @@ private struct IndexTrial {
         }
     }
 
+    mutating func saveAndLoad() {
+        var loader = IndexLoader(configuration: MVCCConfiguration())
+        index.writeBlocks(blockBytes: 1024) { must(loader.add($0)) }
+        index = loader.contents.index
+        compare()
+    }
+
     mutating func wave(writes: Int) {
         for _ in 0..<writes { write() }
         compare()
@@ -149,6 +156,33 @@ private struct IndexTrial {
     func agreesWithASortedArray(stemLength: Int, seed: UInt64) {
         var trial = IndexTrial(seed: seed, stemLength: stemLength)
         for _ in 0..<3 { trial.wave(writes: 600) }
+    }
+
+    @Test(arguments: [0, 30, IndexLeaf.longKey - 3, KeyArena.largestClass], UInt64(0)..<4)
+    func aSavedIndexIsTheSameAndTakesMoreChanges(stemLength: Int, seed: UInt64) {
+        var trial = IndexTrial(seed: seed, stemLength: stemLength)
+        trial.saveAndLoad()
+        for _ in 0..<500 { trial.write() }
+        trial.deleteRange()
+        trial.saveAndLoad()
+        trial.wave(writes: 200)
+        trial.saveAndLoad()
+    }
+
+    @Test func damagedBlocksNeverMakeABrokenTree() {
+        var trial = IndexTrial(seed: 4, stemLength: 5)
+        for _ in 0..<150 { trial.write() }
+        var whole = Bytes()
+        trial.index.writeBlocks(blockBytes: 1024) { whole += $0 }
+        var refused = 0
+        for _ in 0..<300 {
+            var damaged = whole
+            damaged[trial.below(whole.count)] = UInt8(trial.below(256))
+            var loader = IndexLoader(configuration: MVCCConfiguration())
+            if !damaged.withUnsafeBytes({ loader.add($0) }) { refused += 1 }
+            loader.contents.index.checked()
+        }
+        #expect(refused > 0)
     }
 
     @Test func agreesWhenInnerNodesSplit() {

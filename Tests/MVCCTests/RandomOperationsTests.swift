@@ -341,8 +341,15 @@ private struct RandomRun {
         frozen = []
         deletes = []
         var attached: [(Bytes, Int64)] = []
-        try store.restore(
-            reader: reader, lastRevision: durable.lastRevision,
+        var contents = try StoreContents(of: reader, configuration: store.configuration)
+        if !afterCrash {
+            var loader = IndexLoader(configuration: store.configuration)
+            store.writeIndex(blockBytes: 256) { must(loader.add($0)) }
+            #expect(loader.contents.recordCount == contents.recordCount, "seed \(seed)")
+            contents = loader.contents
+        }
+        store.restore(
+            contents, lastRevision: durable.lastRevision,
             compactRevision: durable.finished, scheduledCompactRevision: durable.scheduled
         ) { attached.append((Bytes($0), $1)) }
         #expect(store.currentRevision == model.current, "seed \(seed)")

@@ -4,10 +4,15 @@ import KVCodec
 /// An index of committed records that does not belong to a store yet. A store with readers can adopt it at once.
 /// Unchecked: one thread builds it and hands it to the thread that owns the store.
 package struct StoreContents: @unchecked Sendable {
-    fileprivate let index: KeyIndex
+    let index: KeyIndex
     fileprivate private(set) var liveRecordBytes = 0
     fileprivate private(set) var newest: Int64 = 1
     fileprivate private(set) var hasLeases = false
+
+    /// All versions of all keys.
+    package var recordCount: Int { index.entryCount + index.olderCount }
+
+    init(configuration: MVCCConfiguration) { index = KeyIndex(chunkBytes: configuration.indexChunkBytes) }
 
     /// Reads and indexes all records. Any thread.
     ///
@@ -15,7 +20,7 @@ package struct StoreContents: @unchecked Sendable {
     package init(
         of reader: RecordReader, configuration: MVCCConfiguration
     ) throws(MVCCError) {
-        index = KeyIndex(chunkBytes: configuration.indexChunkBytes)
+        self.init(configuration: configuration)
         reader.begin()
         defer { reader.end() }
         var failure: Revision?
@@ -29,18 +34,18 @@ package struct StoreContents: @unchecked Sendable {
                 failure = revision
                 return false
             }
-            newest = max(newest, revision.main)
-            if view.lease != 0 { hasLeases = true }
-            load(revision, isTombstone, view, record.count)
+            let growth = index.add(revision, isTombstone: isTombstone, view, recordSize: record.count)
+            note(revision, lease: view.lease, growth: growth)
             return true
         }
         if let failure { throw .corruptRecord(failure) }
     }
 
-    private mutating func load(
-        _ revision: Revision, _ isTombstone: Bool, _ view: KeyValueView, _ size: Int
-    ) {
-        liveRecordBytes &+= index.add(revision, isTombstone: isTombstone, view, recordSize: size)
+    /// Counts a record that was added to the index. `growth` is the change of the bytes in live records.
+    @inline(__always) mutating func note(_ revision: Revision, lease: Int64, growth: Int) {
+        newest = max(newest, revision.main)
+        if lease != 0 { hasLeases = true }
+        liveRecordBytes &+= growth
     }
 }
 

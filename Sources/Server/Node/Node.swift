@@ -25,6 +25,8 @@ package final class Node: Sendable {
     package let report: FactHandler
     /// Log entries that were replayed at start.
     package let replayedEntries: Int
+    /// Whether the start took the key index from the last stop, instead of reading all records.
+    package let usesSavedIndex: Bool
 
     /// Whether this member is the only voter, according to its data at start.
     package let isSoleVoter: Bool
@@ -41,7 +43,7 @@ package final class Node: Sendable {
     private let hashes: HashThread
     private let files: ReceivedSnapshots
     private let fatal: FatalHandler
-    private let disk: DirectoryLock
+    private let disk: OpenDirectory
     private let opened: Mutex<OpenedReplica?>
     private let thread = Mutex<OwnedThread?>(nil)
 
@@ -95,7 +97,8 @@ package final class Node: Sendable {
             isSoleVoter = opened.recovered.replica.isSoleVoter
             standing = opened.recovered.replica.standing
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
-            disk = DirectoryLock(opened.directory)
+            usesSavedIndex = opened.usesSavedIndex
+            disk = OpenDirectory(opened)
             files = opened.files
             let slow = options.slowDiskNanoseconds
             writer = LogWriter(
@@ -353,12 +356,17 @@ package final class Node: Sendable {
 /// Takes the cluster's plugins in the turn that changed them, before the turn's answers. Must not block.
 package typealias PluginsHandler = @Sendable (PluginState) -> Void
 
-/// The lock on the data directory, held while the node lives.
-private final class DirectoryLock: @unchecked Sendable {
+/// The data directory, which is locked while the node lives.
+private final class OpenDirectory: @unchecked Sendable {
     // Unchecked: `Node.stop` closes it after all threads have ended; nothing else uses it.
     private let directory: DataDirectory
+    private let machine: StateMachine
+    private let index: SavedIndex
 
-    init(_ directory: DataDirectory) { self.directory = directory }
+    init(_ opened: OpenedData) { (directory, machine, index) = (opened.directory, opened.machine, opened.savedIndex) }
 
-    func close() { try? directory.close() }
+    func close() {
+        index.save(machine)
+        try? directory.close()
+    }
 }

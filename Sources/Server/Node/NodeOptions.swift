@@ -25,6 +25,8 @@ package struct NodeOptions: Sendable {
     package var machine = StateMachineConfiguration()
     /// Most requests queued for the replica (`limits.replica-mailbox`).
     package var mailboxCapacity = 16_384
+    /// A store with this many records saves its key index at a clean stop. A smaller one starts in half a second anyway.
+    package var savedIndexRecords = 500_000
     /// Syncs and commits longer than this are reported, in nanoseconds; `.max` means never (`log.slow-disk`).
     package var slowDiskNanoseconds: UInt64 = 1_000_000_000
     /// Applying a batch for longer than this is reported, in nanoseconds; `.max` means never (`log.slow-apply`).

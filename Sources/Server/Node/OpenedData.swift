@@ -13,6 +13,8 @@ struct OpenedData {
     let files: ReceivedSnapshots
     let machine: StateMachine
     let recovered: Recovered
+    let savedIndex: SavedIndex
+    let usesSavedIndex: Bool
     /// Peers to contact until this member has received the membership; empty when it already has it.
     let knownPeers: [Member]
     var clusterID: UInt64 { recovered.wal.metadata.clusterID }
@@ -21,7 +23,12 @@ struct OpenedData {
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         let disk = PosixDisk()
         directory = try Self.open(options, disk)
-        backend = try Backend(path: directory.database, configuration: options.backend)
+        savedIndex = SavedIndex(directory, options)
+        let contents: StoreContents?
+        (backend, contents) = try savedIndex.load { [directory] in
+            try Backend(path: directory.database, configuration: options.backend)
+        }
+        usesSavedIndex = contents != nil
         files = ReceivedSnapshots(directory: directory.snapshots)
         machine = StateMachine(
             store: MVCCStore(configuration: options.store),
@@ -30,7 +37,7 @@ struct OpenedData {
         let place = try isNew ? Place(options) : Place.known
         recovered = try Recovered(
             machine: machine, host: NodeRecovery(backend: backend, files: files, fatal: fatal),
-            disk: disk, options: Self.recovery(options, place, directory))
+            disk: disk, options: Self.recovery(options, place, directory), contents: contents)
         files.removeAll()
         knownPeers = try Self.knownPeers(
             options, isNew ? place.others : nil, recovered, machine)

@@ -274,6 +274,7 @@ final class RunningNode {
                 "data": "\(settings.member.dataDirectory)",
                 "revision": "\(node.store.currentRevision)",
                 "replayed": "\(node.replayedEntries)",
+                "index": node.usesSavedIndex ? "saved" : "rebuilt",
                 "plugins": "\(plugins.set.plugins.map { "\($0.id):\($0.mode.rawValue)" }.joined(separator: ","))",
             ])
     }

@@ -6,6 +6,7 @@
 // only its base entry. If it came between a received snapshot's marker in the log and its state in the backend, the
 // snapshot's file still holds that state.
 
+import MVCC
 import RaftCore
 import StateMachine
 import Storage
@@ -75,11 +76,14 @@ package struct Recovered {
     package let replayedEntries: Int
 
     /// Restores a member from its disk. `machine` must be new.
+    ///
+    /// - Parameter contents: the index of the backend's records, if the host already has it.
     package init(
-        machine: StateMachine, host: some RecoveryHost, disk: any Disk, options: RecoveryOptions
+        machine: StateMachine, host: some RecoveryHost, disk: any Disk, options: RecoveryOptions,
+        contents: StoreContents? = nil
     ) throws {
         rosterStore = RosterStore(disk: disk, directory: options.memberDirectory)
-        try machine.restore(from: try host.stateReader())
+        try machine.restore(from: try host.stateReader(), contents: contents)
         var kept = KeptEntries(options)
         if try WAL.exists(disk: disk, directory: options.walDirectory) {
             let applied = machine.appliedIndex

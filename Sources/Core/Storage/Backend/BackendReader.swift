@@ -166,6 +166,14 @@ package final class BackendReader: @unchecked Sendable {
         try environment.scan(cursor, bucket, from: start, body)
     }
 
+    /// The number of keys in a bucket.
+    package func count(_ bucket: BackendBucket) throws(BackendError) -> Int {
+        let (environment, transaction) = used
+        var statistics = MDB_stat()
+        try environment.check(mdb_stat(transaction, environment.handles[bucket.rawValue], &statistics), "inspect")
+        return statistics.ms_entries
+    }
+
     /// The transaction number of the commit that is being read.
     var transactionID: UInt64 { UInt64(mdb_txn_id(used.1)) }
 

@@ -5,6 +5,7 @@
 /// DATA/member/lock      locked while the process lives
 /// DATA/member/wal/      the write-ahead log
 /// DATA/member/db/       the backend
+/// DATA/member/index     the key index of a large store, from a clean stop to the next start
 /// DATA/member/snap/     received snapshots
 /// DATA/member/roster    identifies the other members' data directories
 /// DATA/member/restoring exists while a backup is being restored into this directory
@@ -14,6 +15,7 @@ package struct DataDirectory {
     package var member: String { root + "/member" }
     package var wal: String { root + "/member/wal" }
     package var database: String { root + "/member/db" }
+    package var index: String { root + "/member/index" }
     package var snapshots: String { root + "/member/snap" }
 
     private let disk: any Disk

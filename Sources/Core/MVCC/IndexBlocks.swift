@@ -1,0 +1,145 @@
+// The key index as a sequence of blocks. Reading it back is several times faster than indexing the records, because
+// the keys arrive in ascending order and the values are not touched.
+//
+// A block holds whole items. There is one item for each record, in the order of keys and then of revisions:
+//
+//     shared, length of the tail, tail, main revision, sub revision, version, main − create revision, lease, record size
+//
+// Numbers are varints. The key is the first `shared` bytes of the previous key, followed by the tail. Of an older
+// version the index knows only the revision and whether it is a tombstone, so its version is 0 or 1.
+
+import KVCodec
+
+extension KeyIndex {
+    /// Eight varints of at most ten bytes.
+    private static let itemOverhead = 80
+
+    /// Passes the index to `write` in blocks of at most `blockBytes`, unless a key is longer.
+    func writeBlocks(blockBytes: Int, _ write: (UnsafeRawBufferPointer) throws -> Void) rethrows {
+        var capacity = blockBytes
+        var block = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 1)
+        var cursor = RawCursor(block)
+        defer { block.deallocate() }
+
+        func flush() throws {
+            if cursor.pointer > block { try write(UnsafeRawBufferPointer(start: block, count: cursor.pointer - block)) }
+            cursor = RawCursor(block)
+        }
+
+        var next: IndexLeaf? = lowerBound(UnsafeRawBufferPointer(start: nil, count: 0)).place.leaf
+        while let leaf = next {
+            for position in 0..<leaf.count {
+                let newest = leaf.entry(position)
+                var (shared, tail) = (leaf.shared(position), leaf.tail(position))
+                for age in 0...newest.older.count {
+                    let room = tail.count + Self.itemOverhead
+                    if cursor.pointer - block + room > blockBytes { try flush() }
+                    if room > capacity {
+                        block.deallocate()
+                        (block, capacity) = (.allocate(byteCount: room, alignment: 1), room)
+                        cursor = RawCursor(block)
+                    }
+                    cursor.item(shared, tail, age < newest.older.count ? KeyEntry(newest.older[age]) : newest)
+                    (shared, tail) = (shared + tail.count, tail.after(tail.count))
+                }
+            }
+            next = leaf.next
+        }
+        try flush()
+    }
+}
+
+extension KeyEntry {
+    fileprivate init(_ old: KeyVersion) {
+        self.init(
+            revision: old.revision, create: old.revision.main, version: old.isTombstone ? 0 : 1, lease: 0, recordSize: 0
+        )
+    }
+}
+
+extension RawCursor {
+    fileprivate mutating func item(_ shared: Int, _ tail: UnsafeRawBufferPointer, _ entry: KeyEntry) {
+        varint(UInt64(shared))
+        varint(UInt64(tail.count))
+        raw(tail)
+        varint(UInt64(bitPattern: entry.modMain))
+        varint(UInt64(entry.modSub))
+        varint(UInt64(bitPattern: entry.version))
+        varint(UInt64(bitPattern: entry.modMain &- entry.createMain))
+        varint(UInt64(bitPattern: entry.lease))
+        varint(UInt64(entry.recordSize))
+    }
+}
+
+extension MVCCStore {
+    /// The number of records that the index knows: all versions of all keys.
+    package var recordCount: Int { reading { index.entryCount + index.olderCount } }
+
+    /// Passes the index to `write` as blocks for ``IndexLoader``. No block is empty. Nothing may write to the store
+    /// meanwhile.
+    package func writeIndex(blockBytes: Int, _ write: (UnsafeRawBufferPointer) throws -> Void) rethrows {
+        try index.writeBlocks(blockBytes: blockBytes, write)
+    }
+}
+
+/// Builds an index from the blocks of ``MVCCStore/writeIndex(blockBytes:_:)``.
+package struct IndexLoader {
+    package private(set) var contents: StoreContents
+    /// The last key is the first `keyLength` bytes.
+    private var key: [UInt8] = []
+    private var keyLength = 0
+    private var lastRevision: Revision?
+
+    package init(configuration: MVCCConfiguration) {
+        contents = StoreContents(configuration: configuration)
+    }
+
+    /// Adds the next block. Returns false if it does not decode or is out of order; the contents are then incomplete.
+    package mutating func add(_ block: UnsafeRawBufferPointer) -> Bool {
+        var reader = ProtoReader(block)
+        while !reader.isAtEnd {
+            guard (try? addItem(&reader)) == true else { return false }
+        }
+        return true
+    }
+
+    @inline(__always) private mutating func addItem(_ reader: inout ProtoReader) throws(DecodeError) -> Bool {
+        @inline(__always) func number() throws(DecodeError) -> Int64 { Int64(bitPattern: try reader.varint()) }
+        let shared = Int(try number())
+        let tail = try reader.slice(ProtoTag(field: 1, wireType: 2))
+        let revision = Revision(main: try number(), sub: try number())
+        let (version, create, lease, size) = try (number(), revision.main &- number(), number(), Int(number()))
+        guard shared >= 0, shared <= keyLength, revision.main > 0, version >= 0 else { return false }
+
+        let (order, common) = key.withUnsafeBytes { all in
+            let last = UnsafeRawBufferPointer(rebasing: all[shared..<keyLength])
+            return (KeyRange.compare(tail, last), shared &+ tail.commonPrefix(last))
+        }
+        if let lastRevision, order < 0 || (order == 0 && revision <= lastRevision) { return false }
+        let isKnown = order == 0 && lastRevision != nil
+        lastRevision = revision
+        keyLength = shared &+ tail.count
+        if key.count < keyLength { key.append(contentsOf: repeatElement(0, count: keyLength - key.count)) }
+
+        let index = contents.index
+        key.withUnsafeMutableBytes { [keyLength] all in
+            UnsafeMutableRawBufferPointer(rebasing: all[shared...]).copyMemory(from: tail)
+            let key = UnsafeRawBufferPointer(rebasing: all[..<keyLength])
+            // The key belongs at the end of the last leaf, so only a split makes a search necessary.
+            let end = index.lastLeafOnPath.map {
+                LeafPlace(leaf: $0, position: $0.count &- (isKnown ? 1 : 0), shared: min(common, IndexLeaf.longKey))
+            }
+            let place = end ?? index.locate(key).place
+            if isKnown {
+                index.replace(
+                    place, revision: revision, create: create, version: version, lease: lease, recordSize: size)
+            } else {
+                index.insert(
+                    key, at: place, revision: revision, create: create, version: version, lease: lease, recordSize: size
+                )
+            }
+        }
+        contents.note(revision, lease: lease, growth: version == 0 ? 0 : size)
+        return true
+    }
+}

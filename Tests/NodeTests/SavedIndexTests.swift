@@ -1,0 +1,116 @@
+// A start takes the index of the last stop only if it is whole and belongs to the database.
+
+import Foundation
+import MVCC
+import StateMachine
+import Storage
+import Testing
+
+@testable import Node
+
+@Suite final class SavedIndexTests {
+    private let folder = FileManager.default.temporaryDirectory.appendingPathComponent("moonraft-\(UUID().uuidString)")
+    private var file: URL { folder.appendingPathComponent("member/index") }
+    private var isSaved: Bool { FileManager.default.fileExists(atPath: file.path) }
+
+    deinit { try? FileManager.default.removeItem(at: folder) }
+
+    private var options: NodeOptions {
+        var options = NodeOptions()
+        options.dataDirectory = folder.path
+        options.initialMembers = [("default", ["http://localhost:2380"])]
+        options.backend.mapBytes = 1 << 30
+        options.wal.segmentBytes = 1 << 20
+        options.replica.tickMilliseconds = 10
+        options.savedIndexRecords = 3
+        return options
+    }
+
+    /// Starts a node, writes each letter as a key, and stops. Returns whether the start took the saved index.
+    @discardableResult
+    private func run(finding found: String = "", writing written: String = "") throws -> Bool {
+        let node = try Node(options: options) { fatalError($0) }
+        node.start(sinks: [CollectingSink()])
+        defer { node.stop() }
+        #expect(node.waitUntilReady(seconds: 60))
+        #expect(!isSaved, "a crash must not leave an old index")
+        #expect(node.store.recordCount == found.count)
+        for key in found.utf8 { #expect([key].withUnsafeBytes { node.store.metadata(of: $0) != nil }) }
+        for key in written.utf8 {
+            let waiter = Waiter()
+            #expect(node.propose(Command.encode(kind: .put, body: [0x0A, 1, key]), waiter: waiter))
+            #expect((0..<12).contains { _ in waiter.wait() != nil })
+        }
+        return node.usesSavedIndex
+    }
+
+    /// Saves the index of a state machine that `change` has moved away from its database.
+    private func save(after change: (OpenedData) throws -> Void) throws {
+        let opened = try OpenedData(options: options) { fatalError($0) }
+        try change(opened)
+        opened.savedIndex.save(opened.machine)
+        try opened.directory.close()
+    }
+
+    private func loads() throws -> Bool {
+        let directory = try DataDirectory(root: folder.path, disk: PosixDisk())
+        defer { try? directory.close() }
+        return try SavedIndex(directory, options).load {
+            try Backend(path: directory.database, configuration: options.backend)
+        }.1 != nil
+    }
+
+    @Test func onlyALargeStoreSavesItsIndex() throws {
+        try run(writing: "ab")
+        #expect(!isSaved)
+        #expect(try !run(finding: "ab", writing: "ca"))
+        #expect(try run(finding: "abca", writing: "d"))
+        #expect(try run(finding: "abcad"))
+    }
+
+    @Test func theIndexOfAnEarlierStopIsNotUsed() throws {
+        try run(writing: "abc")
+        let earlier = try Data(contentsOf: file)
+        try run(finding: "abc", writing: "d")
+        try earlier.write(to: file)
+        #expect(try !run(finding: "abcd"))
+    }
+
+    @Test func aDatabaseThatAnotherProgramHasWrittenIsIndexedAgain() throws {
+        try run(writing: "abc")
+        try FileManager.default.setAttributes(
+            [.modificationDate: Date(timeIntervalSinceNow: 1)], ofItemAtPath: folder.path + "/member/db/data.mdb")
+        #expect(try !run(finding: "abc"))
+    }
+
+    @Test func theIndexFromBeforeASnapshotIsNotUsed() throws {
+        try run(writing: "abc")
+        try save { _ in }
+        #expect(try loads())
+        try save { opened in
+            try Array(StateKey.appliedIndex.utf8).withUnsafeBytes { key in
+                try withUnsafeBytes(of: UInt64(100).bigEndian) { value in
+                    try opened.backend.update { transaction throws(BackendError) in
+                        try transaction.put(.meta, key: key, value: value)
+                    }
+                }
+            }
+        }
+        #expect(try !loads())
+    }
+
+    @Test func everyChangedByteAndEveryCutIsNoticed() throws {
+        try run(writing: "abca")
+        let whole = try Data(contentsOf: file)
+        for position in whole.indices {
+            var changed = whole
+            changed[position] ^= 1
+            for damaged in [changed, whole.prefix(position)] {
+                try damaged.write(to: file)
+                #expect(try !loads(), "byte \(position) of \(damaged.count)")
+            }
+        }
+        try whole.write(to: file)
+        #expect(try loads())
+    }
+}
