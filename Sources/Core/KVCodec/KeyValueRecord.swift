@@ -71,10 +71,15 @@ package struct RawCursor {
     /// array's capacity and uniqueness for each byte.
     @inlinable @inline(__always)
     package static func array(count: Int, _ body: (inout RawCursor) -> Void) -> [UInt8] {
-        // Array's initializers with a count look up type metadata at run time, which costs more than the zeros.
+        // Array's initializers with a count look up type metadata at run time, which costs more than a few zeros. But a
+        // debug build appends the zeros one by one, and would need a second for a value of 1 MB.
         var bytes: [UInt8] = []
-        bytes.reserveCapacity(count)
-        bytes.append(contentsOf: repeatElement(0, count: count))
+        if count <= 512 && !_isDebugAssertConfiguration() {
+            bytes.reserveCapacity(count)
+            bytes.append(contentsOf: repeatElement(0, count: count))
+        } else {
+            bytes = Array(unsafeUninitializedCapacity: count) { _, initialized in initialized = count }
+        }
         bytes.withUnsafeMutableBytes { buffer in
             guard let start = buffer.baseAddress else { return }
             var cursor = RawCursor(start)
