@@ -175,3 +175,11 @@ def test_the_judge_finds_what_is_wrong(runs, binary):
         changes["a swap refused and yet said to be done"] = lambda: setattr(refused.reply, "succeeded", True)
     for what, change in changes.items():
         assert len(judged(change)) > len(baseline), "the judge overlooks: " + what
+
+
+def test_a_power_failure_takes_back_an_allocation(tmp_path):
+    """The driver used to seek to the offset of an allocation, which no file can have."""
+    segment = tmp_path / "next.tmp"
+    segment.write_bytes(bytes(4096))
+    faultfs._undo_content((faultfs.RESIZED, (1 << 63) - 1, 0, b"", 0), segment, 0.5)
+    assert segment.stat().st_size == 0

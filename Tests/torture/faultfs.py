@@ -147,8 +147,10 @@ def _undo_content(operation, path, share):
         now = os.fstat(file.fileno()).st_size
         through = int(share * max(0, now - offset)) // SECTOR * SECTOR if kind == WROTE and offset % SECTOR == 0 else 0
         through = min(through, len(old)) if size >= offset + len(old) and old else 0
-        file.seek(offset + through)
-        file.write(old[through:])
+        # An allocation overwrites nothing, and its offset is beyond every file.
+        if old:
+            file.seek(offset + through)
+            file.write(old[through:])
         file.truncate(size)
 
 
