@@ -350,8 +350,8 @@ private struct RandomRun {
         }
         store.restore(
             contents, lastRevision: durable.lastRevision,
-            compactRevision: durable.finished, scheduledCompactRevision: durable.scheduled
-        ) { attached.append((Bytes($0), $1)) }
+            compactRevision: durable.finished, scheduledCompactRevision: durable.scheduled,
+            lease: { attached.append((Bytes($0), $1)) })
         #expect(store.currentRevision == model.current, "seed \(seed)")
         #expect(store.compactRevision == model.compacted)
         let expected = model.live([0], [0], at: .max).filter { $0.lease != 0 }
