@@ -28,9 +28,7 @@ package struct StoreContents: @unchecked Sendable {
             // The database fills a page from its end, so the processor does not foresee that the next page follows. A
             // wrong guess does no harm: a prefetch never faults.
             moonraft_prefetch(record.baseAddress?.advanced(by: 4_096), min(record.count, 512))
-            guard let view = try? KeyValueView(record), revision.main > 0, revision.sub >= 0,
-                isTombstone || (view.version > 0 && view.modRevision == revision.main)
-            else {
+            guard let view = Self.decode(record, at: revision, isTombstone: isTombstone) else {
                 failure = revision
                 return false
             }
@@ -39,6 +37,15 @@ package struct StoreContents: @unchecked Sendable {
             return true
         }
         if let failure { throw .corruptRecord(failure) }
+    }
+
+    /// Decodes a stored record; nil if it is damaged or does not belong to its revision.
+    @inline(__always)
+    package static func decode(_ record: UnsafeRawBufferPointer, at revision: Revision, isTombstone: Bool)
+        -> KeyValueView?
+    {
+        guard let view = try? KeyValueView(record), revision.main > 0, revision.sub >= 0 else { return nil }
+        return isTombstone || (view.version > 0 && view.modRevision == revision.main) ? view : nil
     }
 
     /// Counts a record that was added to the index. `growth` is the change of the bytes in live records.

@@ -41,6 +41,7 @@ package final class Node: Sendable {
     private let writer: LogWriter
     private let backend: BackendThread
     private let hashes: HashThread
+    private let recordCheck: RecordCheck?
     private let files: ReceivedSnapshots
     private let fatal: FatalHandler
     private let disk: OpenDirectory
@@ -98,6 +99,8 @@ package final class Node: Sendable {
             standing = opened.recovered.replica.standing
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             usesSavedIndex = opened.usesSavedIndex
+            recordCheck =
+                usesSavedIndex ? try RecordCheck(opened.backend, through: store.currentRevision, fatal: fatal) : nil
             disk = OpenDirectory(opened)
             files = opened.files
             let slow = options.slowDiskNanoseconds
@@ -212,6 +215,7 @@ package final class Node: Sendable {
     package func stop() {
         turns.postReserved(.stop)
         thread.withLock { $0 }?.join()
+        recordCheck?.stop()
         hashes.stop()
         backend.stop()
         writer.stop()

@@ -6,6 +6,8 @@ import Replica
 import StateMachine
 import Storage
 
+import enum StateMachine.RestoreError
+
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
     let directory: DataDirectory
@@ -35,9 +37,13 @@ struct OpenedData {
             reader: try LMDBRecordReader(backend, fatal: fatal), configuration: options.machine)
         let isNew = try !WAL.exists(disk: disk, directory: directory.wal)
         let place = try isNew ? Place(options) : Place.known
-        recovered = try Recovered(
-            machine: machine, host: NodeRecovery(backend: backend, files: files, fatal: fatal),
-            disk: disk, options: Self.recovery(options, place, directory), contents: contents)
+        do {
+            recovered = try Recovered(
+                machine: machine, host: NodeRecovery(backend: backend, files: files, fatal: fatal),
+                disk: disk, options: Self.recovery(options, place, directory), contents: contents)
+        } catch RestoreError.badRecord(let revision) {
+            throw NodeStartError(description: RecordCheck.message(backend, damagedAt: revision))
+        }
         files.removeAll()
         knownPeers = try Self.knownPeers(
             options, isNew ? place.others : nil, recovered, machine)

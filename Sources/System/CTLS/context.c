@@ -11,7 +11,7 @@
 // Authenticated ciphers with fresh keys for each connection. HTTP/2 forbids most others (RFC 9113, appendix A).
 static const char default_ciphers[] = "ECDHE+AESGCM:ECDHE+CHACHA20";
 
-// Go's order, and so etcd's. OpenSSL would begin with SHA-384, for which few processors have instructions.
+// Go's order for TLS 1.3. OpenSSL would begin with SHA-384, for which few processors have instructions.
 static const char default_ciphers_tls13[] = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 
 // Curves for the keys of a connection. OpenSSL computes these two fast. Others cost milliseconds, and a client could choose
