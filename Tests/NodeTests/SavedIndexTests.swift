@@ -99,6 +99,45 @@ import Testing
         #expect(try !loads())
     }
 
+    /// Damages the last record as rot would, without a change of the file's time.
+    private func damageARecord() throws {
+        try run(writing: "abZ")
+        let path = folder.path + "/member/db/data.mdb"
+        var before = stat()
+        #expect(stat(path, &before) == 0)
+        let sound = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
+        let file = try #require(FileHandle(forWritingAtPath: path))
+        for place in 0..<sound.count - 2 where sound[place] == 0x0A && sound[place + 1...place + 2] == [1, 0x5A] {
+            try file.seek(toOffset: UInt64(place + 1))
+            try file.write(contentsOf: [0x7F] as [UInt8])
+        }
+        try file.close()
+        #expect(utimensat(AT_FDCWD, path, [before.st_atim, before.st_mtim], 0) == 0)
+    }
+
+    private var damageMessage: String {
+        "backend: the record of revision 4 in \"\(folder.path)/member/db/data.mdb\" is damaged"
+    }
+
+    @Test func aSavedIndexDoesNotHideADamagedRecord() throws {
+        try damageARecord()
+        let box = Mailbox<String>(capacity: 1)
+        let node = try Node(options: options) { message in
+            box.post(message)
+            while true { pause() }
+        }
+        var messages: [String] = []
+        box.take(into: &messages, deadline: monotonicNanoseconds() + 60_000_000_000)
+        #expect(node.usesSavedIndex && messages == [damageMessage])
+    }
+
+    @Test func aStartThatFindsADamagedRecordNamesTheFile() throws {
+        try damageARecord()
+        try FileManager.default.removeItem(at: file)
+        let error = #expect(throws: NodeStartError.self) { try self.run() }
+        #expect(error?.description == damageMessage)
+    }
+
     @Test func everyChangedByteAndEveryCutIsNoticed() throws {
         try run(writing: "abca")
         let whole = try Data(contentsOf: file)

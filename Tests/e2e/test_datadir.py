@@ -5,7 +5,6 @@ message that says what and where.
 """
 
 import os
-import re
 import shutil
 import stat
 import subprocess
@@ -258,30 +257,6 @@ def test_a_record_that_changes_under_the_running_process(tmp_path, binary, use):
             assert future.exception().code().name == "UNAVAILABLE"
     assert status == 70, member.tail()
     assert "backend" in member.tail() and "ecord" in member.tail(), member.tail()
-
-
-@pytest.mark.moonraft
-@pytest.mark.timeout(400)
-def test_a_saved_index_does_not_hide_a_damaged_record(tmp_path, binary):
-    member = Server(tmp_path).start()
-    with member.client() as client:
-        # Half a million records, of which every second one is a tombstone.
-        for first in range(0, 250_000, 125):
-            client.call("KV.Txn", success=[put_op(b"k%06d" % number) for number in range(first, first + 125)])
-            client.delete(b"k%06d" % first, b"l")
-        client.put(b"victim", b"sound")
-    assert member.terminate(120) == 0
-    assert (member.data / "member/index").exists()
-    database = member.data / "member/db/data.mdb"
-    before = database.stat()
-    database.write_bytes(database.read_bytes().replace(b"\x0a\x06victim", b"\x0a\x7fvictim"))
-    # Rot leaves the time of a file as it is.
-    os.utime(database, ns=(before.st_atime_ns, before.st_mtime_ns))
-    # The first start finds the damage in the background, and the second while it builds the index.
-    for status in (70, 1):
-        member.spawn()
-        assert member.process.wait(120) == status
-        assert re.search(r"revision 4002 in .*data.mdb.* is damaged", member.tail().splitlines()[-1])
 
 
 # -- The backend behind the log
