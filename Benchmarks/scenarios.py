@@ -144,7 +144,7 @@ def add_learner(cluster):
     cluster.post("cluster/member/add", peerURLs=["http://127.0.0.1:%d" % (port + 1)], isLearner=True)
     cluster.ports.append(port)
     cluster.start(port, "--initial-cluster-state", "existing")
-    time.sleep(5)
+    cluster.wait(port, serializable=True)
     wait_for(cluster, "etcd_debugging_mvcc_keys_total", 10 * MILLION, port, seconds=900)
 
 

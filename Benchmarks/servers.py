@@ -63,12 +63,12 @@ class Cluster:
                  self.url(port), "--advertise-client-urls", self.url(port), "--listen-peer-urls", peer,
                  "--initial-advertise-peer-urls", peer, "--initial-cluster", peers, *flags], stdout=log, stderr=log)
 
-    def wait(self, port):
-        """Until the member answers a linearizable read."""
+    def wait(self, port, **options):
+        """Until the member answers a read."""
         deadline = time.monotonic() + START_SECONDS
         while time.monotonic() < deadline and self.processes[port].poll() is None:
             try:
-                return self.post("kv/range", port, key="AA==")
+                return self.post("kv/range", port, key="AA==", **options)
             except OSError:
                 time.sleep(0.02)
         raise SystemExit("the server did not start:\n" + (self.folder / ("%d.log" % port)).read_text()[-2000:])
