@@ -149,7 +149,7 @@ def add_learner(cluster):
 
 
 def ten_million(make, seconds):
-    """Loads ten million keys, restarts, compacts a million old versions and adds a member. Needs 10 GB of disk."""
+    """Loads ten million keys, restarts, compacts a million old versions and adds a member. Needs 13 GB of disk."""
     with make() as cluster:
         port = cluster.ports[0]
         rates = [fill(cluster, random_key, range(first, first + MILLION)) for first in range(0, 10 * MILLION, MILLION)]
