@@ -47,9 +47,11 @@ enum ServeVerb {
         // End the process at once when there is no safe way to continue. After such an error nothing may be
         // acknowledged, because it may not be durable.
         let fatal: FatalHandler = { message in
-            // LMDB reports a full disk as an I/O error, so add the actual cause.
+            // LMDB reports a full disk as an I/O error, so add the likely cause. The disk need not be full any more: the
+            // log may have released a segment since.
             let free = freeBytes(settings.member.dataDirectory)
-            let cause = free < 1 << 20 ? " (no space left on the disk)" : ""
+            let cause =
+                free < settings.storage.walSegmentBytes + 1 << 20 ? " (little or no space left on the disk)" : ""
             facts.finish(atMost: 200)
             logger.critical(
                 "stopping", metadata: ["reason": "\(message)\(cause)", "free_bytes": "\(free)"])
