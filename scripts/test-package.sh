@@ -49,7 +49,8 @@ fresh_root() {
     mountpoint -q "$root/proc" && umount "$root/proc"
     rm -rf "$root"
     cp -a "$pristine" "$root"
-    mount -t proc proc "$root/proc"
+    # Swift's runtime looks up its own threads there, so it must show the processes of the namespace.
+    inside mount -t proc proc "$root/proc"
 }
 
 # Servers get a network of their own, so that they can have their usual ports, and processes that end with the first one.
