@@ -96,6 +96,48 @@ private func put(_ served: ServedNode, _ key: String, _ value: String = "v") thr
 
 // MARK: Sizes
 
+/// etcd stores and lists the URLs of a member in sorted order.
+@Test func peerURLsAreSortedWhateverTheirOrderInTheRequest() throws {
+    try withNode { served in
+        let add = Etcdserverpb_MemberAddRequest.with {
+            $0.peerUrls = ["http://127.0.0.1:2", "http://127.0.0.1:1"]
+            $0.isLearner = true
+        }
+        let added = try Etcdserverpb_MemberAddResponse(serializedBytes: try served.reply(.memberAdd, add.encoded))
+        #expect(added.member.peerUrls == ["http://127.0.0.1:1", "http://127.0.0.1:2"])
+        let update = Etcdserverpb_MemberUpdateRequest.with {
+            $0.id = added.member.id
+            $0.peerUrls = ["http://127.0.0.1:4", "http://127.0.0.1:3"]
+        }
+        let updated = try Etcdserverpb_MemberUpdateResponse(
+            serializedBytes: try served.reply(.memberUpdate, update.encoded))
+        #expect(updated.members.first(where: \.isLearner)?.peerUrls == ["http://127.0.0.1:3", "http://127.0.0.1:4"])
+    }
+}
+
+@Test func aHashNamesTheRevisionsThatItCovers() throws {
+    try withNode { served in
+        for _ in 0..<5 { #expect(served.write("k") == .ok) }
+        #expect(served.call(.compact, Etcdserverpb_CompactionRequest.with { $0.revision = 3 }.encoded) == .ok)
+        let request = Etcdserverpb_HashKVRequest.with { $0.revision = 5 }
+        let reply = try Etcdserverpb_HashKVResponse(serializedBytes: try served.reply(.hashKV, request.encoded))
+        #expect((reply.compactRevision, reply.hashRevision, reply.header.revision) == (3, 5, 6))
+    }
+}
+
+/// HTTP clients and proxies decide by the status whether they try again.
+@Test func theGatewayHasTheHTTPStatusOfEtcdForEveryCode() {
+    let statuses: [Int: [RPCCode]] = [
+        200: [.ok], 400: [.invalidArgument, .failedPrecondition, .outOfRange], 401: [.unauthenticated],
+        403: [.permissionDenied], 404: [.notFound], 409: [.alreadyExists, .aborted], 429: [.resourceExhausted],
+        499: [.cancelled], 500: [.unknown, .internal, .dataLoss], 501: [.unimplemented], 503: [.unavailable],
+        504: [.deadlineExceeded],
+    ]
+    for code in RPCCode.allCases {
+        #expect(statuses[RPCStatus(code, "").httpStatus]?.contains(code) == true, "\(code)")
+    }
+}
+
 @Test func theSizeInUseIsThatOfTheContent() throws {
     try withNode { served in
         for number in 0..<40 { try put(served, "big", String(repeating: "x", count: 50_000 + number)) }

@@ -17,6 +17,22 @@ import Wire
     }
 }
 
+@Test func aTransactionThatWouldNotFitIntoTheQuotaIsRefused() throws {
+    try withNode(options: { $0.quotaBytes = 512 << 10 }) { served in
+        func write(_ key: String, bytes: Int) -> RPCStatus {
+            let put = Etcdserverpb_RequestOp.with {
+                $0.requestPut.key = Data(key.utf8)
+                $0.requestPut.value = Data(count: bytes)
+            }
+            return served.call(.txn, Etcdserverpb_TxnRequest.with { $0.success = [put] }.encoded)
+        }
+        #expect(write("small", bytes: 1) == .ok)
+        #expect(write("large", bytes: 600_000).code == .resourceExhausted)
+        let isWritten = try served.read("large") != nil
+        #expect(!isWritten)
+    }
+}
+
 @Test func refusedWritesDoNotCountAsWaiting() throws {
     try withNode(options: {
         $0.maxRequestBytes = 1000

@@ -45,3 +45,26 @@ private func put(_ value: String, _ options: (inout Etcdserverpb_PutRequest) -> 
         #expect(last?.value == Data("THREE".utf8) && last?.lease == 7)
     }
 }
+
+/// The server checks a changed request again before the next hook sees it.
+@Test func aPluginCannotGrowARequestBeyondTheLimit() throws {
+    let padder = """
+        return {
+          admit_mutate = function(req)
+            for _, op in req:ops() do
+              if op.kind == "put" then op:set_value(op.value .. string.rep("x", 500)) end
+            end
+          end,
+          admit_validate = function(req)
+            for _, op in req:ops() do
+              if op.kind == "put" and #op.value > 1000 then return false, "a request beyond the limit came here" end
+            end
+          end,
+        }
+        """
+    let hooks = ["admit_mutate", "admit_validate"]
+    try withNode(plugin: (hooks, padder), options: { $0.maxRequestBytes = 1000 }) { served in
+        #expect(served.write("small") == .ok)
+        #expect(served.write("large", String(repeating: "v", count: 600)) == .requestTooLarge)
+    }
+}

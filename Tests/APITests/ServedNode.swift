@@ -127,6 +127,16 @@ final class ServedNode {
         }
     }
 
+    /// Who asked for each change of users and roles, as the log has it.
+    var authorsOfUserChanges: [Asker] {
+        facts.all.withLock { facts in
+            facts.compactMap { fact in
+                if case .usersChanged(_, let asker) = fact { return asker }
+                return nil
+            }
+        }
+    }
+
     /// Lines that the plugin wrote to a file.
     func lines(_ file: String) -> [String] {
         let text = (try? String(contentsOfFile: directory + "/sinks/" + file, encoding: .utf8)) ?? ""
