@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import websocket
 
-from accounts import FLAGS, READ, add_user, password
+from accounts import FLAGS, READ, add_user, password, switch_on, token
 from certificates import Authority, SecureServer
 from gateway import Stream, ask, b64, call
 from harness import Server, eventually, prefix_end, put_op, run
@@ -71,6 +71,30 @@ def test_a_watch_is_one_line_a_chunk(server, prefix):
             size, _, rest = chunks.partition(b"\r\n")
             chunk, chunks = rest[:int(size, 16)], rest[int(size, 16) + 2:]
             assert json.loads(chunk)["result"] and chunk.endswith(b"\n")
+
+
+@moonraft
+def test_a_compacted_watcher_does_not_end_one_that_starts_at_the_compaction(server, client, prefix):
+    """Both requests are in one body, so the server reads the history for both at once."""
+    older, kept = (client.put(prefix, value).header.revision for value in (b"older", b"kept"))
+    client.compact(kept)
+    body = "".join(json.dumps({"create_request": {"key": b64(prefix), "start_revision": start}})
+                   for start in (older, kept))
+    with Stream(server, "/v3/watch", body) as stream:
+        told = {reply.get("watch_id", "0"): reply for reply in (stream.next() for _ in range(4))}
+    assert told["0"]["canceled"] and told["0"]["compact_revision"] == str(kept)
+    assert [event["kv"]["value"] for event in told["1"].get("events", [])] == [b64("kept")]
+
+
+@moonraft
+def test_a_stream_that_the_server_ends_says_why(start):
+    server = start()
+    with Stream(server, "/v3/watch", {"create_request": {"key": b64("k")}}) as stream:
+        assert stream.next()["created"]
+        server.terminate()
+        last = stream.line()
+    assert json.loads(last or "{}") == {
+        "error": {"grpc_code": 14, "http_code": 503, "code": 14, "message": "etcdserver: server stopped"}}
 
 
 def test_a_watcher_that_reads_late_gets_everything(server, prefix):
@@ -254,6 +278,25 @@ def test_with_tls(start, tmp_path, version):
                              server.url + "/v3/watch")
     lines = [json.loads(line)["result"] for line in answer.splitlines()]
     assert status == 28 and lines[0]["created"] and lines[1]["events"][0]["kv"]["key"] == "YQ=="
+
+
+@moonraft
+def test_the_names_of_hosts_are_not_checked_with_tls(start, tmp_path):
+    """The client has checked the name against the certificate already."""
+    authority = Authority(tmp_path / "authority")
+    server = start(server=SecureServer(tmp_path, authority, ["--host-whitelist", "node.example"]))
+    status, answer, errors = curl("--cacert", authority.path("ca.crt"), server.url + "/version")
+    assert status == 0 and "etcdserver" in answer, answer + errors
+
+
+@moonraft
+def test_headers_with_the_prefix_become_metadata(start):
+    server = start(*FLAGS)
+    with server.client() as root:
+        switch_on(root)
+        secret = token(root, "root")
+    for name, expected in (("Grpc-Metadata-Token", 200), ("grpc-metadata-token", 200), ("Token", 400)):
+        assert ask(server, "/v3/kv/range", {"key": b64("k")}, headers={name: secret})[0] == expected, name
 
 
 @moonraft

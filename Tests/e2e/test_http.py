@@ -11,7 +11,7 @@ import socket
 
 import pytest
 
-from harness import IS_ETCD, eventually
+from harness import IS_ETCD, eventually, prefix_end, put_op
 from monitoring import exposition
 
 ACTIVATE, DEACTIVATE, NOSPACE, CORRUPT = 1, 2, 1, 2
@@ -259,6 +259,32 @@ def test_grpc_series_exist_before_the_first_call(exercised):
         labels = 'grpc_method="%s",grpc_service="etcdserverpb.%s",grpc_type="%s"' % (method, service, kind)
         assert "grpc_server_started_total{%s}" % labels in series
         assert 'grpc_server_handled_total{grpc_code="Unavailable",%s}' % labels in series
+
+
+def growth(server, name):
+    """A function that tells by how much a series has grown since this call."""
+    before = metrics(server)[1][name]
+    return lambda: metrics(server)[1][name] - before
+
+
+@pytest.mark.moonraft
+def test_each_event_of_a_reply_is_counted(server, client, watch, prefix):
+    events = growth(server, "etcd_debugging_mvcc_events_total")
+    watch.open(prefix, prefix_end(prefix))
+    client.txn(success=[put_op(prefix + name) for name in (b"a", b"b", b"c")])
+    assert len(watch.next().events) == 3
+    assert events() == 3
+
+
+@pytest.mark.moonraft
+def test_a_revoked_lease_does_not_count_as_expired(server, client):
+    expired = growth(server, "etcd_debugging_server_lease_expired_total")
+    revoked = growth(server, "etcd_debugging_lease_revoked_total")
+    client.revoke(client.grant(60).ID)
+    client.grant(1)
+    # As in etcd, a lease that expires is revoked, too.
+    eventually(lambda: revoked() == 2 and expired() > 0, 30)
+    assert expired() == 1
 
 
 def test_counters_count(server, client, prefix):
