@@ -201,6 +201,18 @@ private let firstSegment = "0000000000000000-0000000000000000.wal"
 
     // MARK: The database
 
+    /// A compaction can remove the newest records, if they are deletions. Their revisions must not be given out again.
+    @Test func theRevisionIsNotBelowTheCompaction() throws {
+        try folder.write([
+            ("key", [(revision(2), record("k", 2))]),
+            (
+                "meta",
+                [(Array("finishedCompactRev".utf8), revision(9)), (Array("scheduledCompactRev".utf8), revision(9))]
+            ),
+        ])
+        #expect(try BackupFile(folder.database).inspect().revision == 9)
+    }
+
     /// `etcdutl snapshot restore --bump-revision` of etcd 3.6 leaves a record without content.
     @Test func aRaisedRevisionOfEtcdIsUnderstood() throws {
         try folder.write([

@@ -371,6 +371,30 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
         again.stop()
     }
 
+    @Test func aForcedLearnerBecomesAVoter() throws {
+        let scratch = try Scratch()
+        let (path, _) = try makeSnapshot(scratch)
+        let restored = try restore(path, scratch, "b", bump: 0)
+        var options = options(restored.directory)
+        options.name = "b"
+        options.initialMembers = newMembers
+        let learner = Member(
+            id: restored.outcome.memberID, name: "b", peerURLs: ["http://b:2380"], clientURLs: [], isLearner: true)
+        try Backend(path: restored.directory + "/member/db", configuration: options.backend).update {
+            transaction throws(BackendError) in try transaction.write(StoredState.member(learner))
+        }
+        _ = try ForceNewCluster.run(options)
+        let node = try start(options)
+        defer { node.stop() }
+        let waiter = Waiter()
+        #expect(node.members(waiter))
+        guard case .members(let members)? = waiter.wait() else {
+            Issue.record("the node did not list its members")
+            return
+        }
+        #expect(members.map(\.id) == [learner.id] && members.map(\.isLearner) == [false])
+    }
+
     @Test func forcingAnEmptyDirectoryDoesNothing() throws {
         let scratch = try Scratch()
         #expect(try ForceNewCluster.run(options(scratch.path + "/data")) == nil)

@@ -85,6 +85,25 @@ def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
     assert saved[-1]["file"] == str(kept[-1]) and saved[-1]["removed-backups"] == 1
 
 
+def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
+    """Members and clusters can share a folder, and another one may be writing its file just now."""
+    folder = tmp_path / "backups"
+    server = start(*flags(folder, 3, "1h"))
+    saved = eventually(lambda: backups(folder), 30)[0]
+    server.stop()
+    _, cluster, made, revision, history, writer = saved.stem.split("-")
+
+    def unfinished(cluster, writer):
+        path = folder / ("-".join(["moonraft", cluster, made, revision, history, writer]) + ".db.part")
+        path.touch()
+        return path
+    own, foreign = unfinished(cluster, writer), [unfinished(cluster, "1"), unfinished("1", writer)]
+    server.start()
+    # The member looks for the newest backup after it has cleaned up.
+    eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds"), 30)
+    assert not own.exists() and all(path.exists() for path in foreign)
+
+
 def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):
     folder = tmp_path / "backups"
     server = start(*flags(folder, 3, "1h"))
