@@ -46,6 +46,16 @@ import Testing
         }
     }
 
+    /// Feeds wait while the backlog is full. They would wait for ever if delivered lines still counted.
+    @Test func deliveredLinesMakeRoom() throws {
+        let backlog = MemoryBacklog()
+        try add(Array(repeating: "line", count: 5_000), to: backlog)
+        #expect(backlog.isFull)
+        #expect(backlog.drop(try #require(backlog.first(10, bytes: 1_000))))
+        #expect(!backlog.isFull)
+        #expect(backlog.clear() == 4_990)
+    }
+
     @Test func aSpoolGoesOnAfterARestart() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let before = try spool()

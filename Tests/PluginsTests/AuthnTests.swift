@@ -278,6 +278,32 @@ import Text
         for garbage in ["", ".", "..", "a.b", "a.b.c.d", "é.é.é", "{}.{}.{}"] { #expect(verify(set, garbage) != "ann") }
     }
 
+    @Test(arguments: [
+        (#""use":"sig""#, true), (#""use":"enc""#, false),
+        (#""key_ops":["sign","verify"]"#, true), (#""key_ops":["encrypt"]"#, false),
+    ])
+    func onlyKeysForSignaturesVerifyTokens(_ purpose: String, _ verifies: Bool) throws {
+        let keys = TestKeys()
+        try keys.add(id: "k", algorithm: .es256)
+        try keys.add(id: "other", algorithm: .es256)
+        let file = keys.jwks.replacing(#""kid":"k""#, with: #""kid":"k","# + purpose)
+        let set = try JWTKeySet(file: Array(file.utf8), algorithms: nil)
+        let token = try TestKeys.token(
+            header: #"{"alg":"ES256","kid":"k"}"#, claims: Self.claims, key: keys.keys[0].key, algorithm: .es256)
+        #expect(verify(set, token) == (verifies ? "ann" : "no key for this token"))
+    }
+
+    @Test(arguments: ["nbf", "iat"])
+    func theClockOfTheIssuerMayBeAMinuteAhead(_ claim: String) throws {
+        let keys = TestKeys()
+        try keys.add(id: "k", algorithm: .edDSA)
+        let token = try TestKeys.token(
+            header: #"{"alg":"EdDSA","kid":"k"}"#, claims: #"{"sub":"ann","exp":1800000000,"\#(claim)":1700000060}"#,
+            key: keys.keys[0].key, algorithm: .edDSA)
+        #expect(verify(try keySet(keys), token, now: 1_700_000_000) == "ann")
+        #expect(verify(try keySet(keys), token, now: 1_699_999_999) != "ann")
+    }
+
     @Test func claims() throws {
         let keys = TestKeys()
         try keys.add(id: "k", algorithm: .edDSA)

@@ -298,6 +298,17 @@ import Testing
         for _ in 0..<20 { #expect(!loop.authorize(put("/a"), alice).isAllowed) }
     }
 
+    @Test func anyRoleOfTheCallerMatchesAnyRoleOfTheBinding() throws {
+        let fixture = try PluginFixture()
+        let loop = try fixture.loop(
+            hook: "authz", body: "return false", binding: "[plugin.match]\nroles = [\"guest\", \"writer\"]")
+        func isJudged(_ roles: [String]) -> Bool {
+            !loop.authorize(put("/a"), PluginIdentity(user: "eve", roles: roles)).isAllowed
+        }
+        #expect(isJudged(["guest", "reader"]) && isJudged(["reader", "writer"]))
+        #expect(!isJudged(["admin", "reader"]))
+    }
+
     @Test func matchingIsExact() throws {
         let fixture = try PluginFixture()
         let match = "[plugin.match]\nprefixes = [\"/p/\", \"/q\"]\nrpcs = [\"put\", \"range\", \"lease_grant\"]"

@@ -231,6 +231,18 @@ import Testing
         #expect(fixture.loadError("[[plugin]]\nname = \"p\"").hasSuffix("the line \"bm8= color red\" is damaged"))
     }
 
+    /// The value may never change again, so the next save must not wait for a change.
+    @Test func stateThatCouldNotBeSavedIsSavedTheNextTime() throws {
+        let fixture = try PluginFixture()
+        let file = AtomicFile(directory: fixture.root + "/missing/sinks", name: "state")
+        let state = try DurableState(file)
+        #expect(state.set([1], .integer(7)))
+        #expect(throws: SinkError.self) { try state.save() }
+        try fixture.write("missing/other", "")
+        try state.save()
+        #expect(try DurableState(file).get([1]) == .integer(7))
+    }
+
     /// A counter that runs for months must not use up the room of the state.
     @Test func aNewValueTakesTheRoomOfTheOldOne() throws {
         let state = try DurableState(nil)

@@ -81,6 +81,16 @@ import Testing
         #expect(passed == 100)
     }
 
+    @Test func eachBindingCountsForItself() throws {
+        let fixture = try PluginFixture()
+        try fixture.package(
+            "p", manifest: "hooks = [\"admit_validate\"]\ncapabilities = [\"store\"]\n",
+            lua: "return { admit_validate = function() return limit.take('writes', 2) end }")
+        let twice = "[[plugin]]\nname = \"p\"\n[[plugin]]\nname = \"p\"\nid = \"other\"\norder = 5\n"
+        let loop = HookChain(try fixture.load(twice))
+        #expect((0..<3).map { _ in loop.validate(put("/a"), alice).isAllowed } == [true, true, false])
+    }
+
     @Test func keysAndLinesAreBounded() {
         let (rates, lines) = (PluginRates(), Lines())
         rates.setMembers(2)
