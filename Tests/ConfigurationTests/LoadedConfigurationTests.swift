@@ -164,6 +164,13 @@ func failure(
             ])
     }
 
+    @Test func valuesExactlyAtTheLimitOfARuleAreAccepted() throws {
+        _ = try load(nil, ["--heartbeat-interval=100", "--election-timeout=500"])
+        #expect(failure(nil, ["--heartbeat-interval=100", "--election-timeout=499"]).contains("at least as 5 times"))
+        _ = try load("[storage]\nmap-size = \"1GiB\"\nquota = \"1GiB\"", [])
+        _ = try load("[transport]\nconnection-window = \"1MiB\"\nstream-window = \"1MiB\"", [])
+    }
+
     @Test func rulesBetweenSettings() throws {
         #expect(
             failure("[raft]\nheartbeat-interval=\"1s\"\nelection-timeout = \"4s\"")

@@ -33,6 +33,12 @@ import Testing
         #expect(loaded.warnings.isEmpty)
     }
 
+    @Test func aSecureAddressOnlyForHTTPNeedsACertificateToo() throws {
+        let secure = ["--listen-client-http-urls=https://127.0.0.1:1"]
+        #expect(failure(nil, secure).contains("must be provided for client url https://127.0.0.1:1"))
+        _ = try load(nil, secure + Self.files)
+    }
+
     @Test func whatBelongsTogetherMustBeGivenTogether() {
         let cases: [(String, [String])] = [
             ("--listen-client-urls: TLS key/cert (--cert-file, --key-file) must be provided", Self.secure),

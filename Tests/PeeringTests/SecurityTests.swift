@@ -135,6 +135,22 @@ import Testing
         #expect(one.inbox.now.reachable.isEmpty && two.inbox.now.reachable.isEmpty)
     }
 
+    /// A dialler writes its greeting itself. So the URLs in it count only for a member that is not known here yet.
+    @Test func aKnownMemberNeedsACertificateForItsKnownHost() {
+        var sender = identity(2)
+        sender.peerURLs = ["https://claimed.test:2380"]
+        let hello = Greeting(purpose: .messages, sender: sender, targetID: 1)
+        func isAdmitted(certificateFor host: String, among members: [Member]) -> Bool {
+            let directory = PeerDirectory(members)
+            return (try? Admission.certificate(hello, at: "10.0.0.2", directory: directory) { $0 == host }) != nil
+        }
+        let known = [Member(id: 2, name: "n2", peerURLs: ["https://known.test:2380"], clientURLs: [])]
+        #expect(isAdmitted(certificateFor: "known.test", among: known))
+        #expect(isAdmitted(certificateFor: "10.0.0.2", among: known))
+        #expect(!isAdmitted(certificateFor: "claimed.test", among: known))
+        #expect(isAdmitted(certificateFor: "claimed.test", among: []))
+    }
+
     /// The authority has signed the certificate, but for another host than that of the member.
     @Test func aMemberCannotActAsAnotherOne() throws {
         let one = try TestPeer(1, configuration: configuration(trusted: [Self.good, Self.foreign]), isSecure: true)
