@@ -288,6 +288,16 @@ def test_damaged_files_leave_nothing(tmp_path):
                                                                               "--skip-hash-check")
 
 
+def test_a_name_that_is_too_long_leaves_nothing(tmp_path):
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new")
+    with old.client() as client:
+        client.call("Auth.RoleAdd", name="r" * 512)
+    done = offline("restore", save(old, tmp_path / "etcd.db"), *flags_for(new), check=False)
+    assert done.returncode == 1 and "longer than 511 bytes" in done.stderr, done
+    assert not new.data.exists()
+    old.stop()
+
+
 # -- To etcd
 
 

@@ -368,6 +368,24 @@ def test_data_that_does_not_fit(tmp_path):
     old.stop()
 
 
+def test_a_name_that_is_too_long(tmp_path):
+    """The new cluster refuses it and keeps running. Without the name, the migration goes on."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        client.call("Auth.RoleAdd", name="r" * 512)
+        client.call("Auth.RoleAdd", name="r" * 511)
+        assert migrate(new.address, old.address, "--dry-run").stdout.count("longer than 511 bytes") == 1
+        done = migrate(new.address, old.address, "--cut-over", check=False)
+        assert done.returncode == 1 and "longer than 511 bytes" in done.stderr, done
+        client.call("Auth.RoleDelete", role="r" * 512)
+        expected = everything(client)
+    migrate(new.address, old.address, "--cut-over")
+    with new.client() as client:
+        assert everything(client) == expected
+    assert new.terminate() == 0
+    old.stop()
+
+
 def test_the_times_of_many_leases(tmp_path):
     """etcd tells them one by one, and must not stay closed for so long."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()

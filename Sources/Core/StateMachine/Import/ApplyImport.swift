@@ -131,15 +131,23 @@ extension StateMachine {
         case .auth: guard accounts.read(parts[1], parts[2]) else { throw .malformed }
         case .authRoles:
             var role = try AuthRole(parts[2])
+            try checkImported(role.name)
             role.permissions.sort { $0.precedes($1) }
             guard role.permissions.allSatisfy(\.isValid) else { throw .malformed }
             accounts.set(role)
         case .authUsers:
             var user = try AuthUser(parts[2])
+            try checkImported(user.name)
             user.roles = Set(user.roles).sorted()
             accounts.set(user)
         default: throw .malformed
         }
+    }
+
+    /// etcd allows longer names than the backend takes as keys.
+    private func checkImported(_ name: AuthName) throws(ApplyError) {
+        if name.isEmpty { throw .malformed }
+        if name.text.utf8.count > AuthState.maximumNameBytes { throw .nameTooLong }
     }
 
     /// The cluster belongs to its clients from here on.

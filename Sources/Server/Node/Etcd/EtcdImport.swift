@@ -115,10 +115,11 @@ final class EtcdImport {
     private func pass(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: [UInt8]?
     ) throws(BackendFileFault) {
-        guard let value else {
-            throw BackendFileFault(
-                "bucket \(bucket.name), \(String(decoding: key.prefix(64), as: UTF8.self))", "cannot be decoded")
+        let entry = "bucket \(bucket.name), \(String(decoding: key.prefix(64), as: UTF8.self))"
+        guard key.count <= AuthState.maximumNameBytes else {
+            throw BackendFileFault(entry, "the name is longer than \(AuthState.maximumNameBytes) bytes")
         }
+        guard let value else { throw BackendFileFault(entry, "cannot be decoded") }
         try value.withRawBytes { value throws(BackendFileFault) in try body(bucket, key, value) }
     }
 

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import RPC
+import StateMachine
 import Wire
 
 /// `migrate`: moves a running etcd into an empty Moonraft cluster.
@@ -98,6 +99,10 @@ enum MigrateCommand {
         to.line("moves:     revision \(there.header.revision), \(there.count) keys with their history")
         to.line("           \(leases.leases.count) leases, \(users.users.count) users, \(roles.roles.count) roles")
         to.line("stays:     \(members.members.count) members, \(alarms.alarms.count) alarms, tokens of users")
+        let longest = AuthState.maximumNameBytes
+        for name in users.users + roles.roles where name.utf8.count > longest {
+            to.line("refused:   the name \(name.prefix(32))... is longer than \(longest) bytes")
+        }
         to.line("new cluster: \(try await describe(to))")
     }
 
