@@ -23,7 +23,7 @@ from certificates import HOSTS, Authority, SecureClient
 from cluster import Cluster
 from harness import ROOT, Client, Server, eventually, moonctl_binary, put_op, range_op, refused, run
 from terminals import Terminal
-from test_etcd_snapshots import check_people, etcd, everything, fill, hashes, moonraft, people
+from test_etcd_snapshots import check_people, etcd, everything, fill, flags_for, hashes, moonraft, offline, people, save
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(180)]
 ETCD_34 = os.environ.get("ETCD_34") or str(ROOT / ".build-etcd/usr/bin/etcd")
@@ -199,6 +199,27 @@ def test_users_move_too(tmp_path):
     check_people(new)
     assert "has moved in already" in migrate(new.address, old.address, *ROOT_USER, "--cut-over").stdout
     new.stop()
+    old.stop()
+
+
+def test_permissions_that_allow_nothing(tmp_path):
+    """Older etcd stores them. They stay behind, in a restore and in a migration."""
+    old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
+    with old.client() as client:
+        accounts.add_role(client, "app", (accounts.READ, b"k"))
+        expected = everything(client)
+        try:
+            for key, range_end in [(b"b", b"a"), (b"a", b"a"), (b"", b"\0")]:
+                accounts.permit(client, "app", accounts.READ, key, range_end)
+        except grpc.RpcError:
+            pytest.skip("this etcd refuses such permissions")
+    restored = moonraft(tmp_path / "restored")
+    offline("restore", save(old, tmp_path / "etcd.db"), *flags_for(restored))
+    migrate(new.address, old.address, "--cut-over")
+    for server in (new, restored.start()):
+        with server.client() as client:
+            assert everything(client) == expected
+        server.stop()
     old.stop()
 
 

@@ -30,10 +30,10 @@ package enum EtcdRecords {
         return encoded { user.encode(into: &$0) }
     }
 
-    /// A role of etcd with its permissions in our order. etcd sorts them by key only.
+    /// A role of etcd with its permissions in our form.
     package static func role(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
         guard var role = try? AuthRole(record) else { return nil }
-        role.permissions.sort { $0.precedes($1) }
+        role.adaptFromEtcd()
         return encoded { role.encode(into: &$0) }
     }
 
@@ -41,5 +41,13 @@ package enum EtcdRecords {
         var writer = ByteWriter(capacity: 128)
         write(&writer)
         return writer.bytes
+    }
+}
+
+extension AuthRole {
+    /// etcd sorts permissions by key only. Older releases also store those whose range is empty, which allow nothing.
+    mutating func adaptFromEtcd() {
+        permissions.removeAll { !$0.isValid }
+        permissions.sort { $0.precedes($1) }
     }
 }

@@ -132,8 +132,7 @@ extension StateMachine {
         case .authRoles:
             var role = try AuthRole(parts[2])
             try checkImported(role.name)
-            role.permissions.sort { $0.precedes($1) }
-            guard role.permissions.allSatisfy(\.isValid) else { throw .malformed }
+            role.adaptFromEtcd()
             accounts.set(role)
         case .authUsers:
             var user = try AuthUser(parts[2])
