@@ -339,6 +339,24 @@ def test_moonraft_moves_out(tmp_path):
     again.stop()
 
 
+def test_etcd_reaches_the_index_of_the_file(tmp_path):
+    """After a restore, etcd counts its entries from the beginning. At no index does its data pass for Moonraft's."""
+    old = moonraft(tmp_path / "old").start()
+    with old.client() as client:
+        for number in range(9):
+            client.put(b"old/%d" % number, b"")
+        last = client.call("Maintenance.Status").raftAppliedIndex
+    new = etcd(tmp_path / "new")
+    run([ETCDUTL, "snapshot", "restore", save(old, tmp_path / "moonraft.db"), *flags_for(new)])
+    old.stop()
+    with new.start().client() as client:
+        while client.call("Maintenance.Status").raftAppliedIndex <= last:
+            revision = client.put(b"new", b"").header.revision
+            status = offline("status", save(new, tmp_path / "etcd.db"), "-w", "json")
+            assert json.loads(status.stdout)["revision"] == revision
+    new.stop()
+
+
 def test_a_raised_revision_reaches_etcd(tmp_path):
     """After a restore, all records of Moonraft are older than its revision. etcd must not go back."""
     first = moonraft(tmp_path / "first").start()

@@ -39,6 +39,8 @@ final class EtcdImport {
     private var ownMeta: [(key: [UInt8], value: [UInt8])] = []
     private var ownMetaBytes = 0
     private var newest: Int64 = 0
+    /// A running etcd stores the version of its cluster. Our files have none.
+    private var hasClusterVersion = false
 
     /// Passes on all pairs that a new cluster keeps: records in ascending order, and no members and alarms.
     ///
@@ -90,7 +92,9 @@ final class EtcdImport {
         case .alarm:
             // etcd cannot have many, because only its members have alarms.
             if contents.alarms.count < Self.maxAlarms, let alarm = try? Alarm(key) { contents.alarms.append(alarm) }
-        case .cluster, .members, .membersRemoved, .plugins: break
+        case .cluster:
+            if key.elementsEqual(StateKey.clusterVersion.utf8) { hasClusterVersion = true }
+        case .members, .membersRemoved, .plugins: break
         case .key:
             newest = RevisionKey(key)?.main ?? newest
             // `etcdutl snapshot restore --bump-revision` marks the new revision with a record without content.
@@ -147,7 +151,7 @@ final class EtcdImport {
             }
         }
         contents.isOwn =
-            meta.appliedIndex > 0 && meta.appliedIndex == contents.meta.appliedIndex
+            !hasClusterVersion && meta.appliedIndex > 0 && meta.appliedIndex == contents.meta.appliedIndex
             && meta.appliedTerm == contents.meta.appliedTerm
         guard contents.isOwn else { return }
         contents.meta = meta
