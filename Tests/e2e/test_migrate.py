@@ -285,6 +285,43 @@ def test_three_members_one_of_which_fails(tmp_path, cluster):
     old.stop()
 
 
+def test_the_first_member_of_etcd_is_frozen(tmp_path):
+    """It accepts connections and never answers."""
+    members = [etcd(tmp_path / name, name) for name in ("e1", "e2", "e3")]
+    initial = ",".join("%s=http://127.0.0.1:%d" % (member.name, member.peer_port) for member in members)
+    for member in members:
+        member.flags += ["--initial-cluster", initial]
+        member.spawn()
+    new = moonraft(tmp_path / "new").start()
+    with members[1].wait_ready().client() as client:
+        fill(client)
+        expected = everything(client)
+    members[0].wait_ready().signal(signal.SIGSTOP)
+    migrate(new.address, ",".join(member.address for member in members), "--cut-over")
+    with new.client() as client:
+        assert everything(client) == expected
+    members[0].kill()
+    for server in (new, *members[1:]):
+        server.stop()
+
+
+def test_the_first_new_member_is_cut_off(tmp_path, cluster):
+    old = etcd(tmp_path / "old").start()
+    with old.client() as client:
+        fill(client)
+        expected = everything(client)
+    cluster.wait_leader()
+    first, *others = cluster.list()
+    cluster.separate([first], others, cut=True)
+    migrate(",".join(member.address for member in cluster.list()), old.address, "--cut-over")
+    cluster.heal()
+    for member in cluster.list():
+        wait_served(member)
+        with Client(member.address) as client:
+            assert everything(client) == expected
+    old.stop()
+
+
 def test_only_etcd_fills_the_cluster(tmp_path):
     """An empty cluster is needed, and until the cut-over it serves nobody else."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()

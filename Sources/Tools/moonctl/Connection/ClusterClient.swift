@@ -5,7 +5,7 @@ import Text
 import Wire
 
 /// Sends calls to one of several endpoints. It keeps the first connection that succeeds until that is lost, and
-/// then tries the list from the beginning.
+/// then tries the list from the beginning, or from where ``moveOn()`` has left it.
 ///
 /// Only one task at a time may use it.
 final class ClusterClient {
@@ -19,6 +19,10 @@ final class ClusterClient {
     private var refusals = 0
     /// The endpoint of `client`.
     private var connected: Endpoint?
+    /// Its position in `endpoints`.
+    private var connectedIndex = 0
+    /// The position of the endpoint that is tried first.
+    private var firstIndex = 0
     /// Why no server could be reached; nil after an answer.
     private(set) var connectFailure: String?
 
@@ -56,12 +60,13 @@ final class ClusterClient {
         isAuthenticated = other.isAuthenticated
     }
 
-    /// Another client of the same user for the same cluster.
+    /// Another client of the same user for the same cluster. It tries the member of `other` first.
     ///
     /// - Parameter streamBytes: how much of a stream may arrive before somebody reads it.
     convenience init(like other: ClusterClient, streamBytes: Int) {
         self.init(other.endpoints, other.options)
         configuration.streamWindowBytes = streamBytes
+        firstIndex = other.connectedIndex
     }
 
     deinit { client?.close() }
@@ -74,11 +79,14 @@ final class ClusterClient {
             if client.isActive { return client }
             drop()
         }
-        for endpoint in endpoints {
+        for offset in endpoints.indices {
+            let index = (firstIndex + offset) % endpoints.count
+            let endpoint = endpoints[index]
             switch await endpoint.connect(configuration, options.security) {
             case .success(let new):
                 client = new
                 connected = endpoint
+                connectedIndex = index
                 return new
             case .failure(let error): connectFailure = error.reason
             }
@@ -92,6 +100,13 @@ final class ClusterClient {
         client = nil
         // The server may have restarted and lost the token. Some servers then say only "permission denied" to a watch.
         if case .password = options.credentials { isAuthenticated = false }
+    }
+
+    /// Closes the connection. The next call begins with the following endpoint, because a member that accepts connections
+    /// may be frozen, cut off from the others, or a learner.
+    func moveOn() {
+        drop()
+        firstIndex = connectedIndex + 1
     }
 
     // MARK: Authentication

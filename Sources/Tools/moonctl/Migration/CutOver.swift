@@ -125,7 +125,7 @@ struct CutOver {
                 return nil
             } catch {
                 if ContinuousClock.now > deadline || signals.count > earlierSignals { return error.message }
-                session.client.drop()
+                session.client.moveOn()
             }
             try? await Task.sleep(for: .milliseconds(200))
         }

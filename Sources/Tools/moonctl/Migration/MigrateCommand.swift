@@ -45,8 +45,8 @@ enum MigrateCommand {
                 if reason != told { to.warn("Warning: \(reason); trying again") }
                 told = reason
             }
-            from.client.drop()
-            to.client.drop()
+            from.client.moveOn()
+            to.client.moveOn()
             try? await Task.sleep(for: pause)
         }
     }
