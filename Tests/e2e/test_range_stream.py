@@ -50,8 +50,9 @@ def test_refusals(client, prefix):
     def stream(**fields):
         return list(client.call("KV.RangeStream", key=prefix, range_end=prefix_end(prefix), **fields))
     now = client.put(prefix, b"").header.revision
-    for fields in (dict(sort_order=DESCEND), dict(sort_target=VALUE), dict(min_mod_revision=1)):
-        assert failure(stream, **fields)[0] == "UNIMPLEMENTED"
+    for fields in (dict(sort_order=DESCEND), dict(sort_target=VALUE)):
+        assert failure(stream, **fields) == ("UNIMPLEMENTED", "RangeStream does not support custom sort orders")
+    assert failure(stream, min_mod_revision=1) == ("UNIMPLEMENTED", "RangeStream does not support revision filters")
     with refused("OUT_OF_RANGE", FUTURE):
         stream(revision=now + 1)
     with refused("INVALID_ARGUMENT", "etcdserver: key is not provided"):

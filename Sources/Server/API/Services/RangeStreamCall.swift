@@ -38,10 +38,8 @@ final class RangeStreamCall: CallHandler {
                 request.sortOrder == SortOrder.descend
                 || request.sortTarget != SortTarget.key
             if isSorted || request.hasRevisionFilter {
-                return call.finish(
-                    RPCStatus(
-                        .unimplemented,
-                        "RangeStream does not support sort options or revision filters"))
+                let what = isSorted ? "custom sort orders" : "revision filters"
+                return call.finish(RPCStatus(.unimplemented, "RangeStream does not support \(what)"))
             }
             let isSelected = path.gate?.selects(.rangeStream, request.key, request.rangeEnd) == true
             guard isSelected || path.needsUser(.rangeStream) else { return begin([UInt8](bytes), call, false) }
