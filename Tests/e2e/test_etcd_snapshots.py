@@ -476,7 +476,7 @@ def test_a_stopped_etcd_is_imported_from_its_folder(tmp_path):
     assert "etcd is running on it: stop it first" in printed_command(new)[0]
     old.terminate()
     _, command, new.data = printed_command(new)
-    run(command)
+    assert "--bump-revision" not in run(command).stdout
     new.start()
     with new.client() as client:
         assert everything(client) == expected

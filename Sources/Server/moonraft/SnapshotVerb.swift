@@ -96,7 +96,7 @@ enum SnapshotVerb {
             """)
         if outcome.laterEntries > 0 {
             print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
-        } else if outcome.isFromEtcd, bump == nil {
+        } else if outcome.isFromEtcd, bump == nil, EtcdDataFolder(own.operand) == nil {
             print(
                 """
                 Revisions continue as in etcd. If it accepted writes after the snapshot, clients may know revisions that \
