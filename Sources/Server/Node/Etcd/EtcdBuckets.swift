@@ -13,8 +13,8 @@
 //   moonraft.NAME    the same for our other buckets that etcd does not have
 //
 // etcd keeps the last two when it goes on with such a file, and they grow old. They count only while `meta` still has
-// the index and the term with which they were written, and `cluster` has no version. Index and term alone are not enough:
-// after a restore etcd counts from the beginning, and can reach the same numbers.
+// the index and the term with which they were written, and `cluster` has no version. Index and term alone are not
+// enough: after a restore etcd counts from the beginning, and can reach the same numbers.
 
 import RaftCore
 import StateMachine

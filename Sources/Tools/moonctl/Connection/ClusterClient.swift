@@ -102,8 +102,8 @@ final class ClusterClient {
         if case .password = options.credentials { isAuthenticated = false }
     }
 
-    /// Closes the connection. The next call begins with the following endpoint, because a member that accepts connections
-    /// may be frozen, cut off from the others, or a learner.
+    /// Closes the connection. The next call begins with the following endpoint, because a member that accepts
+    /// connections may be frozen, cut off from the others, or a learner.
     func moveOn() {
         drop()
         firstIndex = connectedIndex + 1
