@@ -34,6 +34,12 @@ END
     debian_packages -c "$work/apt.conf" "$@"
 }
 
+# conda_packages NAME=VERSION...: from conda-forge, installed below $work/conda, their programs first on PATH.
+conda_packages() {
+    micromamba create --yes --quiet --root-prefix "$work/mamba" --prefix "$work/conda" --channel conda-forge "$@" >/dev/null
+    PATH=$work/conda/bin:$PATH
+}
+
 # start_etcd [FLAG...]: an etcd of its own. Its client address is in $address, and etcdctl finds it. $scheme may be https.
 start_etcd() {
     address=127.0.0.1:$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
