@@ -4,7 +4,8 @@
 #
 #   MOONRAFT_PREVIOUS_DEB  the package to upgrade from. Without it, it is this one with a lower version.
 #
-# No systemd runs in there. The server is started as the unit says, by scripts/start-unit.py.
+# At first no systemd runs in there, and scripts/start-unit.py starts the server as the unit says. Then
+# scripts/boot-root.sh starts the real systemd. That part needs cgroup2, and says so if it is skipped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -34,7 +35,22 @@ if [ ! -e "$pristine/ready" ]; then
 fi
 
 keeper=""
+booted=""
+cgroup=""
+shut_down() {
+    if [ -n "$booted" ]; then
+        kill -9 "$booted" || true
+        wait "$booted" || true
+        booted=""
+    fi 2>/dev/null
+    if [ -n "$cgroup" ]; then
+        while grep -q 'populated 1' "$cgroup/cgroup.events"; do sleep 0.05; done
+        find "$cgroup" -depth -type d -delete
+        cgroup=""
+    fi
+}
 clean_up() {
+    shut_down
     # Ends everything that was started inside.
     if [ -n "$keeper" ]; then
         kill -9 "$keeper"
@@ -168,6 +184,78 @@ stop
 echo "moonraft moonraft/remove-data boolean true" | chroot "$root" debconf-set-selections
 apt purge moonraft
 [ ! -e "$root/var/lib/moonraft" ] || fail "purge kept data that was to go"
+
+say "under systemd"
+boot() {
+    mkdir "$cgroups/moonraft-test-$$"
+    cgroup="$cgroups/moonraft-test-$$"
+    scripts/boot-root.sh "$root" "$cgroup" </dev/null &
+    booted=$!
+    soon "systemd does not start" is_booted
+}
+is_booted() { read -r -d " " init <"/proc/$booted/task/$booted/children" && system systemctl is-active -q multi-user.target; }
+system() { nsenter --target "$init" --all env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive "$@"; }
+soon() { # COMPLAINT COMMAND...
+    for _ in $(seq 150); do
+        if "${@:2}" >/dev/null 2>&1; then return; fi
+        sleep 0.2
+    done
+    fail "$1"
+}
+logged() { system journalctl --sync && system journalctl --unit "$1" --grep "$2" >/dev/null; }
+property() { system systemctl show --value --property "$1" moonraft; }
+has_restarted() { [ "$(property NRestarts)/$(property ActiveState)" = 1/active ]; }
+timer_runs() { system systemctl is-active -q moonraft-backup.timer; }
+under_systemd() {
+    fresh_root
+    umount "$root/proc"
+    cp "$package" "$root/srv/moonraft.deb"
+    # The package must work without what it does not depend on.
+    apt purge procps
+    apt --download-only install /srv/moonraft.deb
+    boot
+    system apt-get -qq -y --no-install-recommends install /srv/moonraft.deb >"$work/apt.log"
+    # It does not wait for a server, so the service must have been ready.
+    system moonctl endpoint status >/dev/null || fail "the service is not ready after the installation"
+    system moonctl put kept yes
+    system grep -q '^Seccomp:.2' "/proc/$(property MainPID)/status" || fail "the service has no filter for system calls"
+    ! timer_runs || fail "the timer starts by itself"
+
+    # With the examples of backups and plugins.
+    sed -i -E 's/^#(\[backup|folder|\[\[plugin|name = "audit|config)/\1/' "$root/etc/moonraft/moonraft.toml"
+    system systemctl restart moonraft
+    soon "the service makes no backup" logged moonraft 'backup saved'
+    system moonctl defrag
+    system systemctl reload moonraft || fail "the service cannot be reloaded"
+    soon "the plugins were not loaded again" logged moonraft 'plugins reloaded'
+    system systemctl kill --signal KILL moonraft
+    soon "the service does not come back" has_restarted
+
+    # The first of the two is down.
+    echo MOONCTL_ENDPOINTS=127.0.0.1:1,127.0.0.1:2379 >"$root/etc/default/moonraft-backup"
+    mkdir "$root/etc/systemd/system/moonraft-backup.timer.d"
+    printf '[Timer]\nOnActiveSec=1\nRandomizedDelaySec=0\nAccuracySec=1\n' \
+        >"$root/etc/systemd/system/moonraft-backup.timer.d/soon.conf"
+    system systemctl enable -q --now moonraft-backup.timer
+    soon "the timer makes no backup" logged moonraft-backup 'sha256 matches'
+    ! logged moonraft-backup 'thread priority' || fail "the backup complains about its priority"
+
+    before="$(property MainPID)"
+    system dpkg --install /srv/moonraft.deb >"$work/apt.log"
+    [ "$(property ActiveState)" = active ] && [ "$(property MainPID)" != "$before" ] || fail "an upgrade does not restart"
+    timer_runs || fail "an upgrade stops the timer"
+
+    shut_down
+    boot
+    [ "$(system moonctl get --print-value-only kept)" = yes ] || fail "the data is gone after a boot"
+    timer_runs || fail "the timer does not start at boot"
+
+    system dpkg --remove moonraft >"$work/apt.log"
+    [ "$(property ActiveState)" = inactive ] && ! timer_runs || fail "remove leaves something running"
+    shut_down
+}
+cgroups="$(findmnt --noheadings --first-only --types cgroup2 --output TARGET || true)"
+if [ -w "$cgroups" ]; then under_systemd; else echo "SKIPPED: there is no cgroup2 to write to"; fi
 
 say "the archive in any folder"
 fresh_root
