@@ -54,6 +54,13 @@ def queries():
             yield "variable " + variable["name"], "count by (%s) (%s)" % (found[2], found[1])
 
 
+def test_single_figures_are_those_of_now():
+    """With the last value of each series in the time range, "Leader" would name former leaders too."""
+    for panel in json.loads(DASHBOARD.read_text())["panels"]:
+        if panel["type"] == "stat":
+            assert all(target.get("instant") and not target["range"] for target in panel["targets"]), panel["title"]
+
+
 def as_grafana_asks(expression):
     expression = expression.replace("$job", "etcd").replace("$instance", ".*").replace("$__rate_interval", "%ds" % WINDOW)
     assert "$" not in expression
