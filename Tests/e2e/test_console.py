@@ -335,8 +335,8 @@ def test_a_member_is_lost_and_the_leader_moves(tmp_path, binary, page):
         page.wait_text("Done: Add the new member as a learner.", form)
 
         form = "section[aria-labelledby=operation-move-the-leader]"
-        page.run("(e => { e.value = '%d'; e.dispatchEvent(new Event('input', {bubbles: true})) })"
-                 "(document.querySelector('[name=target]'))" % target.id)
+        # The lost member is not offered.
+        assert page.run("[...document.querySelector('[name=target]').options].map(each => each.text)") == [target.name]
         carry_out(page, form, "%s leads now." % target.name)
         page.wait_text("Only the leader can do this. Open the console of %s." % target.name, form)
 
@@ -396,6 +396,8 @@ def test_users_see_what_they_may(tmp_path, binary, page):
         ask(server, "/v3/kv/put", {"key": b64("full/key"), "value": ""}, headers={"Authorization": token})
         page.wait("[...document.querySelectorAll('#decisions tr')].some(row => /refused\\s+quota/.test(row.innerText))")
         page.wait_text("refused", "#audit")
+        ask(server, "/v3/kv/range", {"key": b64("hid\0den")}, headers={"Authorization": token})
+        page.wait_text("hid\\x00den", "#audit")
         page.click("#only-refused")
         assert "allowed" not in page.run("document.querySelector('#decisions tbody').innerText")
 

@@ -161,7 +161,9 @@ byID("login-form").addEventListener("submit", async (event) => {
     form.reset();
     enter();
   } catch (error) {
-    problem.textContent = error.message;
+    // The codes of a timeout and of a missing leader.
+    const hint = [4, 14].includes(error.code) ? ". Signing in needs a majority of the members." : "";
+    problem.textContent = error.message + hint;
     form.elements.password.focus();
   } finally {
     button.disabled = false;

@@ -85,7 +85,7 @@ export function showOperations(haveMembersChanged = false) {
   if (!cluster.figures) return;
   if (haveMembersChanged) {
     const chosen = target.value;
-    const others = cluster.members.filter((member) => member.ID !== cluster.leader && !member.isLearner && member.name);
+    const others = cluster.members.filter((member) => member.ID !== cluster.leader && !member.isLearner && member.name && cluster.reaches(member.ID));
     target.replaceChildren(...others.map((member) => element("option", { value: member.ID }, member.name)));
     if (others.some((member) => member.ID === chosen)) target.value = chosen;
   }

@@ -69,8 +69,10 @@ function showCalls(calls, interval) {
   const total = sum((row) => row.count);
   const failed = sum((row) => row.failed);
   const mean = total ? sum((row) => row.mean * row.count) / total : 0;
+  // What holds for the slowest kind of call holds for all together. A bound of 0 stands for more than the largest.
+  const slowest = rows.find((row) => !row.bound) ?? { bound: Math.max(...rows.map((row) => row.bound)) };
   figures.rate.set(rate(total / interval), failed ? `${rate(failed / interval)} failed` : "none failed");
-  figures.latency.set(total ? microseconds(mean) : "–", total ? `99 % within ${bound(rows.find((row) => row.count * 2 >= total) ?? rows[0])}` : "no requests");
+  figures.latency.set(total ? microseconds(mean) : "–", total ? `99 % within ${bound(slowest)}` : "no requests");
   charts.rate.add(total / interval);
   charts.latency.add(mean);
   fill(
