@@ -15,6 +15,8 @@ import subprocess
 import pytest
 import yaml
 
+from accounts import FLAGS as CHEAP, password, switch_on
+from cluster import Cluster
 from clusters import accepts, endpoints
 from differential import Pair
 from harness import ROOT, Server, eventually, moonctl_binary, run
@@ -101,6 +103,29 @@ def test_top_in_a_pipe_prints_once(cluster, whole):
     assert by_name[leader.name]["requests_per_second"] >= 0 and by_name[leader.name]["dbSize"] > 0
     nobody = moonctl("--endpoints", lost.address, "top", "--once", check=False)
     assert nobody.returncode == 1 and "no member answers" in nobody.stderr
+
+
+def test_top_does_not_call_a_member_down_whose_login_fails(tmp_path, binary):
+    with Cluster(tmp_path, 3, CHEAP, token="top") as cluster:
+        cluster.start()
+        leader, (last, other) = cluster.wait_leader(), cluster.followers()
+        switch_on(leader.client)
+
+        def top(secret, *more):
+            return moonctl(endpoints(cluster), "--user", "root:" + secret, "top", "--interval=300ms", *more, check=False)
+
+        eventually(lambda: "3 of 3 members answer   leader unknown" in top("wrong").stdout, 15)
+
+        leader.kill()
+        other.kill()
+        eventually(lambda: "1 of 3 members answer   no leader" in top(password("root")).stdout, 20)
+        done = top(password("root"), "-o", "json")
+        roles = {member["endpoint"]: member["role"] for member in json.loads(done.stdout)["members"]}
+        assert roles == {last.address: "up", leader.address: "down", other.address: "down"}
+        assert done.returncode == 1 and "a majority" in done.stderr
+
+        other.spawn()
+        eventually(lambda: re.search(r"2 of 3 members answer   leader \w+, term", top(password("root")).stdout), 30)
 
 
 def test_top_works_with_etcd(tmp_path):

@@ -4,6 +4,8 @@ import Wire
 struct ClusterOverview: Sendable {
     enum Role: String, Sendable {
         case leader, follower, learner
+        /// Runs, but does not tell its state, for example because the login fails.
+        case up
         /// Does not answer.
         case down
     }
@@ -59,6 +61,8 @@ struct ClusterOverview: Sendable {
     /// Calls that were slow enough for the log, per second.
     private(set) var slowCalls = 0.0
     private(set) var alarms: [String] = []
+    /// Whether a member that does not tell its state knows a leader.
+    private(set) var hasUnknownLeader = false
 
     init(_ state: [String: MemberHistory]) {
         let answers = state.values.filter { $0.failure == nil }.compactMap(\.new)
@@ -84,8 +88,10 @@ struct ClusterOverview: Sendable {
         // Endpoints that belong to no member, or that nobody could tell anything about.
         for (endpoint, history) in rest.sorted(by: { $0.key < $1.key }) {
             if newest != nil, history.failure == nil { continue }
-            members.append(Member(endpoint: endpoint, failure: history.failure ?? "no answer yet"))
+            let role: Role = history.knowsLeader == nil ? .down : .up
+            members.append(Member(endpoint: endpoint, role: role, failure: history.failure ?? "no answer yet"))
         }
+        hasUnknownLeader = state.values.contains { $0.knowsLeader == true }
         addWork(Array(state.values))
     }
 
@@ -99,6 +105,7 @@ struct ClusterOverview: Sendable {
         addLag(&member, found?.value.new, leader)
         guard let history = found?.value, let sample = history.new, history.failure == nil else {
             member.failure = found?.value.failure ?? (known.name.isEmpty ? "not started yet" : "no answer yet")
+            if found?.value.knowsLeader != nil { member.role = .up }
             return member
         }
         let status = sample.status

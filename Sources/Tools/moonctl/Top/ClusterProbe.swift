@@ -4,6 +4,8 @@ import Wire
 
 struct ProbeFailure: Error, Sendable {
     let reason: String
+    /// Whether the member knows a leader, by its metrics. Nil if they cannot be read either: then it is down.
+    var knowsLeader: Bool?
 }
 
 /// Asks all members for their state again and again, each on its own, so that a dead one delays nobody.
@@ -58,11 +60,20 @@ final class ClusterProbe: Sendable {
             // Not linearizable: it must work without a leader.
             members = try await client.call(.memberList, Etcdserverpb_MemberListRequest(), timeout: timeout)
         } catch {
+            // A login needs a majority and the right password. The metrics need neither.
+            let page = await readMetrics(of: endpoint, timeout: timeout)
+            if let leaders = page?.sum("etcd_server_has_leader") {
+                return .failure(ProbeFailure(reason: error.clientText, knowsLeader: leaders > 0))
+            }
             return .failure(ProbeFailure(reason: client.connectFailure ?? error.clientText))
         }
-        let page = try? await HTTPExchange.send("GET", "/metrics", to: endpoint, options.security, timeout: timeout)
-        let metrics = page.flatMap { $0.status == 200 ? MetricsPage($0.body, names: MemberSample.series) : nil }
+        let metrics = await readMetrics(of: endpoint, timeout: timeout)
         return .success(MemberSample(at: .now, status: status, members: members.members, metrics: metrics))
+    }
+
+    private func readMetrics(of endpoint: Endpoint, timeout: Duration) async -> MetricsPage? {
+        let page = try? await HTTPExchange.send("GET", "/metrics", to: endpoint, options.security, timeout: timeout)
+        return page.flatMap { $0.status == 200 ? MetricsPage($0.body, names: MemberSample.series) : nil }
     }
 
     /// Follows the members that no known endpoint belongs to.

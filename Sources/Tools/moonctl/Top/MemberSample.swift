@@ -7,7 +7,7 @@ struct MemberSample: Sendable {
         "etcd_debugging_mvcc_keys_total", "etcd_debugging_mvcc_pending_events_total",
         "etcd_debugging_mvcc_slow_watcher_total", "etcd_debugging_mvcc_watcher_total",
         "etcd_disk_wal_fsync_duration_seconds_bucket", "etcd_disk_wal_fsync_duration_seconds_count",
-        "etcd_disk_wal_fsync_duration_seconds_sum", "etcd_server_quota_backend_bytes",
+        "etcd_disk_wal_fsync_duration_seconds_sum", "etcd_server_has_leader", "etcd_server_quota_backend_bytes",
         "etcd_server_request_duration_seconds_bucket", "etcd_server_request_duration_seconds_count",
         "etcd_server_request_duration_seconds_sum", "grpc_server_handled_total", "grpc_server_msg_received_total",
         "moonraft_client_connections", "moonraft_follower_lag_entries", "moonraft_follower_lag_seconds",
@@ -31,6 +31,8 @@ struct MemberHistory: Sendable {
     private(set) var new: MemberSample?
     /// Why the last attempt failed; nil after an answer.
     private(set) var failure: String?
+    /// Set if the last attempt failed although the member runs.
+    private(set) var knowsLeader: Bool?
 
     mutating func add(_ result: Result<MemberSample, ProbeFailure>) {
         switch result {
@@ -38,7 +40,10 @@ struct MemberHistory: Sendable {
             old = new
             new = sample
             failure = nil
-        case .failure(let error): failure = error.reason
+            knowsLeader = nil
+        case .failure(let error):
+            failure = error.reason
+            knowsLeader = error.knowsLeader
         }
     }
 

@@ -33,6 +33,9 @@ enum TopCommand {
         let overview = ClusterOverview(probe.state)
         try session.print(TopReport(overview: overview))
         if overview.members.allSatisfy({ $0.role == .down }) { throw CommandError(.error, "no member answers") }
+        if overview.members.allSatisfy({ $0.role == .down || $0.role == .up }) {
+            throw CommandError(.error, "no member tells its state. A login needs a valid user and a majority")
+        }
     }
 
     private static func watch(_ probe: ClusterProbe, _ session: Session, _ interval: Duration) async {

@@ -24,9 +24,10 @@ struct TopReport: Report {
         if let keys = overview.keys { head += "   keys \(keys)" }
         var lines = [head]
         let count = "\(up) of \(members.count) members answer"
+        let noLeader: String = overview.hasUnknownLeader ? "leader unknown" : palette.paint("no leader", .red)
         lines.append(
             (up < members.count ? palette.paint(count, .red) : count) + "   "
-                + (leader.map { "leader \($0.name), term \(overview.term)" } ?? palette.paint("no leader", .red)))
+                + (leader.map { "leader \($0.name), term \(overview.term)" } ?? noLeader))
         for alarm in overview.alarms { lines.append(palette.paint("Alarm: \(alarm)", .red)) }
         lines.append("")
         lines += Self.grid(
@@ -73,6 +74,7 @@ struct TopReport: Report {
     private static func row(_ member: ClusterOverview.Member, _ palette: Palette) -> [Cell] {
         let name = Cell(member.name.isEmpty ? member.endpoint : member.name)
         if member.role == .down { return [name, Cell("down: " + member.failure, .red)] }
+        if member.role == .up { return [name, Cell("up, but tells nothing: " + member.failure, .yellow)] }
         let share = member.quotaBytes > 0 ? Double(member.usedBytes) / Double(member.quotaBytes) : nil
         let lag = member.lagEntries.map { entries in
             "\(entries)" + (member.lagSeconds.map { $0 >= 0.1 ? " (\(time($0)))" : "" } ?? "")
