@@ -34,7 +34,7 @@ import Testing
         #expect(call.finish(hasMessage: true) == .submitHeaders)
         #expect(call.finishDelivery(hasRest: false) == .nothing)
         #expect(call.endRequest(hasRest: false) == .nothing)
-        #expect(call.takeRest(isEmpty: false) == .sendTrailers)
+        #expect(call.drained() == .sendTrailers)
         #expect(call.sent(isLow: true) == false)
         #expect(call.phase == .ended(hasSent: true, requestEnded: true))
         #expect(call.close() == true)
@@ -172,15 +172,13 @@ import Testing
         var call = stream()
         #expect(call.send(isFull: false) == .submitHeaders)
         #expect(call.send(isFull: false) == .nothing)
-        #expect(call.takeRest(isEmpty: false) == .sendData)
         #expect(call.sent(isLow: true) == false)
-        #expect(call.takeRest(isEmpty: true) == .wait)
+        #expect(call.drained() == .wait)
         #expect(call.send(isFull: false) == .resume)
-        #expect(call.takeRest(isEmpty: false) == .sendData)
-        #expect(call.takeRest(isEmpty: true) == .wait)
+        #expect(call.drained() == .wait)
         #expect(call.finish(hasMessage: false) == .resume)
-        #expect(call.takeRest(isEmpty: true) == .sendTrailers)
-        #expect(call.takeRest(isEmpty: true) == .wait)
+        #expect(call.drained() == .sendTrailers)
+        #expect(call.drained() == .wait)
     }
 
     @Test func aFullQueueIsWritableAgainBelowTheLowWaterMark() {
@@ -223,7 +221,7 @@ import Testing
         _ = waiting.send(isFull: false)
         _ = waiting.sent(isLow: true)
         #expect(waiting.deadlineAction(hasUnsent: false) == .finish)
-        _ = waiting.takeRest(isEmpty: true)
+        _ = waiting.drained()
         #expect(waiting.deadlineAction(hasUnsent: false) == .finish)
     }
 
@@ -254,7 +252,7 @@ import Testing
         #expect(!call.phase.hasSent)
         _ = call.finish(hasMessage: true)
         #expect(!call.phase.hasSent)
-        _ = call.takeRest(isEmpty: false)
+        _ = call.drained()
         #expect(!call.phase.hasSent)
         _ = call.sent(isLow: true)
         #expect(call.phase.hasSent)
@@ -284,7 +282,7 @@ import Testing
             add(call) { _ = $0.resume() }
             add(call) { _ = $0.send(isFull: false) }
             add(call) { _ = $0.send(isFull: true) }
-            add(call) { _ = $0.takeRest(isEmpty: true) }
+            add(call) { _ = $0.drained() }
             add(call) { _ = $0.sent(isLow: false) }
             add(call) { _ = $0.sent(isLow: true) }
             add(call) { _ = $0.finish(hasMessage: true) }
@@ -307,7 +305,7 @@ import Testing
             #expect(call.receiveData() == .drop)
             #expect(call.send(isFull: false) == .nothing)
             #expect(call.finish(hasMessage: true) == .nothing)
-            #expect(call.takeRest(isEmpty: true) == .wait)
+            #expect(call.drained() == .wait)
             #expect(call.deadlineAction(hasUnsent: false) == .nothing)
             #expect(call.close() == true)
         }

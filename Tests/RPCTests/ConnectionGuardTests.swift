@@ -1,4 +1,3 @@
-import CNGHTTP2
 import NIOCore
 import Testing
 
@@ -17,108 +16,102 @@ import Testing
         return ConnectionGuard(limits, now: now)
     }
 
-    private func frame(_ type: nghttp2_frame_type, _ length: Int = 0, ends: Bool = false) -> nghttp2_frame_hd {
-        nghttp2_frame_hd(
-            length: length, stream_id: 1, type: UInt8(type.rawValue),
-            flags: ends ? UInt8(NGHTTP2_FLAG_END_STREAM.rawValue) : 0, reserved: 0)
+    /// The text of the violation; nil if there is none.
+    private func violation(_ event: () throws -> Void) -> String? {
+        do { try event() } catch { return (error as? Violation).map { "\($0.text)" } }
+        return nil
     }
 
-    @Test func resetsHaveTheirOwnBurst() {
+    @Test func resetsHaveTheirOwnBurst() throws {
         var peer = guarded {
             $0.maxResetBurst = 3
             $0.maxControlFrameBurst = 1
         }
-        for _ in 0..<3 { #expect(peer.begins(frame(NGHTTP2_RST_STREAM), now: now) == nil) }
-        let violation = peer.begins(frame(NGHTTP2_RST_STREAM), now: now)
-        #expect(violation?.code == .enhanceYourCalm)
-        #expect(violation.map { "\($0.text)" } == "too_many_resets")
-        #expect(peer.begins(frame(NGHTTP2_SETTINGS), now: now) == nil)
+        for _ in 0..<3 { try peer.cancelled(.untouched, now: now) }
+        #expect(violation { try peer.cancelled(.untouched, now: now) } == "too_many_resets")
+        try peer.controlFrame(now: now)
     }
 
     /// After the answer a client can end a stream only by cancelling it, and a deadline may pass because the server
     /// was slow. Neither counts.
-    @Test func onlyCancellationsBeforeTheServerCouldAnswerCount() {
+    @Test func onlyCancellationsBeforeTheServerCouldAnswerCount() throws {
         var peer = guarded { $0.maxResetBurst = 1 }
-        for _ in 0..<1000 {
-            #expect(peer.begins(frame(NGHTTP2_RST_STREAM, 4), cancelling: .served, now: now) == nil)
-        }
-        #expect(peer.begins(frame(NGHTTP2_RST_STREAM, 4), cancelling: .untouched, now: now) == nil)
-        #expect(peer.begins(frame(NGHTTP2_RST_STREAM, 4), cancelling: .untouched, now: now) != nil)
+        for _ in 0..<1000 { try peer.cancelled(.served, now: now) }
+        try peer.cancelled(.untouched, now: now)
+        #expect(violation { try peer.cancelled(.untouched, now: now) } != nil)
     }
 
     /// After a pause of the process, everything that was sent in the meantime is read at once.
-    @Test func aPauseSavesUpCancellations() {
+    @Test func aPauseSavesUpCancellations() throws {
         var peer = guarded {
             $0.maxResetBurst = 1
             $0.resetsPerSecond = 10
             $0.savedResetSeconds = 60
         }
         let later = now + .seconds(5)
-        for _ in 0..<51 { #expect(peer.begins(frame(NGHTTP2_RST_STREAM, 4), now: later) == nil) }
-        #expect(peer.begins(frame(NGHTTP2_RST_STREAM, 4), now: later) != nil)
+        for _ in 0..<51 { try peer.cancelled(.untouched, now: later) }
+        #expect(violation { try peer.cancelled(.untouched, now: later) } != nil)
     }
 
-    @Test func whatWasOnItsWayToAStreamEndedEarlyIsNoNoise() {
+    @Test func whatWasOnItsWayToAStreamEndedEarlyIsNoNoise() throws {
         var peer = guarded {
             $0.maxControlFrameBurst = 1
             $0.initialWindowBytes = 100_000
             $0.connectionWindowBytes = 150_000
         }
         peer.endedEarly()
-        #expect(peer.received(100_000, now: now) == nil)
+        try peer.ignored(100_000, now: now)
         // Many streams together cannot send more than the connection's window.
         for _ in 0..<10 { peer.endedEarly() }
-        #expect(peer.received(150_000, now: now) == nil)
-        #expect(peer.received(3000, now: now) != nil)
+        try peer.ignored(150_000, now: now)
+        #expect(violation { try peer.ignored(3000, now: now) } != nil)
     }
 
-    @Test func tinyFramesAreNoiseUnlessTheyCompleteSomething() {
+    @Test func tinyFramesAreNoiseUnlessTheyCompleteSomething() throws {
         var peer = guarded { $0.maxControlFrameBurst = 2 }
         for _ in 0..<100 {
-            #expect(peer.begins(frame(NGHTTP2_DATA, 5), now: now) == nil)
+            try peer.data(5, now: now)
             peer.messageCompleted()
-            #expect(peer.begins(frame(NGHTTP2_DATA, 0, ends: true), now: now) == nil)
-            #expect(peer.begins(frame(NGHTTP2_DATA, 64), now: now) == nil)
-            #expect(peer.begins(frame(NGHTTP2_HEADERS, 1), now: now) == nil)
+            try peer.data(64, now: now)
         }
-        #expect(peer.begins(frame(NGHTTP2_DATA, 63), now: now) == nil)
-        #expect(peer.begins(frame(NGHTTP2_DATA, 63), now: now) == nil)
-        #expect(peer.begins(frame(NGHTTP2_DATA, 63), now: now) != nil)
+        for _ in 0..<2 { try peer.data(63, now: now) }
+        #expect(violation { try peer.data(63, now: now) } == "too_many_control_frames")
     }
 
-    @Test func answersPayForControlFrames() {
+    @Test func answersPayForControlFrames() throws {
         var peer = guarded { $0.maxControlFrameBurst = 4 }
-        for _ in 0..<4 { #expect(peer.begins(frame(NGHTTP2_WINDOW_UPDATE, 4), now: now) == nil) }
+        for _ in 0..<4 { try peer.controlFrame(now: now) }
         peer.sentHeadersOrData()
-        for _ in 0..<4 { #expect(peer.begins(frame(NGHTTP2_WINDOW_UPDATE, 4), now: now) == nil) }
-        #expect(peer.begins(frame(NGHTTP2_WINDOW_UPDATE, 4), now: now) != nil)
+        for _ in 0..<4 { try peer.controlFrame(now: now) }
+        #expect(violation { try peer.controlFrame(now: now) } != nil)
     }
 
-    /// nghttp2 does not report frames on closed streams; only their bytes are seen.
-    @Test func bytesThatNoFrameAccountsForAreCharged() {
+    @Test func eachKibibyteOnAClosedStreamIsCharged() throws {
         var peer = guarded { $0.maxControlFrameBurst = 2 }
-        // A reported frame that arrives in two reads is not ignored input.
-        #expect(peer.begins(frame(NGHTTP2_DATA, 10_000), now: now) == nil)
-        #expect(peer.received(4000, now: now) == nil)
-        #expect(peer.received(6009, now: now) == nil)
-        #expect(peer.received(2049, now: now) == nil)
-        #expect(peer.received(1023, now: now) == nil)
-        #expect(peer.received(1, now: now) != nil)
+        try peer.ignored(2049, now: now)
+        try peer.ignored(1023, now: now)
+        #expect(violation { try peer.ignored(1, now: now) } != nil)
     }
 
-    @Test func inflatingFarBeyondWhatCameIsCharged() {
+    @Test func aFrameThatConcernsAllStreamsCostsByTheirNumber() throws {
+        var peer = guarded { $0.maxControlFrameBurst = 2 }
+        for _ in 0..<100 { try peer.visits(streams: 63, now: now) }
+        try peer.visits(streams: 128, now: now)
+        #expect(violation { try peer.visits(streams: 64, now: now) } != nil)
+    }
+
+    @Test func inflatingFarBeyondWhatCameIsCharged() throws {
         var peer = guarded { $0.maxControlFrameBurst = 2100 }
-        for _ in 0..<1000 { #expect(peer.inflated(1 << 20, from: 1 << 16, now: now) == nil) }
-        #expect(peer.inflated(1 << 20, from: 1000, now: now) == nil)
-        #expect(peer.inflated(1 << 20, from: 1000, now: now) == nil)
-        #expect(peer.inflated(1 << 20, from: 1000, now: now) != nil)
+        for _ in 0..<1000 { try peer.inflated(1 << 20, from: 1 << 16, now: now) }
+        for _ in 0..<2 { try peer.inflated(1 << 20, from: 1000, now: now) }
+        #expect(violation { try peer.inflated(1 << 20, from: 1000, now: now) } == "too_many_inflated_bytes")
     }
 
-    @Test func refusalsThatThePeerProvokesAreCounted() {
+    @Test func refusalsThatThePeerProvokesAreCounted() throws {
         var peer = guarded { $0.maxProvokedResetBurst = 2 }
-        #expect(peer.provoked("too_many_stream_errors", now: now) == nil)
-        #expect(peer.provoked("header list too large", now: now) == nil)
-        #expect(peer.provoked("too_many_stream_errors", now: now) != nil)
-        #expect(peer.provoked("too_many_stream_errors", now: now + .seconds(10)) != nil)
+        try peer.provoked("too_many_stream_errors", now: now)
+        try peer.provoked("header list too large", now: now)
+        #expect(violation { try peer.provoked("too_many_stream_errors", now: now) } == "too_many_stream_errors")
+        #expect(violation { try peer.provoked("too_many_stream_errors", now: now + .seconds(10)) } != nil)
     }
 }

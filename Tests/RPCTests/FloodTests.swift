@@ -136,7 +136,7 @@ import Testing
                 .init(type: RawFrame.windowUpdate, payload: bigEndian(1))
             ),
             ("unknown type", .init(type: 0xBE, payload: [1, 2, 3])),
-            // nghttp2 does not report these, so each KiB of them counts as a frame.
+            // Each KiB of these counts as a frame.
             (
                 "DATA on a closed stream",
                 .init(type: RawFrame.data, stream: 1, payload: [UInt8](repeating: 1, count: 2000))
@@ -208,7 +208,7 @@ import Testing
             ),
         ]
         for (name, error) in errors {
-            // nghttp2 treats the first one as a connection error.
+            // The first one is an error of the connection.
             let code = name == "window update of 0" ? 1 : Self.calm
             try expectCutOff(name, code: code) {
                 $0.maxProvokedResetBurst = 10

@@ -26,30 +26,18 @@ extension UnsafeRawBufferPointer {
         return count == literal.utf8CodeUnitCount && memcmp(base, literal.utf8Start, count) == 0
     }
 
+    /// The first position of `byte` at or after `start`.
+    @inline(__always)
+    func position(of byte: UInt8, from start: Int) -> Int? {
+        guard let base = baseAddress, start < count else { return nil }
+        return memchr(base + start, Int32(byte), count - start).map { UnsafeRawPointer($0) - base }
+    }
+
     /// Whether the bytes begin with those of a literal.
     @inline(__always)
     func hasPrefix(_ literal: StaticString) -> Bool {
         guard let base = baseAddress else { return literal.utf8CodeUnitCount == 0 }
         return count >= literal.utf8CodeUnitCount
             && memcmp(base, literal.utf8Start, literal.utf8CodeUnitCount) == 0
-    }
-}
-
-extension UnsafeMutablePointer where Pointee == UInt8 {
-    /// The bytes of a literal. nghttp2's header structure has a mutable type, but with `NO_COPY` the library only reads
-    /// them.
-    static func literal(_ text: StaticString) -> UnsafeMutablePointer<UInt8> {
-        UnsafeMutablePointer(mutating: text.utf8Start)
-    }
-}
-
-extension nghttp2_nv {
-    /// A header whose name and value live for the whole process and are not copied.
-    init(_ name: StaticString, _ value: StaticString) {
-        self.init(
-            name: .literal(name), value: .literal(value), namelen: name.utf8CodeUnitCount,
-            valuelen: value.utf8CodeUnitCount,
-            flags: UInt8(NGHTTP2_NV_FLAG_NO_COPY_NAME.rawValue)
-                | UInt8(NGHTTP2_NV_FLAG_NO_COPY_VALUE.rawValue))
     }
 }

@@ -1,4 +1,3 @@
-import CNGHTTP2
 import NIOCore
 import NIOHTTP1
 
@@ -18,7 +17,7 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     /// The answer's status and headers.
     private var answerHead = HeaderList()
 
-    init(_ call: ServerCall, _ head: RequestHead, path: String, _ handler: @escaping HTTPRequestHandler) {
+    init(_ call: ServerCall, _ head: borrowing RequestHead, path: String, _ handler: @escaping HTTPRequestHandler) {
         self.call = call
         method = head.pageMethod
         contentType = head.pageType
@@ -46,13 +45,9 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     }
 
     /// A request that broke a limit of calls has no answer of its own.
-    func submit(
-        _ session: OpaquePointer, _ stream: Int32, _ provider: UnsafeMutablePointer<nghttp2_data_provider>?
-    ) -> Int32 {
+    func responseHead() -> HeaderList {
         if answerHead.isEmpty { send(HTTPResponseHead(version: .http2, status: .serviceUnavailable)) }
-        return answerHead.withFields { fields, count in
-            nghttp2_submit_response(session, stream, fields, count, provider)
-        }
+        return answerHead
     }
 
     func writable(_ call: ServerCall) { responder?.onWritable?() }

@@ -1,49 +1,39 @@
-import CNGHTTP2
 import Text
 
 /// The request headers of a call, without those that belong to HTTP/2 and gRPC.
 ///
-/// Headers are decoded only when somebody reads them. Until then, the entries refer to nghttp2's memory. Read them on
-/// the call's loop and before the call closes, because then they are removed. Names are lower case. Values are
-/// arbitrary bytes.
-package struct CallMetadata {
-    fileprivate struct Field {
-        let name: OpaquePointer
-        let value: OpaquePointer
-    }
+/// Read them on the call's loop and before the call closes, because then they are removed. Names are lower case. Values
+/// are arbitrary bytes.
+package struct CallMetadata: ~Copyable {
+    /// Memory that is kept for the next call.
+    private static var keptBytes: Int { 1024 }
 
-    private var fields: [Field] = []
-    /// The headers of a call that came another way than through nghttp2.
-    private var carried: [(name: [UInt8], value: [UInt8])] = []
+    /// For each header the lengths of its name and its value, as two `UInt32`, then the name and the value.
+    private var fields: TextBuffer?
 
     init() {}
 
-    /// - Parameter carried: names in lower case, and their values.
-    init(carried: [(name: [UInt8], value: [UInt8])]) { self.carried = carried }
+    package var isEmpty: Bool { byteCount == 0 }
 
-    package var isEmpty: Bool { fields.isEmpty && carried.isEmpty }
-    package var count: Int { fields.count + carried.count }
+    var byteCount: Int { fields?.count ?? 0 }
 
     /// Calls `body` with the first value of `name`. The bytes are valid only inside.
     @inlinable @inline(__always) package func withValue<R>(
         _ name: StaticString, _ body: (UnsafeRawBufferPointer) throws -> R
     ) rethrows -> R? {
-        if let value = receivedValue(name) { return try body(value) }
-        return try carriedValue(name)?.withUnsafeBytes(body)
+        try value(name).map(body)
     }
 
-    @usableFromInline func receivedValue(_ name: StaticString) -> UnsafeRawBufferPointer? {
-        fields.first { rcbufBytes($0.name).equals(name) }.map { rcbufBytes($0.value) }
-    }
-
-    @usableFromInline func carriedValue(_ name: StaticString) -> [UInt8]? {
-        carried.first { $0.name.withUnsafeBytes { $0.equals(name) } }?.value
+    @usableFromInline func value(_ wanted: StaticString) -> UnsafeRawBufferPointer? {
+        guard var rest = fields?.bytes() else { return nil }
+        while let (name, value) = Self.take(&rest) {
+            if name.equals(wanted) { return value }
+        }
+        return nil
     }
 
     /// Whether a header of that name was sent.
-    package func contains(_ name: StaticString) -> Bool {
-        withValue(name) { _ in true } ?? false
-    }
+    package func contains(_ name: StaticString) -> Bool { value(name) != nil }
 
     /// The first value of `name`.
     package func bytes(_ name: StaticString) -> [UInt8]? {
@@ -61,37 +51,36 @@ package struct CallMetadata {
         withValue(name) { Base64.decode($0) } ?? nil
     }
 
-    /// All values in the order they arrived.
-    package func forEach(
-        _ body: (_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Void
-    ) {
-        for field in fields { body(rcbufBytes(field.name), rcbufBytes(field.value)) }
-        for field in carried {
-            field.name.withUnsafeBytes { name in field.value.withUnsafeBytes { body(name, $0) } }
-        }
-    }
-
-    /// All names and values. Binary values stay encoded, and invalid UTF-8 is repaired.
+    /// All names and values in the order they arrived. Binary values stay encoded, and invalid UTF-8 is repaired.
     package var strings: [(name: String, value: String)] {
+        guard var rest = fields?.bytes() else { return [] }
         var all: [(name: String, value: String)] = []
-        all.reserveCapacity(count)
-        forEach { all.append((String(decoding: $0, as: UTF8.self), String(decoding: $1, as: UTF8.self))) }
+        while let (name, value) = Self.take(&rest) {
+            all.append((String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self)))
+        }
         return all
     }
 
-    mutating func append(name: OpaquePointer, value: OpaquePointer) {
-        nghttp2_rcbuf_incref(name)
-        nghttp2_rcbuf_incref(value)
-        fields.append(Field(name: name, value: value))
+    mutating func append(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+        let fields = self.fields ?? TextBuffer(capacity: 192)
+        if self.fields == nil { self.fields = fields }
+        withUnsafeBytes(of: (UInt32(name.count), UInt32(value.count))) { fields.add($0) }
+        fields.add(name)
+        fields.add(value)
     }
 
-    /// Releases the references. It must run on the loop, because their counts are not atomic.
-    mutating func removeAll() {
-        for field in fields {
-            nghttp2_rcbuf_decref(field.name)
-            nghttp2_rcbuf_decref(field.value)
-        }
-        fields.removeAll(keepingCapacity: fields.count <= 32)
-        if !carried.isEmpty { carried = [] }
+    mutating func removeAll() { fields?.clear(keeping: Self.keptBytes) }
+
+    @inline(__always)
+    private static func take(_ rest: inout UnsafeRawBufferPointer)
+        -> (name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)?
+    {
+        if rest.isEmpty { return nil }
+        let middle = 8 + Int(rest.loadUnaligned(as: UInt32.self))
+        let end = middle + Int(rest.loadUnaligned(fromByteOffset: 4, as: UInt32.self))
+        defer { rest = UnsafeRawBufferPointer(rebasing: rest[end...]) }
+        return (
+            UnsafeRawBufferPointer(rebasing: rest[8..<middle]), UnsafeRawBufferPointer(rebasing: rest[middle..<end])
+        )
     }
 }

@@ -33,7 +33,7 @@ enum CallPhase: Equatable {
         case none
         /// The queue holds messages. `isFull`: it went above the high-water mark and not yet below the low one.
         case sending(hasSent: Bool, isFull: Bool)
-        /// All queued messages have been sent. nghttp2 asks for no more until it is told to resume.
+        /// All queued messages have been sent. The connection must be told of the next one.
         case waiting
     }
 }

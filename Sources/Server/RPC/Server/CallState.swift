@@ -165,7 +165,7 @@ extension CallState {
         case submitHeaders
         /// Answer with one header block that holds the status.
         case submitTrailersOnly
-        /// Tell nghttp2 that there is something to send again.
+        /// Tell the connection that there is something to send again.
         case resume
     }
 
@@ -211,25 +211,23 @@ extension CallState {
     }
 
     enum RestAction {
-        /// Send the bytes; more may follow.
-        case sendData
-        /// Send the bytes, if there are any, and the status after them.
+        /// Send the status.
         case sendTrailers
         /// There is nothing to send until `send` or `finish` returns `resume`.
         case wait
     }
 
-    /// nghttp2 builds a DATA frame that takes the rest of the queue.
-    mutating func takeRest(isEmpty: Bool) -> RestAction {
+    /// The queue is empty.
+    mutating func drained() -> RestAction {
         switch phase {
         case .finishing(let hasSent, let requestEnded):
             phase = .ended(hasSent: hasSent, requestEnded: requestEnded)
             return .sendTrailers
-        case .open(let request, .sending) where isEmpty:
+        case .open(let request, .sending):
             phase = .open(request, .waiting)
             return .wait
         default:
-            return isEmpty ? .wait : .sendData
+            return .wait
         }
     }
 

@@ -59,7 +59,7 @@ package final class RPCServer: Sendable {
             try eventLoop.submit {
                 let services = makeServices(loop)
                 loop.countMethods(services.routes.methodCount)
-                box.sessions = .init(callbacks: .server(configuration), routes: services.routes)
+                box.sessions = .init(routes: services.routes)
                 box.http = services.http
             }.wait()
             loops.append(loop)

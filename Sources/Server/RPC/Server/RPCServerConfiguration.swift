@@ -22,6 +22,12 @@ package struct RPCServerConfiguration: Sendable {
     package var connectionWindowBytes: Int
     /// Size of the header list of one request (RFC 9113, section 6.5.2: names, values, and 32 bytes for each header).
     package var maxHeaderListBytes: Int
+    /// Metadata of the open calls of one connection, in bytes. Further calls are answered with ResourceExhausted.
+    package var maxMetadataBytesPerConnection = 32 << 20
+    /// The same for all connections of one loop. Each connection may still use its assured bytes, so that a few clients
+    /// cannot shut out the others.
+    package var maxMetadataBytesPerLoop = 256 << 20
+    package var assuredMetadataBytesPerConnection = 256 << 10
 
     // MARK: Output
 

@@ -17,7 +17,8 @@ struct RequestHead {
         case metadata
     }
 
-    var unknownPath: RPCStatus?
+    /// The path, if it names no method.
+    var unknownPath: String?
     private var isPost = false
     /// For requests that may be for a page: what the checks of gRPC do not keep.
     private(set) var pageMethod = "POST"
@@ -55,20 +56,20 @@ struct RequestHead {
         case 12 where name.equals("content-type"):
             isGRPC = Self.isGRPCContentType(value)
             if !isGRPC {
-                let text = String(decoding: value, as: UTF8.self)
+                let text = Self.excerpt(value)
                 pageType = text
                 refuse(415, .invalidArgument, "invalid gRPC request content-type \"\(text)\"")
             }
         case 12 where name.equals("grpc-timeout"):
             timeoutNanoseconds = Self.parseTimeout(value)
             if timeoutNanoseconds == nil {
-                let text = String(decoding: value, as: UTF8.self)
+                let text = Self.excerpt(value)
                 refuse(400, .internal, "malformed grpc-timeout: \"\(text)\"")
             }
         case 13 where name.equals("grpc-encoding"):
             isGzip = value.equals("gzip")
             if !isGzip, !value.equals("identity"), value.count > 0 {
-                let text = String(decoding: value, as: UTF8.self)
+                let text = Self.excerpt(value)
                 refuse(
                     200, .unimplemented,
                     "grpc: Decompressor is not installed for grpc-encoding \"\(text)\"")
@@ -83,14 +84,14 @@ struct RequestHead {
         return .done
     }
 
-    /// Whether this is no gRPC request, so that it may be one for a page.
-    var isPage: Bool { !isGRPC && unknownPath != nil }
+    /// The path if this is no gRPC request, so that it may be one for a page.
+    var pagePath: String? { isGRPC ? nil : unknownPath }
 
     /// The answer to a complete header block if it is refused. The order of the checks is grpc-go's (http2_server.go,
     /// operateHeaders; then server.go, handleStream).
     ///
     /// - Parameter isRouted: the path names a method.
-    func refusal(isRouted: Bool) -> Refused? {
+    func refusal(isRouted: Bool, _ routes: RouteTable) -> Refused? {
         if !isGRPC {
             return refused?.httpStatus == 415
                 ? refused
@@ -105,7 +106,9 @@ struct RequestHead {
                 status: RPCStatus(
                     .internal, "Received a HEADERS frame with a :method which should be POST"))
         }
-        if let unknownPath { return Refused(httpStatus: 200, status: unknownPath) }
+        if let unknownPath {
+            return Refused(httpStatus: 200, status: routes.unknownPathStatus(Self.excerpt(unknownPath.utf8)))
+        }
         if let refused { return refused }
         if !isRouted {
             return Refused(
@@ -123,6 +126,13 @@ struct RequestHead {
         return nghttp2_check_header_name(name.baseAddress, name.count) != 0
             && nghttp2_check_header_value(value.baseAddress, value.count) != 0
     }
+
+    /// A header's value as an error text repeats it. A long value may have cost the peer one byte.
+    private static func excerpt(_ value: some Collection<UInt8>) -> String {
+        String(decoding: value.prefix(maxExcerptBytes), as: UTF8.self)
+    }
+
+    private static var maxExcerptBytes: Int { 256 }
 
     private mutating func refuse(_ httpStatus: Int, _ code: RPCCode, _ message: String) {
         if refused == nil { refused = .init(httpStatus: httpStatus, status: RPCStatus(code, message)) }

@@ -123,8 +123,7 @@ package final class RouteTable {
     }
 
     /// The answer to an unknown path. The texts are grpc-go's (server.go, handleStream).
-    func unknownPathStatus(_ path: UnsafeRawBufferPointer) -> RPCStatus {
-        let text = String(decoding: path, as: UTF8.self)
+    func unknownPathStatus(_ text: String) -> RPCStatus {
         let name = text.hasPrefix("/") ? text.dropFirst() : text[...]
         guard let slash = name.lastIndex(of: "/") else {
             return RPCStatus(.unimplemented, "malformed method name: \"\(text)\"")

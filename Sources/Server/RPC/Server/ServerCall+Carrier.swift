@@ -14,7 +14,11 @@ extension ServerCall: FlushedConnection {
         guard let entry = routes.find(method) else { return nil }
         let call = ServerCall(loop: loop)
         call.carrier = carrier
-        call.metadata = CallMetadata(carried: metadata)
+        for field in metadata {
+            field.name.withUnsafeBytes { name in
+                field.value.withUnsafeBytes { call.metadata.append(name: name, value: $0) }
+            }
+        }
         call.formerPeer = PeerAddress(peer.socketAddress)
         call.arrivedAt = loop.now
         call.begin(entry, timeoutNanoseconds: timeoutNanoseconds, isGzip: false)
@@ -72,7 +76,7 @@ extension ServerCall: FlushedConnection {
             if tellsHandler, isOpen { handler?.writable(self) }
         }
         guard output.count == 0, let carrier else { return }
-        if case .sendTrailers = state.takeRest(isEmpty: true) {} else if !state.phase.hasEnded { return }
+        if case .sendTrailers = state.drained() {} else if !state.phase.hasEnded { return }
         let (status, trailers) = (self.status, self.trailers)
         closed()
         carrier.finish(status, trailers: trailers)

@@ -6,17 +6,16 @@ extension ServerCall {
     func receive(_ chunk: UnsafeRawBufferPointer, ends: Bool, _ connection: ServerConnection?) -> Bool {
         switch state.receiveData() {
         case .read:
-            // After its last frame a stream needs no more window.
-            if !ends { connection?.consumeStream(streamID, chunk.count) }
+            connection?.consume(chunk.count, self)
         case .keep:
             unconsumedBytes += chunk.count
-            append(chunk, connection)
+            append(chunk)
             return true
         case .drop:
-            connection?.consumeStream(streamID, chunk.count)
+            connection?.consume(chunk.count, self)
             return true
         case .refuse:
-            connection?.consumeStream(streamID, chunk.count)
+            connection?.consume(chunk.count, self)
             finish(.tooManyRequestMessages)
             return true
         }
@@ -24,10 +23,10 @@ extension ServerCall {
         if assembly.isEmpty {
             used = parse(chunk, endsRequest: ends)
             if used < chunk.count, isOpen {
-                append(UnsafeRawBufferPointer(rebasing: chunk[used...]), connection)
+                append(UnsafeRawBufferPointer(rebasing: chunk[used...]))
             }
         } else {
-            append(chunk, connection)
+            append(chunk)
             used = parseAssembly(endsRequest: ends)
         }
         perform(state.finishDelivery(hasRest: !assembly.isEmpty))
@@ -51,7 +50,7 @@ extension ServerCall {
         _ = parseAssembly(endsRequest: false)
         let action = state.finishDelivery(hasRest: !assembly.isEmpty)
         if unconsumedBytes > 0, !state.phase.isPaused, let connection {
-            connection.consumeStream(streamID, unconsumedBytes)
+            connection.consume(unconsumedBytes, self)
             unconsumedBytes = 0
         }
         perform(action)
@@ -89,16 +88,13 @@ extension ServerCall {
         loop.partialBytes += change
     }
 
-    func append(_ bytes: UnsafeRawBufferPointer, _ connection: ServerConnection?) {
+    func append(_ bytes: UnsafeRawBufferPointer) {
         assembly.append(contentsOf: bytes)
         chargeAssembly()
-        let limits = loop.configuration
-        if connection.map({ $0.partialBytes > limits.maxPartialBytesPerConnection }) == true
-            || loop.partialBytes > limits.maxPartialBytesPerLoop
+        if (connection?.partialBytes ?? 0) > loop.configuration.maxPartialBytesPerConnection
+            || loop.partialBytes > loop.configuration.maxPartialBytesPerLoop
         {
-            finish(
-                RPCStatus(
-                    .resourceExhausted, "grpc: too many bytes of incomplete request messages"))
+            finish(RPCStatus(.resourceExhausted, "grpc: too many bytes of incomplete request messages"))
         }
     }
 

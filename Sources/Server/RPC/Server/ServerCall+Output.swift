@@ -67,7 +67,7 @@ extension ServerCall {
         state.reset()
         if !assembly.isEmpty { dropAssembly() }
         dropOutput()
-        if let connection { connection.submitReset(self, code) } else { markCarried() }
+        if let connection { connection.submit(.reset(code), self) } else { markCarried() }
     }
 
     /// Adds trailing metadata to the answer, whichever it will be. Names must be lower case.
@@ -121,11 +121,11 @@ extension ServerCall {
         guard let connection else { return markCarried() }
         switch action {
         case .nothing: break
-        case .submitHeaders: connection.submitHead(self)
+        case .submitHeaders: connection.submit(.head, self)
         case .submitTrailersOnly:
             loop.disarm(self)
-            connection.submitTrailersOnly(self)
-        case .resume: connection.resume(self)
+            connection.submit(.trailersOnly(httpStatus: 200), self)
+        case .resume: connection.wake(self)
         }
     }
 

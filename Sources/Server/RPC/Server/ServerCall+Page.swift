@@ -14,12 +14,12 @@ extension ServerCall {
 
     /// Takes a part of the body.
     func receivePage(_ chunk: UnsafeRawBufferPointer, _ connection: ServerConnection) {
-        connection.consumeStream(streamID, chunk.count)
+        connection.consume(chunk.count, self)
         guard isOpen else { return }
         if assembly.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
             page?.refuseBody()
         } else {
-            append(chunk, connection)
+            append(chunk)
         }
     }
 

@@ -1,4 +1,3 @@
-import CNGHTTP2
 import NIOCore
 
 /// One call: one HTTP/2 stream of one connection.
@@ -12,7 +11,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     package let loop: ServerLoop
     /// Set while the stream exists.
     unowned(unsafe) var connection: ServerConnection?
-    var streamID: Int32 = 0
+    var stream = StreamState()
     var entry: RouteTable.Entry?
     /// Set if this is no call but a plain HTTP request. `handler` is then the same object.
     var page: (any PageStream)?
@@ -44,8 +43,6 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var progressAt = NIODeadline.uptimeNanoseconds(0)
     package internal(set) var status = RPCStatus.ok
     var trailers: [(String, String)] = []
-    unowned(unsafe) var nextCall: ServerCall?
-    unowned(unsafe) var previousCall: ServerCall?
     /// The client's address, kept for handlers that ask after the client has gone.
     var formerPeer: PeerAddress?
 

@@ -1,4 +1,3 @@
-import CNGHTTP2
 import NIOCore
 
 // How a connection ends: because of a time limit or a violation, by a drain, or with its socket.
@@ -7,10 +6,10 @@ extension ServerConnection {
     /// The longest time between the first GOAWAY and the second.
     private static let drainPingTimeout = TimeAmount.seconds(1)
     /// The data of the ping that belongs to a drain.
-    static let drainPing: [UInt8] = [0x6D, 0x72, 0x64, 0x72, 0x61, 0x69, 0x6E, 0x31]
+    static let drainPing: UInt64 = 0x6D72_6472_6169_6E31
 
     func sweep(now: NIODeadline) {
-        guard let context, let session else { return }
+        guard let context else { return }
         let limits = loop.configuration
         switch phase {
         case .closed:
@@ -34,8 +33,8 @@ extension ServerConnection {
             return
         }
         let isLate =
-            (!sawSettings && acceptedAt + limits.handshakeTimeout <= now)
-            || openHeaders.map { $0.since + limits.handshakeTimeout <= now } == true
+            (!hasGreeted && acceptedAt + limits.handshakeTimeout <= now)
+            || headersSince.map { $0 + limits.handshakeTimeout <= now } == true
         if isLate {
             violate(.init(reason: .handshake, code: .settingsTimeout, text: "handshake or header timeout"))
             endForViolation(context)
@@ -50,10 +49,10 @@ extension ServerConnection {
             }
         } else if lastReadAt + limits.keepaliveInterval <= now {
             pingSentAt = now
-            nghttp2_submit_ping(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), nil)
+            control.writePing(0)
             wantFlush()
         }
-        if openStreams == 0 {
+        if streams.count == 0 {
             if idleSince + limits.idleTimeout <= now, case .open = phase { beginDrain() }
         } else {
             sweepCalls(now, limits)
@@ -61,9 +60,7 @@ extension ServerConnection {
     }
 
     private func sweepCalls(_ now: NIODeadline, _ limits: RPCServerConfiguration) {
-        var next = firstCall
-        while let call = next {
-            next = call.nextCall
+        for call in streams.all {
             if call.output.count > 0, call.progressAt + limits.stalledStreamTimeout <= now {
                 call.status = RPCStatus(.unavailable, "response not read")
                 call.reset(.cancel)
@@ -74,26 +71,18 @@ extension ServerConnection {
     }
 
     func beginDrain() {
-        guard case .open = phase, let session else { return }
+        guard case .open = phase else { return }
         phase = .drainAnnounced(.now() + Self.drainPingTimeout)
-        nghttp2_submit_shutdown_notice(session)
-        nghttp2_submit_ping(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), Self.drainPing)
-        var calls: [ServerCall] = []
-        var next = firstCall
-        while let call = next {
-            calls.append(call)
-            next = call.nextCall
-        }
-        for call in calls where call.isOpen { call.handler?.draining(call) }
+        // Calls that are on their way are still served. The answer to the ping shows that all of them have arrived.
+        control.writeGoAway(lastStream: .max, .noError)
+        control.writePing(Self.drainPing)
+        for call in streams.all where call.isOpen { call.handler?.draining(call) }
         wantFlush()
     }
 
     func finishDrainAnnouncement() {
-        guard let session else { return }
         phase = .draining(.now() + loop.configuration.drainTimeout)
-        nghttp2_submit_goaway(
-            session, UInt8(NGHTTP2_FLAG_NONE.rawValue),
-            nghttp2_session_get_last_proc_stream_id(session), HTTP2ErrorCode.noError.rawValue, nil, 0)
+        control.writeGoAway(lastStream: lastServedStream, .noError)
         wantFlush()
     }
 
@@ -104,8 +93,7 @@ extension ServerConnection {
     /// Ends the server's side, then discards input for a while. If a socket is closed while it has unread input, the
     /// kernel sends a reset, and the peer may not see the GOAWAY.
     func linger(_ context: ChannelHandlerContext) {
-        if case .lingering = phase { return }
-        if case .closed = phase { return }
+        guard isTalking else { return }
         phase = .lingering(.now() + loop.configuration.lingerTimeout)
         releaseStreams()
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in
@@ -114,49 +102,26 @@ extension ServerConnection {
     }
 
     func endForViolation(_ context: ChannelHandlerContext) {
-        guard let violation else { return }
-        if case .lingering = phase { return }
+        guard let violation, isTalking else { return }
         loop.refused(violation.reason, peer, "\(violation.text)")
-        let last = session.map { nghttp2_session_get_last_proc_stream_id($0) } ?? 0
-        context.write(
-            wrapOutboundOut(goAwayFrame(last: last, code: violation.code, text: violation.text)),
-            promise: nil)
+        control.writeGoAway(lastStream: lastServedStream, violation.code, text: violation.text)
+        context.write(wrapOutboundOut(control), promise: nil)
         linger(context)
     }
 
     private func releaseStreams() {
-        while let user = firstCall.map({ Unmanaged.passUnretained($0).toOpaque() }) {
-            if let session, let stream = firstCall?.streamID {
-                nghttp2_session_set_stream_user_data(session, stream, nil)
-            }
-            release(user)
-        }
+        for stream in streams.ids { close(stream) }
+        ready.removeAll()
+        sending.removeAll()
+        control = ByteBuffer()
     }
 
     func tearDown() {
-        guard let session else { return }
+        if case .closed = phase { return }
         phase = .closed
-        isReading = false
         releaseStreams()
-        self.session = nil
-        nghttp2_session_del(session)
         becameWritable = []
         waitingForRoom.removeAll()
         loop.remove(self)
     }
-}
-
-/// A GOAWAY frame (RFC 9113, section 6.8), for a session that can no longer be used.
-func goAwayFrame(last: Int32, code: HTTP2ErrorCode, text: StaticString) -> ByteBuffer {
-    var frame = ByteBuffer()
-    let length = 8 + text.utf8CodeUnitCount
-    frame.writeInteger(UInt8(0))
-    frame.writeInteger(UInt16(length))
-    frame.writeInteger(UInt8(NGHTTP2_GOAWAY.rawValue))
-    frame.writeInteger(UInt8(0))
-    frame.writeInteger(UInt32(0))
-    frame.writeInteger(UInt32(bitPattern: last) & 0x7FFF_FFFF)
-    frame.writeInteger(code.rawValue)
-    frame.writeStaticString(text)
-    return frame
 }

@@ -1,83 +1,24 @@
-import CNGHTTP2
 import NIOCore
 
-/// One HTTP/2 connection: an nghttp2 session between a socket and its calls.
+/// One HTTP/2 connection, between a socket and its calls.
 ///
-/// The session gets all bytes as soon as they are read. When the read cycle ends, the connection writes all answers at
-/// once. Answers from outside a read cycle are written at the end of the loop's turn. The payload of DATA frames goes
-/// straight from the queue of a call into the outgoing buffer.
+/// It handles frames as soon as they are read. Calls only queue their answers. The connection writes all of them at once:
+/// when the read cycle ends, or else at the end of the loop's turn. The payload of DATA frames goes straight from the queue
+/// of a call into the outgoing buffer.
 ///
-/// Lifetimes: the user pointer of each stream owns one reference to its call. It is released when the stream closes, or
-/// before the session is deleted. The user pointer of the session is this object, not retained. `tearDown` deletes the
-/// session, so the object outlives it.
+/// The extensions handle the frames of the connection (`+Control`), requests (`+Requests`), responses (`+Responses`)
+/// and the end (`+Ending`).
 final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConnection {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = Never
     typealias OutboundIn = Never
     typealias OutboundOut = ByteBuffer
 
-    /// Output is handed to the socket in pieces of about this size.
-    private static let writeChunkBytes = 256 << 10
-
     /// What the HTTP/2 connections of one event loop share.
     struct Shared {
-        let callbacks: SessionCallbacks
         let routes: RouteTable
         let calls = ReusePool<ServerCall>(capacity: 1024)
     }
-
-    let loop: ServerLoop
-    let shared: Shared
-    let peer: PeerAddress
-    /// Belongs to handlers, see `ServerCall.connectionState`.
-    var userState: AnyObject?
-    var session: OpaquePointer?
-    private(set) var context: ChannelHandlerContext?
-    /// Unsent response bytes and incomplete request bytes of this connection.
-    var bufferedBytes = 0
-    var partialBytes = 0
-
-    private var out = ByteBuffer()
-    private var outIsFull = false
-    var isReading = false
-    private var isFlushing = false
-    private var isMarked = false
-    private var isSocketWritable = true
-    private var readIsPending = false
-    /// Streams that fell below their low-water mark while output was written.
-    var becameWritable: [ServerCall] = []
-    /// See `ServerCall.whenRoom`. Calls that have ended may still wait, so this is above the number of open calls.
-    static let maxWaitingForRoom = 131_072
-    var waitingForRoom = CircularBuffer<() -> Void>()
-
-    unowned(unsafe) var firstCall: ServerCall?
-    var openStreams = 0
-    /// The call of the last callback, because the next callback is usually about the same stream.
-    unowned(unsafe) var currentCall: ServerCall?
-    var currentStream: Int32 = 0
-    /// The request head that is being received. HTTP/2 does not allow other frames inside a header block.
-    var head = RequestHead()
-    /// The stream of `head`; 0 while trailers are received.
-    var headStream: Int32 = 0
-    var headRoute: RouteTable.Entry?
-    /// The path of the request head if it names no method and pages are served.
-    var pagePath: String?
-    /// Answers plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC by HTTP/2.
-    let pages: HTTPRequestHandler?
-
-    let acceptedAt: NIODeadline
-    var lastReadAt: NIODeadline
-    var idleSince: NIODeadline
-    var unwritableSince: NIODeadline?
-    /// The header block that is not complete yet.
-    var openHeaders: (stream: Int32, since: NIODeadline)?
-    var pingSentAt: NIODeadline?
-    var sawSettings = false
-
-    var peerGuard: ConnectionGuard
-    /// The first reason to end the connection. After it, nothing is read or sent.
-    private(set) var violation: ConnectionGuard.Violation?
-    var phase = Phase.open
 
     enum Phase {
         case open
@@ -90,6 +31,72 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         case closed
     }
 
+    let loop: ServerLoop
+    let shared: Shared
+    let peer: PeerAddress
+    /// Answers plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC by HTTP/2.
+    let pages: HTTPRequestHandler?
+    /// Belongs to handlers, see `ServerCall.connectionState`.
+    var userState: AnyObject?
+    private(set) var context: ChannelHandlerContext?
+    var phase = Phase.open
+    var peerGuard: ConnectionGuard
+    /// The first reason to end the connection. After it, nothing is read or answered.
+    private(set) var violation: Violation?
+
+    // Input.
+
+    private var reader: FrameReader
+    let decoder = HeaderDecoder()
+    var streams = StreamTable<ServerCall>()
+    /// The highest id that the peer has used, and the highest that became a call.
+    var lastStream: Int32 = 0
+    var lastServedStream: Int32 = 0
+    var receiveWindow = ReceiveWindow()
+    /// Whether the peer has acknowledged the server's SETTINGS. Until then it may rely on the defaults.
+    var areSettingsKnown = false
+    /// Whether the peer has sent GOAWAY.
+    var isPeerLeaving = false
+    /// Request bytes that no handler has taken.
+    var partialBytes = 0
+    /// The metadata of all open calls.
+    var metadataBytes = 0
+    private var isReading = false
+    private var readIsPending = false
+
+    // Output.
+
+    let encoder = HeaderEncoder()
+    /// Frames that belong to no response. They go first.
+    var control = ByteBuffer()
+    /// Streams that have something new to send.
+    var ready = CircularBuffer<Int32>()
+    /// Streams that take turns to send one DATA frame each, as far as `sendWindow` allows.
+    var sending = CircularBuffer<Int32>()
+    var sendWindow = FlowControl.initialWindow
+    /// The peer's SETTINGS_INITIAL_WINDOW_SIZE.
+    var peerStreamWindow = FlowControl.initialWindow
+    /// Unsent response bytes.
+    var bufferedBytes = 0
+    /// Streams that fell below their low-water mark while output was written.
+    var becameWritable: [ServerCall] = []
+    /// See `ServerCall.whenRoom`. Calls that have ended may still wait, so this is above the number of open calls.
+    static let maxWaitingForRoom = 131_072
+    var waitingForRoom = CircularBuffer<() -> Void>()
+    private var isFlushing = false
+    private var isMarked = false
+    private var isSocketWritable = true
+
+    // Times for the limits.
+
+    let acceptedAt: NIODeadline
+    private(set) var lastReadAt: NIODeadline
+    var idleSince: NIODeadline
+    private(set) var unwritableSince: NIODeadline?
+    /// When the header block began that is not complete yet.
+    private(set) var headersSince: NIODeadline?
+    var pingSentAt: NIODeadline?
+
     init(
         loop: ServerLoop, shared: Shared, peer: PeerAddress, acceptedAt: NIODeadline, pages: HTTPRequestHandler? = nil
     ) {
@@ -101,10 +108,22 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         lastReadAt = acceptedAt
         idleSince = acceptedAt
         peerGuard = ConnectionGuard(loop.configuration, now: acceptedAt)
+        reader = FrameReader(maxContinuationFrames: loop.configuration.maxContinuationFrames)
     }
 
-    deinit {
-        precondition(session == nil, "a session outlived its connection")
+    var hasGreeted: Bool { reader.hasGreeted }
+
+    /// Whether frames are still read and written. While the connection lingers, its streams are gone.
+    var isTalking: Bool {
+        switch phase {
+        case .open, .drainAnnounced, .draining: true
+        case .lingering, .closed: false
+        }
+    }
+
+    /// Ends the connection at the end of the read cycle or at the next flush.
+    func violate(_ reason: Violation?) {
+        if violation == nil { violation = reason }
     }
 
     // MARK: Channel events
@@ -112,17 +131,8 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         isSocketWritable = context.channel.isWritable
-        let user = Unmanaged.passUnretained(self).toOpaque()
-        var session: OpaquePointer?
-        let result = nghttp2_session_server_new2(
-            &session, shared.callbacks.callbacks, user, shared.callbacks.options)
-        guard result == 0, let session else {
-            context.close(promise: nil)
-            return
-        }
-        self.session = session
         loop.add(self)
-        announceSettings(session)
+        announceSettings()
         if loop.isDraining { beginDrain() }
     }
 
@@ -144,19 +154,11 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let buffer = unwrapInboundIn(data)
         loop.statistics.bytesIn &+= UInt64(buffer.readableBytes)
-        guard let session, violation == nil, isTalking else { return }
         loop.now = .now()
         lastReadAt = loop.now
         isReading = true
-        let result = buffer.withUnsafeReadableBytes { bytes -> Int in
-            guard let base = bytes.baseAddress else { return 0 }
-            return nghttp2_session_mem_recv(
-                session, base.assumingMemoryBound(to: UInt8.self), bytes.count)
-        }
-        if result < 0 {
-            receiveFailed(Int32(truncatingIfNeeded: result))
-        } else {
-            violation = violation ?? peerGuard.received(buffer.readableBytes, now: loop.now)
+        buffer.withUnsafeReadableBytes { bytes in
+            do throws(Violation) { try readFrames(bytes) } catch { violate(error) }
         }
     }
 
@@ -185,61 +187,33 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         if isSocketWritable { context.read() } else { readIsPending = true }
     }
 
-    /// Whether the session may be used. While the connection lingers, its streams are gone.
-    private var isTalking: Bool {
-        switch phase {
-        case .open, .drainAnnounced, .draining: true
-        case .lingering, .closed: false
+    // MARK: Input
+
+    private func readFrames(_ bytes: UnsafeRawBufferPointer) throws(Violation) {
+        var input = bytes
+        while violation == nil, isTalking, let (header, frame) = try reader.next(from: &input) {
+            switch frame {
+            case .headers(let block):
+                headersSince = nil
+                try receivedHeaders(header, block)
+            case .data(let payload): try receivedData(header, payload)
+            case .reset: try receivedReset(header.stream)
+            case .windowUpdate(let increment): try receivedWindowUpdate(header.stream, increment)
+            case .settings(let entries): try receivedSettings(header, entries)
+            case .ping(let data): try receivedPing(header, data)
+            case .goAway:
+                try peerGuard.controlFrame(now: loop.now)
+                isPeerLeaving = true
+            case .ignored: try peerGuard.controlFrame(now: loop.now)
+            }
         }
-    }
-
-    private func announceSettings(_ session: OpaquePointer) {
-        let limits = loop.configuration
-        let entries: [(Int, Int)] = [
-            (Int(NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS.rawValue), limits.maxConcurrentStreams),
-            (Int(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue), limits.initialWindowBytes),
-            (Int(NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE.rawValue), limits.maxHeaderListBytes),
-            // Otherwise nghttp2 would keep the dependency tree of RFC 7540, which the peer can grow.
-            (Int(NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES.rawValue), 1),
-        ]
-        let settings = entries.map { id, value in
-            nghttp2_settings_entry(
-                settings_id: Int32(id), value: UInt32(clamping: min(value, Int(Int32.max))))
-        }
-        nghttp2_submit_settings(
-            session, UInt8(NGHTTP2_FLAG_NONE.rawValue), settings, settings.count)
-        nghttp2_session_set_local_window_size(
-            session, UInt8(NGHTTP2_FLAG_NONE.rawValue), 0, Int32(clamping: limits.connectionWindowBytes))
-    }
-
-    /// Ends the connection at the end of the read cycle or at the next flush.
-    func violate(_ reason: ConnectionGuard.Violation) {
-        violation = violation ?? reason
-    }
-
-    /// The result of a callback. If there is a violation, nghttp2 stops reading.
-    func verdict(_ reason: ConnectionGuard.Violation?) -> Int32 {
-        guard let reason else { return 0 }
-        violate(reason)
-        return NGHTTP2_ERR_CALLBACK_FAILURE.rawValue
-    }
-
-    private func receiveFailed(_ code: Int32) {
-        switch code {
-        case NGHTTP2_ERR_FLOODED.rawValue, NGHTTP2_ERR_TOO_MANY_CONTINUATIONS.rawValue:
-            violate(.init(code: .enhanceYourCalm, text: "too_many_control_frames"))
-        case NGHTTP2_ERR_BAD_CLIENT_MAGIC.rawValue:
-            violate(.init(reason: .malformed, code: .protocolError, text: "bad client preface"))
-        case NGHTTP2_ERR_NOMEM.rawValue:
-            violate(.init(code: .internalError, text: ""))
-        default:
-            violate(.init(reason: .malformed, code: .protocolError, text: ""))
-        }
+        if headersSince == nil, reader.isInsideHeaders { headersSince = loop.now }
     }
 
     // MARK: Output
 
     /// Requests a flush at the end of the current read cycle or turn of the loop.
+    @inline(__always)
     func wantFlush() {
         if isReading || isFlushing || isMarked { return }
         isMarked = true
@@ -252,99 +226,35 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     }
 
     private func flushOutput() {
-        guard !isFlushing, !isReading, let context, let session, isTalking else { return }
-        if violation != nil {
-            endForViolation(context)
-            return
-        }
+        guard !isFlushing, !isReading, let context, isTalking else { return }
+        if violation != nil { return endForViolation(context) }
         guard isSocketWritable else { return }
         isFlushing = true
-        var wroteAny = false
-        var isMore = true
-        while isMore, isSocketWritable, self.session != nil {
-            out = loop.takeScratch(context.channel.allocator)
-            isMore = collectOutput(session)
-            let length = out.readableBytes
-            if length > 0 {
-                loop.statistics.bytesOut &+= UInt64(length)
-                let piece = out
-                out = ByteBuffer()
-                loop.returnScratch(piece)
-                context.write(wrapOutboundOut(piece), promise: nil)
-                wroteAny = true
-                if isMore { context.flush() }
-            } else {
-                loop.returnScratch(out)
-                out = ByteBuffer()
-            }
-            if tellWritableCalls() { isMore = true }
+        while hasOutput, isSocketWritable, isTalking {
+            var out = loop.takeScratch(context.channel.allocator)
+            collectOutput(&out)
+            loop.returnScratch(out)
+            loop.statistics.bytesOut &+= UInt64(out.readableBytes)
+            if out.readableBytes > 0 { context.writeAndFlush(wrapOutboundOut(out), promise: nil) }
+            tellWritableCalls()
         }
-        if wroteAny { context.flush() }
         isFlushing = false
         tellOfRoom()
         if violation != nil {
             endForViolation(context)
-        } else {
-            closeIfFinished(context)
+        } else if streams.count == 0, control.readableBytes == 0, takesNoMoreCalls {
+            linger(context)
         }
     }
 
-    /// Moves frames from the session into `out`. Returns true if it stopped because `out` is full.
-    private func collectOutput(_ session: OpaquePointer) -> Bool {
-        outIsFull = false
-        while out.readableBytes < Self.writeChunkBytes {
-            var bytes: UnsafePointer<UInt8>?
-            let length = nghttp2_session_mem_send(session, &bytes)
-            if length < 0 {
-                violate(.init(code: .internalError, text: ""))
-                return false
-            }
-            if length == 0 { return outIsFull }
-            out.writeBytes(UnsafeRawBufferPointer(start: bytes, count: length))
-        }
-        return true
+    private var takesNoMoreCalls: Bool {
+        if case .draining = phase { true } else { isPeerLeaving }
     }
 
-    private func tellWritableCalls() -> Bool {
-        if becameWritable.isEmpty { return false }
+    private func tellWritableCalls() {
+        if becameWritable.isEmpty { return }
         let calls = becameWritable
         becameWritable.removeAll(keepingCapacity: calls.count <= 64)
         for call in calls where call.isOpen { call.handler?.writable(call) }
-        return true
-    }
-
-    private func closeIfFinished(_ context: ChannelHandlerContext) {
-        guard let session else { return }
-        let isDone =
-            nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0
-        if isDone {
-            linger(context)
-        } else if case .draining = phase, openStreams == 0,
-            nghttp2_session_want_write(session) == 0
-        {
-            linger(context)
-        }
-    }
-
-    /// nghttp2 has built a DATA frame. Its head and payload go to the output.
-    func onSendData(
-        _ call: ServerCall, _ head: UnsafePointer<UInt8>, _ length: Int
-    ) -> Int32 {
-        if out.readableBytes >= Self.writeChunkBytes {
-            outIsFull = true
-            return NGHTTP2_ERR_WOULDBLOCK.rawValue
-        }
-        guard length <= call.output.count else {
-            // A reset has dropped the queue.
-            return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue
-        }
-        out.writeBytes(UnsafeRawBufferPointer(start: head, count: 9))
-        call.output.drain(length, into: &out)
-        call.chargeOutput()
-        call.progressAt = loop.now
-        if call.state.sent(isLow: call.output.count < loop.configuration.writeBufferLowWaterBytes) {
-            becameWritable.append(call)
-        }
-        return 0
     }
 }

@@ -17,9 +17,10 @@ package final class ServerLoop: @unchecked Sendable {
     package internal(set) var now = NIODeadline.now()
     package private(set) var isDraining = false
 
-    /// Unsent response bytes and incomplete request bytes of all connections.
+    /// Unsent response bytes, incomplete request bytes and metadata of all connections.
     var bufferedBytes = 0
     var partialBytes = 0
+    var metadataBytes = 0
 
     private var wheel: DeadlineWheel
     private var scheduledSweep: (at: NIODeadline, task: Scheduled<Void>)?

@@ -2,26 +2,13 @@ import CNGHTTP2
 
 /// A short list of headers in the form that nghttp2 takes.
 ///
-/// All names and values are copied into one buffer. nghttp2 copies them again when the list is submitted, so the list
-/// may be dropped at once.
+/// All names and values are copied into one buffer. nghttp2 copies what it keeps, so the list may be dropped at once.
 struct HeaderList {
-    /// `:status` and `content-type` of every gRPC response. nghttp2 only reads it.
-    nonisolated(unsafe) static let okHead = constant([
-        nghttp2_nv(":status", "200"), nghttp2_nv("content-type", "application/grpc"),
-    ])
-    /// The trailer of a call that succeeded.
-    nonisolated(unsafe) static let okTrailer = constant([nghttp2_nv("grpc-status", "0")])
-
-    private static func constant(_ fields: [nghttp2_nv]) -> UnsafePointer<nghttp2_nv> {
-        let list = UnsafeMutablePointer<nghttp2_nv>.allocate(capacity: fields.count)
-        list.initialize(from: fields, count: fields.count)
-        return UnsafePointer(list)
-    }
-
     private var storage: [UInt8] = []
     private var spans: [(name: Range<Int>, value: Range<Int>)] = []
 
     var isEmpty: Bool { spans.isEmpty }
+    var count: Int { spans.count }
 
     mutating func add(_ name: String, _ value: some Collection<UInt8>) {
         let start = storage.count

@@ -1,0 +1,183 @@
+// The life of a stream: HEADERS begins a call, DATA feeds it, and the end of the stream releases it.
+
+import NIOCore
+
+extension ServerConnection {
+    // MARK: HEADERS
+
+    func receivedHeaders(_ header: FrameHeader, _ block: UnsafeRawBufferPointer) throws(Violation) {
+        guard header.stream > lastStream else { return try receivedTrailers(header, block) }
+        lastStream = header.stream
+        // The GOAWAY has told the peer that this call will not be served.
+        if case .draining = phase { return try ignore(block) }
+        guard streams.count < loop.configuration.maxConcurrentStreams else {
+            try skip(block)
+            try peerGuard.provoked("too_many_stream_errors", now: loop.now)
+            peerGuard.endedEarly()
+            return control.writeReset(stream: header.stream, .refusedStream)
+        }
+        let call = open(header.stream)
+        var head = RequestHead()
+        var route: RouteTable.Entry?
+        let limit = loop.configuration.maxHeaderListBytes
+        try decoder.decode(block) { name, value throws(Violation) in
+            head.count(name, value)
+            guard head.listBytes <= limit else {
+                if head.listBytes > limit * 2 { throw Violation(code: .enhanceYourCalm, text: "header list too large") }
+                return
+            }
+            switch head.read(name, value) {
+            case .done: break
+            case .metadata: call.metadata.append(name: name, value: value)
+            case .path:
+                route = shared.routes.find(value)
+                head.unknownPath = route == nil ? String(decoding: value, as: UTF8.self) : nil
+            }
+        }
+        try begin(call, head, route)
+        if header.flags.contains(.endStream) { endRequest(call) }
+    }
+
+    private func open(_ stream: Int32) -> ServerCall {
+        let call = shared.calls.take() ?? ServerCall(loop: loop)
+        call.connection = self
+        call.stream = StreamState(id: stream)
+        call.arrivedAt = loop.now
+        streams.add(call, id: stream)
+        lastServedStream = stream
+        loop.statistics.streamsOpen += 1
+        return call
+    }
+
+    @inline(__always)
+    private func begin(_ call: ServerCall, _ head: borrowing RequestHead, _ route: RouteTable.Entry?) throws(Violation)
+    {
+        if head.isMalformed {
+            call.state.refuse()
+            call.metadata.removeAll()
+            return try streamError(call, .protocolError)
+        }
+        if head.listBytes > loop.configuration.maxHeaderListBytes {
+            try peerGuard.provoked("header list too large", now: loop.now)
+            return refuse(call, RPCStatus(.resourceExhausted, "grpc: request header list too large"))
+        }
+        guard chargeMetadata(call) else {
+            return refuse(call, RPCStatus(.resourceExhausted, "grpc: too many bytes of metadata in open calls"))
+        }
+        if let pages, let path = head.pagePath { return call.beginPage(HTTP2Page(call, head, path: path, pages)) }
+        if let refusal = head.refusal(isRouted: route != nil, shared.routes) {
+            if refusal.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }
+            return refuse(call, refusal.status, httpStatus: refusal.httpStatus)
+        }
+        if let route { call.begin(route, timeoutNanoseconds: head.timeoutNanoseconds, isGzip: head.isGzip) }
+    }
+
+    /// Counts the metadata of a call until its stream closes. With HPACK, a few bytes on the wire can stand for many.
+    ///
+    /// - Returns: false if there is no room for it.
+    @inline(__always)
+    private func chargeMetadata(_ call: ServerCall) -> Bool {
+        let bytes = call.metadata.byteCount
+        if metadataBytes + bytes > loop.configuration.maxMetadataBytesPerConnection { return false }
+        if loop.metadataBytes + bytes > loop.configuration.maxMetadataBytesPerLoop,
+            metadataBytes + bytes > loop.configuration.assuredMetadataBytesPerConnection
+        {
+            return false
+        }
+        call.stream.metadataBytes = bytes
+        metadataBytes += bytes
+        loop.metadataBytes += bytes
+        return true
+    }
+
+    private func refuse(_ call: ServerCall, _ status: RPCStatus, httpStatus: Int = 200) {
+        call.status = status
+        call.state.refuse()
+        call.metadata.removeAll()
+        submit(.trailersOnly(httpStatus: Int16(httpStatus)), call)
+    }
+
+    /// A second header block may only end the request. Its fields mean nothing to gRPC.
+    private func receivedTrailers(_ header: FrameHeader, _ block: UnsafeRawBufferPointer) throws(Violation) {
+        guard let call = streams[header.stream] else { return try ignore(block) }
+        try skip(block)
+        if call.stream.isHalfClosed { return try streamError(call, .streamClosed) }
+        guard header.flags.contains(.endStream) else { return try streamError(call, .protocolError) }
+        endRequest(call)
+    }
+
+    private func ignore(_ block: UnsafeRawBufferPointer) throws(Violation) {
+        try skip(block)
+        try peerGuard.ignored(FrameHeader.size + block.count, now: loop.now)
+    }
+
+    /// Even a block without use changes the decoder's table.
+    private func skip(_ block: UnsafeRawBufferPointer) throws(Violation) {
+        try decoder.decode(block) { _, _ in }
+    }
+
+    // MARK: DATA
+
+    func receivedData(_ header: FrameHeader, _ payload: UnsafeRawBufferPointer) throws(Violation) {
+        let found = try call(of: header.stream)
+        // The connection's window opens at once, so that a paused stream does not stop the others.
+        _ = receiveWindow.receive(header.length, size: receiveWindowBytes)
+        if let increment = receiveWindow.consume(header.length, size: receiveWindowBytes) {
+            control.writeWindowUpdate(stream: 0, increment: increment)
+        }
+        guard let call = found, !call.stream.isReset else {
+            return try peerGuard.ignored(FrameHeader.size + header.length, now: loop.now)
+        }
+        let ends = header.flags.contains(.endStream)
+        if !ends { try peerGuard.data(payload.count, now: loop.now) }
+        if call.stream.isHalfClosed { return try streamError(call, .streamClosed) }
+        let size = max(loop.configuration.initialWindowBytes, areSettingsKnown ? 0 : FlowControl.initialWindow)
+        guard call.stream.window.receive(header.length, size: size) else {
+            return try streamError(call, .flowControlError)
+        }
+        call.stream.isHalfClosed = ends
+        if header.length > payload.count { consume(header.length - payload.count, call) }
+        if payload.isEmpty {
+        } else if call.page != nil {
+            call.receivePage(payload, self)
+        } else if call.receive(payload, ends: ends, self) {
+            peerGuard.messageCompleted()
+        }
+        if ends, violation == nil { call.endRequest() }
+    }
+
+    private func endRequest(_ call: ServerCall) {
+        call.stream.isHalfClosed = true
+        call.endRequest()
+    }
+
+    /// A call has consumed bytes of its request, so the peer may send more.
+    func consume(_ count: Int, _ call: ServerCall) {
+        guard !call.stream.isHalfClosed,
+            let increment = call.stream.window.consume(count, size: loop.configuration.initialWindowBytes)
+        else { return }
+        control.writeWindowUpdate(stream: call.stream.id, increment: increment)
+        wantFlush()
+    }
+
+    /// A call has decompressed a message.
+    func inflated(_ count: Int, from received: Int) {
+        do throws(Violation) { try peerGuard.inflated(count, from: received, now: loop.now) } catch { violate(error) }
+    }
+
+    // MARK: The end
+
+    /// Ends the call of a stream. The caller should hold no reference to the call, because that prevents its reuse.
+    func close(_ stream: Int32) {
+        guard let reference = streams.remove(stream) else { return }
+        loop.statistics.streamsOpen -= 1
+        if streams.count == 0 { idleSince = loop.now }
+        reference._withUnsafeGuaranteedRef { call in
+            metadataBytes -= call.stream.metadataBytes
+            loop.metadataBytes -= call.stream.metadataBytes
+            call.closed()
+        }
+        shared.calls.giveBack(reference)
+        if sending.count > 2 * streams.count + Self.toleratedClosedStreams { forgetClosedStreams() }
+    }
+}
