@@ -117,6 +117,7 @@ struct JSONScanner {
         offset &+= 1
         let start = offset
         var hasEscapes = false
+        skipPlainText()
         while offset < bytes.count {
             let byte = bytes[offset]
             if byte == UInt8(ascii: "\"") {
@@ -135,6 +136,21 @@ struct JSONScanner {
             }
         }
         throw .truncated
+    }
+
+    /// Skips words of eight bytes without a quote, a backslash or a control character. Values are long and have none.
+    @inline(__always)
+    private mutating func skipPlainText() {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        // Sets the high bit of some byte if any byte is below `bound`, which is at most 128.
+        func below(_ bound: UInt64, _ word: UInt64) -> UInt64 { (word &- ones &* bound) & ~word & (ones &* 0x80) }
+        var position = offset
+        while position &+ 8 <= bytes.count {
+            let word = bytes.loadUnaligned(fromByteOffset: position, as: UInt64.self)
+            if below(0x20, word) | below(1, word ^ (ones &* 0x22)) | below(1, word ^ (ones &* 0x5C)) != 0 { break }
+            position &+= 8
+        }
+        offset = position
     }
 
     private mutating func skipEscape() throws(JSONProblem) {

@@ -41,24 +41,25 @@ extension Base64 {
         guard let digits = digitCount(text), count == digits * 3 / 4 else { return false }
         let start = bytes.count
         bytes.append(contentsOf: repeatElement(0, count: count))
-        return bytes.withUnsafeMutableBytes { all in
-            values.withUnsafeBufferPointer { values in
+        return bytes.withUnsafeMutableBytes { buffer in
+            // A copy, so that the compiler need not read the address again after each store.
+            let all = buffer
+            return values.withUnsafeBufferPointer { values in
                 var marks: UInt8 = 0
                 var from = 0
                 var to = start
-                while from + 4 <= digits {
+                // The guard above has checked both lengths, so this loop needs no checks for overflow.
+                while from &+ 4 <= digits {
                     let a = values[Int(text[from])]
-                    let b = values[Int(text[from + 1])]
-                    let c = values[Int(text[from + 2])]
-                    let d = values[Int(text[from + 3])]
+                    let b = values[Int(text[from &+ 1])]
+                    let c = values[Int(text[from &+ 2])]
+                    let d = values[Int(text[from &+ 3])]
                     marks |= a | b | c | d
-                    let bits =
-                        UInt32(a & 63) << 18 | UInt32(b & 63) << 12 | UInt32(c & 63) << 6 | UInt32(d & 63)
-                    all[to] = UInt8(truncatingIfNeeded: bits >> 16)
-                    all[to + 1] = UInt8(truncatingIfNeeded: bits >> 8)
-                    all[to + 2] = UInt8(truncatingIfNeeded: bits)
-                    from += 4
-                    to += 3
+                    all[to] = a &<< 2 | (b & 63) &>> 4
+                    all[to &+ 1] = b &<< 4 | (c & 63) &>> 2
+                    all[to &+ 2] = c &<< 6 | d & 63
+                    from &+= 4
+                    to &+= 3
                 }
                 if from + 2 <= digits {
                     let a = values[Int(text[from])]
@@ -78,22 +79,22 @@ extension Base64 {
         digits.withUnsafeBufferPointer { digits in
             var from = 0
             var to = out
-            func add(_ bits: UInt32, _ count: Int) {
-                to[0] = digits[Int(bits >> 18 & 63)]
-                to[1] = digits[Int(bits >> 12 & 63)]
-                to[2] = count > 1 ? digits[Int(bits >> 6 & 63)] : UInt8(ascii: "=")
-                to[3] = count > 2 ? digits[Int(bits & 63)] : UInt8(ascii: "=")
+            while from &+ 3 <= bytes.count {
+                let bits = Int(bytes[from]) &<< 16 | Int(bytes[from &+ 1]) &<< 8 | Int(bytes[from &+ 2])
+                to[0] = digits[bits &>> 18]
+                to[1] = digits[bits &>> 12 & 63]
+                to[2] = digits[bits &>> 6 & 63]
+                to[3] = digits[bits & 63]
+                from &+= 3
                 to += 4
             }
-            while from + 3 <= bytes.count {
-                add(UInt32(bytes[from]) << 16 | UInt32(bytes[from + 1]) << 8 | UInt32(bytes[from + 2]), 3)
-                from += 3
-            }
-            switch bytes.count - from {
-            case 1: add(UInt32(bytes[from]) << 16, 1)
-            case 2: add(UInt32(bytes[from]) << 16 | UInt32(bytes[from + 1]) << 8, 2)
-            default: break
-            }
+            if from == bytes.count { return }
+            let hasTwo = from + 2 == bytes.count
+            let bits = Int(bytes[from]) << 16 | (hasTwo ? Int(bytes[from + 1]) << 8 : 0)
+            to[0] = digits[bits >> 18]
+            to[1] = digits[bits >> 12 & 63]
+            to[2] = hasTwo ? digits[bits >> 6 & 63] : UInt8(ascii: "=")
+            to[3] = UInt8(ascii: "=")
         }
     }
 }

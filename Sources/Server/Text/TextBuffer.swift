@@ -98,13 +98,14 @@ package final class TextBuffer {
     }
 
     package func add(decimal value: UInt64) {
-        var digits = 1
-        var bound: UInt64 = 10
-        while value >= bound && digits < 20 {
-            digits += 1
-            bound = digits == 20 ? .max : bound &* 10
+        if value < 10 { return add(byte: UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: value)) }
+        var digits = 2
+        var rest = value / 100
+        while rest >= 10_000 {
+            digits &+= 4
+            rest /= 10_000
         }
-        put(value, digits)
+        put(value, digits &+ (rest >= 100 ? (rest >= 1000 ? 4 : 3) : rest >= 10 ? 2 : rest >= 1 ? 1 : 0))
     }
 
     /// Exactly `width` digits. A longer number loses its first ones.
@@ -116,11 +117,14 @@ package final class TextBuffer {
         let out = room(for: width)
         var rest = value
         var i = width
-        while i > 0 {
-            i -= 1
-            out[i] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10)
-            rest /= 10
+        while i >= 2 {
+            i &-= 2
+            let pair = UInt8(truncatingIfNeeded: rest % 100)
+            out[i] = UInt8(ascii: "0") &+ pair / 10
+            out[i &+ 1] = UInt8(ascii: "0") &+ pair % 10
+            rest /= 100
         }
+        if i == 1 { out[0] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10) }
         length += width
     }
 

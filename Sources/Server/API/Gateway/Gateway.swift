@@ -17,9 +17,9 @@ final class Gateway {
         self.routes = routes
     }
 
-    /// - Parameter route: the path after `/v3`.
-    func serve(_ route: Substring, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
-        guard let route = GatewayRoute.all[String(route)] else {
+    /// - Parameter route: the path after `/v3/`.
+    func serve(_ route: String, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
+        guard let route = GatewayRoute.all[route] else {
             return refuse(RPCStatus(.notFound, "Not Found"), responder)
         }
         if route.method.isForOwnPages, !HTTPAccess.isOwnPage(request) {

@@ -55,9 +55,7 @@ package struct HTTPAccess: Sendable {
             return false
         }
         // No page of another site may manage this node, so its browser gets no permission for these.
-        if request.uri.utf8.starts(with: "/plugins".utf8) || request.uri.utf8.starts(with: "/console".utf8) {
-            return true
-        }
+        if request.path(after: "/plugins") != nil || request.path(after: "/console") != nil { return true }
         if allowsAllOrigins {
             responder.commonHeaders = Self.openHeaders
         } else if let origin = request.header("origin"), origins.contains(origin) {

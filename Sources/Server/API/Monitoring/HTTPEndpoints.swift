@@ -28,14 +28,11 @@ final class HTTPEndpoints {
     }
 
     func handle(_ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
-        let access = context.options.http
-        guard access.admit(request, responder) else { return }
-        if access.hasGateway, let gateway {
-            let path = request.path
-            for version in ["/v3/", "/v3beta/"] where path.utf8.starts(with: version.utf8) {
-                let route = path.utf8.dropFirst(version.utf8.count - 1)
-                return gateway.serve(Substring(route), request, loop, responder)
-            }
+        guard context.options.http.admit(request, responder) else { return }
+        if context.options.http.hasGateway, let gateway,
+            let route = request.path(after: "/v3/") ?? request.path(after: "/v3beta/")
+        {
+            return gateway.serve(route, request, loop, responder)
         }
         page(request, responder)
     }

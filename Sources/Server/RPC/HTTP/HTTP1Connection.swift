@@ -63,8 +63,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         let input = HTTP1InputGuard(
             limit: loop.configuration.maxHTTPHeadBytes, acceptedAt: acceptedAt)
         try operations.addHandler(input, position: .after(sniffer))
-        try operations.configureHTTPServerPipeline(
-            position: .after(input), withPipeliningAssistance: true, withErrorHandling: true)
         try operations.addHandler(
             HTTP1Connection(
                 loop: loop, peer: peer, isSecure: isSecure, acceptedAt: acceptedAt, handler: handler, input: input))

@@ -1,4 +1,5 @@
 import NIOCore
+import NIOHTTP1
 
 /// Counts the bytes before they reach the HTTP/1 parser. The parser does not limit the head of a request, and does not
 /// tell when a head began to arrive.
@@ -93,14 +94,22 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    /// Leaves the connection to the parser. Returns false if that was done before.
+    /// Leaves the connection to NIO's parser. Its handlers join the pipeline only now, because each event would pass
+    /// through them. Returns false if that was done before.
     @discardableResult
     func forwardHeld() -> Bool {
         guard takeSimple != nil else { return false }
         takeSimple = nil
         let bytes = held
         held = ByteBuffer()
-        if bytes.readableBytes > 0, let context { forward(bytes, context) }
+        guard let context else { return true }
+        do {
+            try context.pipeline.syncOperations.configureHTTPServerPipeline(
+                position: .after(self), withPipeliningAssistance: true, withErrorHandling: true)
+            if bytes.readableBytes > 0 { forward(bytes, context) }
+        } catch {
+            context.close(promise: nil)
+        }
         return true
     }
 

@@ -46,7 +46,7 @@ struct HTTP1SimpleRequest {
             end = next
             guard bytes[end] == 0x0D else { return .other }
             if end == lineStart { break }
-            guard let colon = bytes[lineStart..<end].firstIndex(of: UInt8(ascii: ":")), colon > lineStart,
+            guard let colon = bytes.position(of: UInt8(ascii: ":"), from: lineStart), colon > lineStart, colon < end,
                 bytes[lineStart..<colon].allSatisfy(isNameByte),
                 bytes[colon..<end].allSatisfy({ $0 >= 0x20 && $0 != 0x7F })
             else { return .other }
@@ -80,7 +80,7 @@ struct HTTP1SimpleRequest {
 
     /// The place before the next line feed, where a carriage return must stand. Nil if the line is not complete.
     private static func line(_ bytes: UnsafeRawBufferPointer, from start: Int) -> Int? {
-        bytes[start...].firstIndex(of: 0x0A).map { $0 - 1 }
+        bytes.position(of: 0x0A, from: start).map { $0 - 1 }
     }
 
     private enum Role { case length, connection, ignored, kept, unusual }
