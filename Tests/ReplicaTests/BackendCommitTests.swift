@@ -67,6 +67,44 @@ import Testing
         #expect(last.contains { $0.waiter === late })
     }
 
+    /// Deletions once piled up behind a slow commit. The next commit then held 500 MiB of changed pages.
+    @Test func aCompactionWaitsForASlowBackend() throws {
+        let cluster = Cluster(1)
+        cluster.configure = { $0.replica.compactionBatch = 10 }
+        try cluster.startAll()
+        try cluster.elect(1)
+        for number in 0..<1000 { try cluster.put("key\(number % 500)", by: 1) }
+        try cluster.pass(ticks: 1)
+        let replica = try cluster.replica(1)
+        try cluster.propose(Command.compact(revision: replica.machine.store.currentRevision, origin: .core), by: 1)
+        var now = cluster.now
+        var commits: [Int] = []
+        var underWay: PendingCommit?
+        for _ in 0..<40 {
+            // The backend needs the time of twenty steps for each commit.
+            if let done = underWay.take() { replica.handle(.backendCommitted(done), now: now) }
+            for _ in 0..<20 {
+                now += 10 * Cluster.millisecond
+                replica.tick(now: now)
+                underWay = replica.takeEffects(now: now).commit ?? underWay
+            }
+            #expect(replica.nextWake > now, "waiting takes no CPU time")
+            commits.append(underWay?.deletedRevisions.count ?? 0)
+        }
+        #expect(commits.reduce(0, +) == 500)
+        // A step examines at least one leaf of the index, which has up to 64 keys.
+        #expect(commits.allSatisfy { $0 < 10 + 64 }, "\(commits)")
+    }
+
+    @Test func aNewClusterHasItsVersionBeforeTheFirstTick() throws {
+        let cluster = Cluster(1)
+        cluster.configure = { $0.replica.clusterVersion = "3.7.0" }
+        try cluster.startAll()
+        try cluster.replica(1).campaign()
+        try cluster.settle()
+        #expect(try cluster.replica(1).machine.clusterVersion == "3.7.0")
+    }
+
     @Test func aReplicaThatStopsRefuses() throws {
         let cluster = Cluster(1)
         try cluster.startAll()

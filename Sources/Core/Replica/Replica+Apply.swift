@@ -33,6 +33,8 @@ extension Replica {
             machine.promote(now: time, extendMilliseconds: Int64(clamping: extend))
             changes.isDue = true
             publish(now)
+            // A new cluster opens its port only once it has a version, so this must not wait for a tick.
+            proposeClusterVersion(now)
         }
         // Revocations were applied, so there is room for the next ones.
         if statistics.leasesRevoked != revokedBefore { revokeExpiredLeases(now: now) }

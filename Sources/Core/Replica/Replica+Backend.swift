@@ -13,10 +13,19 @@ extension Replica {
     /// Whether a commit to the backend is under way.
     package var isCommitting: Bool { backend.isCommitting }
 
+    /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the backend
+    /// holds in memory until it commits. A large commit would also keep the disk from the log. Under load the
+    /// batch grows, so that a compaction deletes faster than clients write.
+    private var hasBatchOfDeletions: Bool {
+        let written = min(backend.unfrozenEntries, configuration.backendBatchRecords)
+        return machine.pendingDeletions >= max(configuration.compactionBatch, 2 * written)
+    }
+
     var backendWake: UInt64 {
         var wake = UInt64.max
         // Backend work pauses during an installation. Reporting it as due would keep the host awake.
         if installing != nil { return wake }
+        if hasBatchOfDeletions { return backend.isCommitting ? wake : 0 }
         if backend.isCompacting { wake = backend.nextCompactionStep }
         if !backend.isCommitting, backend.unfrozenEntries > 0 || !backend.commitWaiters.isEmpty {
             wake = min(wake, backend.nextCommit)
@@ -38,7 +47,7 @@ extension Replica {
     func advanceBackend(_ now: UInt64) {
         // The snapshot is about to replace this state, so compacting or committing it would be useless.
         if installing != nil { return }
-        if backend.isCompacting, now >= backend.nextCompactionStep {
+        if backend.isCompacting, now >= backend.nextCompactionStep, !hasBatchOfDeletions {
             backend.nextCompactionStep =
                 now &+ configuration.compactionPauseMilliseconds &* 1_000_000
             if !machine.compactionStep(maxKeys: configuration.compactionBatch) {
@@ -46,7 +55,7 @@ extension Replica {
             }
         }
         guard !backend.isCommitting, effects.commit == nil,
-            now >= backend.nextCommit
+            now >= backend.nextCommit || hasBatchOfDeletions
                 || backend.unfrozenEntries >= configuration.backendBatchRecords
         else { return }
         backend.nextCommit = now &+ configuration.backendIntervalMilliseconds &* 1_000_000

@@ -141,12 +141,14 @@ extension Replica {
 
     // MARK: Duties
 
+    /// Writes the leader's version to the log unless it is the cluster's already.
+    func proposeClusterVersion(_ now: UInt64) {
+        let version = configuration.clusterVersion
+        if machine.clusterVersion != version, !version.isEmpty { proposeOwn(Command.clusterVersion(version), now: now) }
+    }
+
     private func leadersDuties(_ now: UInt64) {
-        if machine.clusterVersion != configuration.clusterVersion,
-            !configuration.clusterVersion.isEmpty
-        {
-            proposeOwn(Command.clusterVersion(configuration.clusterVersion), now: now)
-        }
+        proposeClusterVersion(now)
         if let target = autoCompactor.tick(
             now: now / 1_000_000, currentRevision: machine.store.currentRevision),
             target > machine.store.compactRevision

@@ -14,7 +14,8 @@ package struct ReplicaConfiguration: Sendable {
     /// A request that has no answer after this time fails with "request timed out", in milliseconds. As in etcd: 5
     /// s plus two election timeouts.
     package var requestTimeoutMilliseconds: UInt64 = 7_000
-    /// Index entries examined in one step of a compaction (`compaction-batch-limit`).
+    /// Index entries examined in one step of a compaction, and deletions that make a commit due
+    /// (`compaction-batch-limit`).
     package var compactionBatch = 1000
     /// Pause between two steps, in milliseconds (`compaction-sleep-interval`).
     package var compactionPauseMilliseconds: UInt64 = 10

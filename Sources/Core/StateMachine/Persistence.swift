@@ -151,6 +151,9 @@ extension StateMachine {
         return store.scheduledCompactRevision != nil
     }
 
+    /// Records that compaction steps have removed since the last `freeze`.
+    package var pendingDeletions: Int { persistence.deletedRevisions.count }
+
     /// Empties the state machine, so that `restore(from:)` can load another member's snapshot. No lease expires
     /// afterwards. The store keeps its contents until that restore replaces them, so readers never see an empty
     /// store.

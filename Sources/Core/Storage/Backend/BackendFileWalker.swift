@@ -162,10 +162,10 @@ final class BackendFileWalker {
         _ tree: Tree, page number: UInt64, level: Int, from: ArraySlice<UInt8>?,
         below: ArraySlice<UInt8>?, _ leaf: Leaf
     ) throws(BackendFileFault) {
-        let place = "page \(number) (\(tree.name))"
         try visit(number, from: tree.name)
         let isLeaf = level == tree.claimed.depth
         if isLeaf && tree.skipsValues { return try checkLeaf(tree, page: number, from: from, below: below) }
+        let place = "page \(number) (\(tree.name))"
         let page = try file.read(number)
         guard page.u64(0) == number, page.u16(10) == (isLeaf ? 2 : 1) else {
             throw BackendFileFault(place, "is not the \(isLeaf ? "leaf" : "branch") page \(number)")
