@@ -95,13 +95,37 @@ import Testing
 
     /// The log asks for the next segment from the middle of the current one on. The segment is prepared in steps of
     /// limited size, and used when the current one is full.
+    /// The records overtake the zeros here, and some are still in the buffer during a step.
+    @Test func aNewLogGetsItsZerosLaterAndKeepsItsRecords() throws {
+        let disk = MemoryDisk()
+        let configuration = WALConfiguration(segmentBytes: 8 << 20)
+        let wal = try WAL.create(
+            disk: disk, directory: "/wal", configuration: configuration, metadata: testMetadata)
+        #expect(disk.operations.count { $0 == .write } == 1)
+        try wal.append(WALHardState(term: 1, vote: 1))
+        for entry in entries(1...2, term: 1, bytes: 1_500_000) {
+            try wal.append(entry)
+            try wal.flush()
+            try wal.prepareSegment()
+        }
+        try wal.append(entries(3...3, term: 1, bytes: 100)[0])
+        var steps = 0
+        while wal.needsPreparation {
+            try wal.prepareSegment()
+            steps += 1
+        }
+        #expect(steps == 5)
+        try wal.flush()
+        #expect(try openLog(disk.clone(), configuration: configuration).replay.lastIndex == 3)
+    }
+
     @Test func preparation() throws {
         let disk = MemoryDisk()
         let configuration = WALConfiguration(segmentBytes: 3 << 20)
         let wal = try WAL.create(
             disk: disk, directory: "/wal", configuration: configuration, metadata: testMetadata)
         try wal.append(WALHardState(term: 1, vote: 1))
-        #expect(!wal.needsPreparation)
+        while wal.needsPreparation { try wal.prepareSegment() }
         try wal.append(entries(1...1, term: 1, bytes: 1_600_000)[0])
         try wal.flush()
         #expect(wal.needsPreparation)

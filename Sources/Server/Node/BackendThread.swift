@@ -3,6 +3,7 @@
 // One transaction carries the records, the bucket changes, the deletions of a compaction and the applied index.
 // After a crash the backend therefore holds exactly the state after some log entry.
 
+import CSupport
 import Metrics
 import MVCC
 import Replica
@@ -18,6 +19,9 @@ final class BackendThread: Sendable {
         case perform(@Sendable (Backend) -> Void)
         case stop
     }
+
+    /// After this many bytes of records, the first second without a write returns their free memory to the system.
+    private static let burstBytes = 64 << 20
 
     let backend: Backend
     private let jobs = Mailbox<Job>(capacity: 64)
@@ -89,13 +93,19 @@ final class BackendThread: Sendable {
 
     private func run() {
         var batch: [Job] = []
+        var writtenBytes = 0
         while true {
             batch.removeAll(keepingCapacity: true)
             jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            if batch.isEmpty, writtenBytes >= Self.burstBytes {
+                writtenBytes = 0
+                moonraft_return_free_memory()
+            }
             for job in batch {
                 switch job {
                 case .commit(let pending):
                     write(pending)
+                    writtenBytes += pending.records?.recordBytes ?? 0
                     onCommitted(pending)
                 case .install(let file, let store, let done): installNow(file, store, done)
                 case .perform(let body): body(backend)

@@ -4,6 +4,7 @@
 // log itself when no other work waits. It does so only while the disk is quick: after a slow sync, batches go to
 // the log thread, so a stalled disk cannot stop ticks and reads.
 
+import CSupport
 import Metrics
 import RaftCore
 import Replica
@@ -35,6 +36,8 @@ final class LogWriter: Sendable {
 
     /// The thread that runs the turn may wait for syncs shorter than this.
     private static let quickSyncNanoseconds: UInt64 = 2_000_000
+    /// Time between the steps that prepare a segment while no batch arrives.
+    private static let preparationPauseNanoseconds: UInt64 = 5_000_000
 
     /// The log. The mutex confines it to one thread at a time.
     private struct WALBox: ~Copyable {
@@ -98,11 +101,15 @@ final class LogWriter: Sendable {
     }
 
     private func run() {
+        // All writes wait for this thread. After a sync it should not queue behind busy event loops.
+        _ = moonraft_thread_set_slice(100_000)
         var batch: [Job] = []
         var persists: [PersistBatch] = []
+        var isPreparing = true
         while true {
             batch.removeAll(keepingCapacity: true)
-            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            let pause = isPreparing ? Self.preparationPauseNanoseconds : 1_000_000_000
+            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ pause)
             var stopping = false
             for job in batch {
                 switch job {
@@ -123,7 +130,7 @@ final class LogWriter: Sendable {
                 }
                 return
             }
-            if jobs.isEmpty { prepare() }
+            if jobs.isEmpty { isPreparing = prepare() }
         }
     }
 
@@ -161,12 +168,14 @@ final class LogWriter: Sendable {
         }
     }
 
-    private func prepare() {
+    /// Takes one step to prepare a segment. Returns whether more steps are needed.
+    private func prepare() -> Bool {
         outstanding.add(1, ordering: .acquiringAndReleasing)
         defer { outstanding.subtract(1, ordering: .acquiringAndReleasing) }
-        wal.withLock { box in
-            guard box.wal.needsPreparation else { return }
+        return wal.withLock { box in
+            guard box.wal.needsPreparation else { return false }
             do { try box.wal.prepareSegment() } catch { fatal("\(error)") }
+            return box.wal.needsPreparation
         }
     }
 }

@@ -180,7 +180,8 @@ final class ReplicaDriver {
     }
 
     private func persist(_ batch: PersistBatch, _ now: UInt64) {
-        if parts.log.isIdleAndQuick && parts.mailbox.isEmpty {
+        // This thread can neither answer nor read during the sync, so it must not have other clients.
+        if replica.pendingRequests <= 1 && parts.log.isIdleAndQuick && parts.mailbox.isEmpty {
             parts.log.persistNow(batch)
             replica.handle(.persisted(sequence: batch.sequence), now: now)
         } else {

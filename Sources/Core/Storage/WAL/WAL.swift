@@ -31,6 +31,8 @@ package final class WAL {
     private var file: DiskFile
     /// The position of the buffer's first byte in `file`.
     private var fileOffset: UInt64
+    /// The part of the first segment of a new log that has not been filled with zeros. See `Spare.written`.
+    private var unwritten: Range<UInt64>
     private var spare: Spare?
 
     private let encoder: WALEncoder
@@ -62,7 +64,7 @@ package final class WAL {
 
     init(
         disk: any Disk, directory: String, configuration: WALConfiguration, metadata: WALMetadata,
-        state: WALState, segments: [Segment], tail: Tail
+        state: WALState, segments: [Segment], tail: Tail, unwritten: Range<UInt64> = 0..<0
     ) {
         precondition(!segments.isEmpty, "a log has at least one segment")
         self.disk = disk
@@ -73,6 +75,7 @@ package final class WAL {
         self.segments = segments
         file = tail.file
         fileOffset = tail.position
+        self.unwritten = unwritten
         encoder = WALEncoder(
             tail, sequence: segments[segments.count - 1].sequence, metadata: metadata,
             configuration: configuration)
@@ -89,9 +92,10 @@ package final class WAL {
     package var segmentCount: Int { segments.count }
     /// The lowest index that the segments on disk may contain.
     package var firstIndex: UInt64 { segments[0].firstIndex }
-    /// Whether the current segment is half full and the next one is not ready; see `prepareSegment`.
+    /// Whether the first segment is not ready, or the current one is half full and the next one is not ready. See
+    /// `prepareSegment`.
     package var needsPreparation: Bool {
-        !isPrepared && fileOffset >= UInt64(configuration.segmentBytes / 2)
+        !unwritten.isEmpty || (!isPrepared && fileOffset >= UInt64(configuration.segmentBytes / 2))
     }
 
     private var isPrepared: Bool {
@@ -219,13 +223,14 @@ package final class WAL {
 
     /// Prepares the next segment in small steps, so that a later switch to it does not wait for the disk. The first
     /// call reserves the file. Each further call writes and syncs 1 MiB of zeros. Call it while the log is idle. A
-    /// switch uses the file however far it has been prepared.
+    /// switch uses the file however far it has been prepared. A new log prepares the rest of its first segment first.
     ///
     /// - Returns: whether there is more to do.
     @discardableResult
     package func prepareSegment() throws(WALError) -> Bool {
         try checkPoison()
         try guarded { () throws(DiskError) in
+            if !unwritten.isEmpty { return try prepareFirstSegment() }
             guard let spare else {
                 self.spare = Spare(file: try makeSpare(), written: 0)
                 return
@@ -242,6 +247,15 @@ package final class WAL {
             }
         }
         return !isPrepared
+    }
+
+    private func prepareFirstSegment() throws(DiskError) {
+        // Records may have overtaken the zeros.
+        let rest = unwritten.clamped(to: fileOffset..<UInt64.max)
+        let step = min(UInt64(rest.count), UInt64(Self.preparationStepBytes))
+        try WAL.writeZeros(file, from: rest.lowerBound, count: step, disk: disk)
+        try disk.synchronize(file)
+        unwritten = rest.lowerBound + step..<rest.upperBound
     }
 
     /// The number of zero bytes that one call of `prepareSegment` writes.
@@ -294,6 +308,7 @@ package final class WAL {
             try disk.synchronize(file)
             try disk.close(file)
             file = next
+            unwritten = 0..<0
             fileOffset = UInt64(WALFormat.segmentHeaderBytes)
             written = cut.bufferOffset
             statistics.segmentsCut &+= 1

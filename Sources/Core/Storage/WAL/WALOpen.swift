@@ -13,8 +13,8 @@ extension WAL {
         }
     }
 
-    /// Creates a new log. Also creates its directory if that is missing. This writes one segment of zeros (64 MiB:
-    /// about 0.1 s). After a crash there is either no log or a complete one.
+    /// Creates a new log. Also creates its directory if that is missing. After a crash there is either no log or a
+    /// complete one. `prepareSegment` fills the first segment with zeros later, so a first start does not wait for that.
     ///
     /// - Parameter base: the last entry that the state machine already contains, for a member that starts from a
     ///   snapshot.
@@ -37,7 +37,6 @@ extension WAL {
             try removeTemporaries(disk: disk, directory: directory)
             let spare = try makeSpare(
                 disk: disk, directory: directory, bytes: configuration.segmentBytes)
-            try writeZeros(spare, from: 0, count: UInt64(configuration.segmentBytes), disk: disk)
             let file = try name(spare, header, disk: disk, directory: directory)
             try disk.synchronizeDirectory(parent(of: directory))
             return file
@@ -49,7 +48,8 @@ extension WAL {
             segments: [Segment(sequence: 1, firstIndex: header.firstIndex, name: header.name)],
             tail: Tail(
                 file: file, tag: tag, position: UInt64(WALFormat.segmentHeaderBytes),
-                capacity: UInt64(configuration.segmentBytes), previous: tag))
+                capacity: UInt64(configuration.segmentBytes), previous: tag),
+            unwritten: UInt64(WALFormat.segmentHeaderBytes)..<UInt64(configuration.segmentBytes))
     }
 
     /// Opens a log, replays its entries and makes it ready for appending.

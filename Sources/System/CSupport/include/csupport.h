@@ -53,6 +53,14 @@ int moonraft_thread_set_nice(int nice);
 // (SCHED_BATCH, sched(7)). Returns 0 or an errno.
 int moonraft_thread_set_batch(void);
 
+// Asks for short time slices. The thread gets no larger share of a processor, but gets it sooner after it wakes up. Linux
+// before 6.12 ignores this. Returns 0 or an errno.
+int moonraft_thread_set_slice(uint64_t nanoseconds);
+
+// Gives the free pages of the allocator back to the system. By itself, it does so only at the end of a heap. Other threads
+// may have to wait for it.
+void moonraft_return_free_memory(void);
+
 // ---- files ----
 
 // open(2) and flock(2) without variadic arguments. They return -1 with errno on failure. O_CLOEXEC is always added.
