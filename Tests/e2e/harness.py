@@ -85,7 +85,8 @@ class Server:
         self.log_path = self.directory / "server.log"
         self.name, self.flags, self.config = name, list(flags), config
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "MOONRAFT_"))}
-        self.env = dict(inherited, **(env or {}))
+        # Clients must meet different event loops, also on a machine with two cores.
+        self.env = {**inherited, "MOONRAFT_TRANSPORT_EVENT_LOOPS": "2", **(env or {})}
         self.client_port, self.peer_port = free_port(), free_port()
         self.address = "127.0.0.1:%d" % self.client_port
         self.url = "http://" + self.address

@@ -186,7 +186,7 @@ package struct NodeConfiguration: Equatable, Sendable {
 
     /// HTTP/2 and sockets.
     package struct Transport: Equatable, Sendable {
-        /// Zero means one for each core, at most four.
+        /// Zero means one fewer than there are cores, at least one and at most four.
         package var eventLoops = 0
         package var connection = ConnectionLimits()
     }

@@ -421,7 +421,7 @@ extension Setting {
         .integer(
             "transport.event-loops", \.transport.eventLoops, in: 0...64, unit: "threads",
             """
-            Threads that serve connections. 0 means one for each core, at most four.
+            Threads that serve connections. 0 means one fewer than there are cores, at least one and at most four.
             """),
         .integer(
             "transport.max-concurrent-streams", \.transport.connection.maximumConcurrentStreams,

@@ -188,7 +188,8 @@ final class RunningNode {
         let settings = loaded.configuration
         plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
         let cores = settings.transport.eventLoops
-        let loops = cores > 0 ? cores : min(4, max(1, ProcessInfo.processInfo.activeProcessorCount))
+        // One core is left for the log, the database and the peers. They delay every write if they have to wait for it.
+        let loops = cores > 0 ? cores : min(4, max(1, ProcessInfo.processInfo.activeProcessorCount - 1))
         // The other half of the processors is for the clients that are connected.
         tls = try ClientTLS(loaded, threadCount: max(1, loops / 2), logger: logger)
         peerTLS = try PeerTLS(loaded, logger: logger)
