@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import select
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -100,6 +101,25 @@ def watches(make, seconds):
         return {"CPU per event, µs": (cluster.cpu() - cpu) / count / 100, "bytes per idle watcher": memory / 10_000}
 
 
+def handshakes(*priority):
+    """1,000 new TLS connections per second, beside a client that reads. Needs Go.
+
+    The program that connects stands for other machines. At idle priority it takes no processor from the others."""
+    def run(make, seconds):
+        with make(tls=True) as cluster:
+            program = cluster.folder / "handshakes"
+            subprocess.run(["go", "build", "-o", program, ROOT / "Benchmarks/handshakes.go"], check=True)
+            time.sleep(2)
+            rest, cpu, length = cluster.p99_of_ranges(get(KEY), seconds), cluster.cpu(), int(seconds) + 1
+            with subprocess.Popen([*priority, program, "127.0.0.1:%d" % cluster.ports[0], "1000", str(length)],
+                                  stdout=subprocess.PIPE) as flood:
+                meanwhile = cluster.p99_of_ranges(get(KEY), seconds)
+                rate = float(flood.stdout.read())
+            return {"connections per second": rate, "CPU per connection, µs": (cluster.cpu() - cpu) / length / 1000,
+                    "p99 at rest, ms": rest, "p99 meanwhile, ms": meanwhile}
+    return run
+
+
 def random_key(number):
     return hashlib.sha1(b"%d" % number).hexdigest().encode()
 
@@ -183,9 +203,13 @@ SCENARIOS = {
     "memory": memory(random_key),
     "memory-kubernetes": memory(kubernetes_key),
 }
-# These run only when they are named: etcd has no plugins, and ten million keys take minutes.
+# These run only when they are named: etcd has no plugins, handshakes need Go, and ten million keys take minutes.
 ON_REQUEST = {
+    "handshakes": handshakes("chrt", "--idle", "0"),
+    "handshakes-competing": handshakes(),
     "plugins-put-100": calls("Put", 10, 10, tls=True, flags=[
         "--config", ROOT / "config/moonraft.toml", "--plugins.folder", ROOT / "plugins"]),
+    "four-plugins-put-100": calls("Put", 10, 10, flags=[
+        "--config", ROOT / "Benchmarks/four-plugins.toml", "--plugins.folder", ROOT / "plugins"]),
     "ten-million": ten_million,
 }

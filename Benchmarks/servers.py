@@ -100,6 +100,17 @@ class Cluster:
         status = Path("/proc/%d/status" % self.processes[self.ports[0]].pid).read_text()
         return int(re.search(r"RssAnon:\s+(\d+)", status).group(1)) << 10
 
+    def p99_of_ranges(self, message, seconds):
+        """Sends 1,000 ranges per second on one connection. Returns the p99 of their durations in milliseconds."""
+        (self.folder / "message").write_bytes(framed(message))
+        log = self.folder / "durations"
+        log.unlink(missing_ok=True)
+        subprocess.run(["h2load", "--rps", "1000", "-D", "%d" % seconds, "-d", self.folder / "message", "--log-file", log,
+                        "-Hcontent-type: application/grpc", self.url() + "/etcdserverpb.KV/Range"],
+                       check=True, stdout=subprocess.DEVNULL)
+        durations = sorted(int(line.split()[2]) for line in log.read_text().splitlines())
+        return durations[len(durations) * 99 // 100] / 1000
+
     def load(self, method, message, connections, streams, count):
         """Sends one message `count` times with h2load, through all members unless there is only one connection."""
         def succeeded():
