@@ -1,6 +1,6 @@
 import CNGHTTP2
 
-/// The C callbacks and the options of nghttp2 sessions. The sessions of one kind share them.
+/// The C callbacks and the options of a client's nghttp2 session.
 final class SessionCallbacks {
     let callbacks: OpaquePointer
     let options: OpaquePointer

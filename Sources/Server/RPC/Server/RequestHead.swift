@@ -90,8 +90,10 @@ struct RequestHead {
     /// The answer to a complete header block if it is refused. The order of the checks is grpc-go's (http2_server.go,
     /// operateHeaders; then server.go, handleStream).
     ///
-    /// - Parameter isRouted: the path names a method.
-    func refusal(isRouted: Bool, _ routes: RouteTable) -> Refused? {
+    /// - Parameters:
+    ///   - isRouted: the path names a method.
+    ///   - unknown: the answer to a path that names none.
+    func refusal(isRouted: Bool, unknown: (String) -> RPCStatus) -> Refused? {
         if !isGRPC {
             return refused?.httpStatus == 415
                 ? refused
@@ -107,7 +109,7 @@ struct RequestHead {
                     .internal, "Received a HEADERS frame with a :method which should be POST"))
         }
         if let unknownPath {
-            return Refused(httpStatus: 200, status: routes.unknownPathStatus(Self.excerpt(unknownPath.utf8)))
+            return Refused(httpStatus: 200, status: unknown(Self.excerpt(unknownPath.utf8)))
         }
         if let refused { return refused }
         if !isRouted {

@@ -65,7 +65,7 @@ extension ServerConnection {
             return refuse(call, RPCStatus(.resourceExhausted, "grpc: too many bytes of metadata in open calls"))
         }
         if let pages, let path = head.pagePath { return call.beginPage(HTTP2Page(call, head, path: path, pages)) }
-        if let refusal = head.refusal(isRouted: route != nil, shared.routes) {
+        if let refusal = head.refusal(isRouted: route != nil, unknown: { shared.routes.unknownPathStatus($0) }) {
             if refusal.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }
             return refuse(call, refusal.status, httpStatus: refusal.httpStatus)
         }
