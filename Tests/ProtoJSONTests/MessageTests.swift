@@ -33,6 +33,16 @@ import Text
         }
     }
 
+    /// The scanner skips plain text eight bytes at a time.
+    @Test(arguments: 0..<18) func quotesEscapesAndControlCharactersAreFoundAtEveryPlace(_ place: Int) throws {
+        let (before, after) = (String(repeating: "a", count: place), "üaaaaaaaaaaaaaaaa")
+        var expected = ByteWriter()
+        expected.string(1, before + "\"" + after)
+        #expect(try read(#"{"name":"\#(before)\"\#(after)"}"#, "AuthUserGetRequest") == [expected.bytes])
+        #expect(problem(#"{"other":"\#(before)","another":"\#(after)"}"#) == nil)
+        #expect(problem("{\"other\":\"\(before)\u{1F}\(after)\"}")?.contains("in string literal") == true)
+    }
+
     @Test func aPut() throws {
         var expected = ByteWriter()
         expected.data(1, Array("foo".utf8))

@@ -86,7 +86,9 @@ class Server:
         self.name, self.flags, self.config = name, list(flags), config
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "MOONRAFT_"))}
         # Clients must meet different event loops, also on a machine with two cores.
-        self.env = {**inherited, "MOONRAFT_TRANSPORT_EVENT_LOOPS": "2", **(env or {})}
+        if "--transport.event-loops" not in self.flags:
+            inherited["MOONRAFT_TRANSPORT_EVENT_LOOPS"] = "2"
+        self.env = dict(inherited, **(env or {}))
         self.client_port, self.peer_port = free_port(), free_port()
         self.address = "127.0.0.1:%d" % self.client_port
         self.url = "http://" + self.address

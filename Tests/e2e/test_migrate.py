@@ -262,6 +262,13 @@ def test_a_break_of_either_side(tmp_path):
     old.stop()
 
 
+@pytest.fixture
+def cluster(tmp_path, binary):
+    """Three members of its own for each test, because data moves only into an empty cluster."""
+    with Cluster(tmp_path / "cluster", 3, clusters.FLAGS, token="e2e") as made:
+        yield made.start()
+
+
 def test_three_members_one_of_which_fails(tmp_path, cluster):
     old = etcd(tmp_path / "old").start()
     with old.client() as client:
