@@ -142,7 +142,7 @@ let tests: [Target] = [
         dependencies: ["Peering", "TLS", "Replica", "RaftCore", "StateMachine", "CSupport", nio, nioPosix, nioLocks]),
     .testTarget(name: "MoonctlTests", dependencies: ["moonctl", "Wire", "Configuration"]),
     .testTarget(name: "TLSTests", dependencies: ["TLS", "RPC", nio, nioPosix, nioLocks]),
-    .testTarget(name: "RPCTests", dependencies: ["RPC", "CNGHTTP2", "CZlib", nio, nioPosix, nioLocks]),
+    .testTarget(name: "RPCTests", dependencies: ["RPC", "CNGHTTP2", "CZlib", nio, nioPosix, nioLocks, nioEmbedded]),
     .testTarget(
         name: "APITests",
         dependencies: [
@@ -175,6 +175,7 @@ let package = Package(
 var nio: Target.Dependency { .product(name: "NIOCore", package: "swift-nio") }
 var nioPosix: Target.Dependency { .product(name: "NIOPosix", package: "swift-nio") }
 var nioHTTP1: Target.Dependency { .product(name: "NIOHTTP1", package: "swift-nio") }
+var nioEmbedded: Target.Dependency { .product(name: "NIOEmbedded", package: "swift-nio") }
 var nioLocks: Target.Dependency { .product(name: "NIOConcurrencyHelpers", package: "swift-nio") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }

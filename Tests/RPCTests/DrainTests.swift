@@ -7,6 +7,26 @@ import Testing
 /// A drain refuses new work, finishes open calls and closes every connection.
 /// Method: one call of each kind open while the drain begins.
 @Suite struct DrainTests {
+    /// The stream ends when its last frame is handed to the socket, which may take much longer to send it.
+    @Test func aSlowReaderGetsItsWholeAnswerAlthoughTheConnectionEnds() throws {
+        let server = try TestServer {
+            $0.lingerTimeout = .milliseconds(20)
+            $0.sweepInterval = .milliseconds(20)
+        }
+        defer { server.stop() }
+        let peer = try RawPeer(port: server.port, receiveBuffer: 16 << 10)
+        peer.greet(settings: [0, 4] + bigEndian(1 << 30))
+        peer.write(.init(type: RawFrame.windowUpdate, payload: bigEndian(1 << 30)))
+        peer.request(1, TestMethod.big.path, grpcMessage(Array("6000000".utf8)))
+        peer.write(.init(type: RawFrame.goAway, payload: bigEndian(0) + bigEndian(0)))
+        var received = 0
+        while let frame = peer.readFrame() {
+            if frame.type == RawFrame.data { received += frame.payload.count }
+            usleep(4000)
+        }
+        #expect(received == 6_000_005)
+    }
+
     @Test func openCallsFinishAndStreamsAreTold() throws {
         let server = try TestServer()
         defer { server.stop() }

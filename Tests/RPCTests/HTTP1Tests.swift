@@ -108,6 +108,53 @@ import Testing
         #expect(server.journal.waitFor("http closed"))
     }
 
+    private func post(_ path: String) -> [UInt8] {
+        Array("POST \(path) HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n{}".utf8)
+    }
+
+    /// The bytes that arrive until the connection ends or is silent.
+    private func countBytes(_ peer: RawPeer, upTo enough: Int = .max) -> Int {
+        var count = 0
+        while count < enough, let bytes = peer.readBytes() { count += bytes.count }
+        return count
+    }
+
+    @Test(arguments: ["/long", "/v3/long"])
+    func aClientThatDoesNotReadGetsNoFurtherAnswers(_ path: String) throws {
+        let server = try TestServer()
+        defer { server.stop() }
+        let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
+        peer.write(post(path))
+        #expect(server.journal.waitFor("long answer"))
+        peer.write(post(path))
+        #expect(!server.journal.waitFor("long answer", times: 2, seconds: 0.3))
+        #expect(countBytes(peer, upTo: 16 << 20) >= 16 << 20)
+    }
+
+    @Test(arguments: ["/watch", "/v3/watch"])
+    func aWatchEndsWithItsClientEvenIfAnotherRequestFollows(_ path: String) throws {
+        let server = try TestServer()
+        defer { server.stop() }
+        let peer = try RawPeer(port: server.port)
+        peer.write(post(path))
+        usleep(50_000)
+        peer.write(post("/v3/late"))
+        peer.closeOutput()
+        #expect(server.journal.waitFor("http closed"))
+    }
+
+    @Test func aDrainLetsTheLastAnswerArrive() throws {
+        let server = try TestServer()
+        defer { server.stop() }
+        let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
+        peer.write(post("/v3/long"))
+        #expect(server.journal.waitFor("long answer"))
+        server.server.beginDrain()
+        usleep(100_000)
+        #expect(countBytes(peer) > 8 << 20)
+        #expect(peer.isClosedByPeer)
+    }
+
     @Test func boundsHold() throws {
         let server = try TestServer {
             $0.maxHTTPBodyBytes = 1000

@@ -170,14 +170,15 @@ final class TestServer {
                     responder.write(Array("two".utf8))
                     responder.end()
                 }
-            case "/never", "/watch":
-                responder.endsWithInput = request.path == "/watch"
+            case "/never", "/watch", "/v3/watch":
+                responder.endsWithInput = request.path != "/never"
                 responder.onClose = { journal.note("http closed") }
             case "/v3/late":
                 loop.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(20)) {
                     responder.respond(200, body: Array("late answer".utf8))
                 }
-            case "/long":
+            case "/long", "/v3/long":
+                journal.note("long answer")
                 responder.respond(200, body: [UInt8](repeating: 0x61, count: 8 << 20) + Array("the end".utf8))
             default:
                 let text = "\(request.method) \(request.uri) \(request.body.count)"

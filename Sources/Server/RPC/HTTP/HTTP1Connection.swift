@@ -29,6 +29,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     private var phase: Phase
     private var body: [UInt8] = []
     private var responder: HTTPResponder?
+    /// The request of `responder`, while the socket takes no output.
+    private var waiting: HTTPRequest?
     private var isDraining = false
     private var isInputClosed = false
     private var hasAnswered = false
@@ -73,6 +75,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         loop.add(self)
         if loop.isDraining { isDraining = true }
         input.takeSimple = { [unowned self] in answer($0) }
+        input.inputEnded = { [unowned self] in closeIfAbandoned() }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -122,7 +125,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         if context.channel.isWritable {
             if case .upgraded(let webSocket) = phase { webSocket.onWritable?() }
             if case .finishing = phase { phase = .finishing(since: .now()) }
-            responder?.onWritable?()
+            if let request = waiting.take() { serve(request) } else { responder?.onWritable?() }
         }
         context.fireChannelWritabilityChanged()
     }
@@ -162,7 +165,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
             self, loop: loop, isHead: head.method == .HEAD,
             keepsAlive: head.isKeepAlive && !isDraining, version: head.version)
         self.responder = responder
-        handler(request, loop, responder)
+        serve(request)
     }
 
     private func answer(_ simple: HTTP1SimpleRequest) {
@@ -175,7 +178,20 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         let request = HTTPRequest(
             method: "POST", uri: simple.target, headers: simple.headers, body: simple.body, peer: peer,
             isSecure: isSecure)
+        serve(request)
+    }
+
+    /// Passes a request to the handler once the client has read earlier answers. Otherwise they would pile up.
+    private func serve(_ request: HTTPRequest) {
+        guard let responder else { return }
+        guard unwritableSince == nil else { return waiting = request }
         handler(request, loop, responder)
+        closeIfAbandoned()
+    }
+
+    /// An answer without an end, such as a watch, must not outlive its client.
+    private func closeIfAbandoned() {
+        if input.hasInputEnded, responder?.endsWithInput == true { context?.close(promise: nil) }
     }
 
     private func refuse(
@@ -331,6 +347,9 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     func sweep(now: NIODeadline) {
         guard let context else { return }
         let limits = loop.configuration
+        if let unwritableSince, unwritableSince + limits.stalledConnectionTimeout <= now {
+            return context.close(promise: nil)
+        }
         let isLate: Bool
         switch phase {
         case .head(let since):
@@ -342,12 +361,9 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
             }
         case .body(_, let since):
             isLate = since + limits.requestReceiveTimeout <= now
-        case .answering:
-            isLate = unwritableSince.map { $0 + limits.stalledConnectionTimeout <= now } == true
+        case .answering: isLate = false
         case .upgraded(let webSocket):
-            isLate =
-                webSocket.sweep(now: now)
-                || unwritableSince.map { $0 + limits.stalledConnectionTimeout <= now } == true
+            isLate = webSocket.sweep(now: now)
         case .finishing(let since):
             isLate = (unwritableSince ?? since) + limits.stalledConnectionTimeout <= now
         case .ending(let since):
@@ -362,7 +378,10 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         isDraining = true
         if case .upgraded(let webSocket) = phase { webSocket.onDrain?() }
         responder?.onDrain?()
-        if case .head = phase, input.headBegunAt == nil { context?.close(promise: nil) }
+        guard case .head = phase, input.headBegunAt == nil else { return }
+        // The last answer may still be on its way.
+        phase = .finishing(since: .now())
+        input.whenSent { [self] in context?.close(promise: nil) }
     }
 
     func closeNow() { context?.close(promise: nil) }
@@ -370,6 +389,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     private func closed() {
         loop.remove(self)
         input.takeSimple = nil
+        input.inputEnded = nil
+        waiting = nil
         charge(0)
         if case .upgraded(let webSocket) = phase {
             input.webSocket = nil

@@ -19,6 +19,9 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     private var isAnswering = false
     /// Whether the client has closed its side while bytes were held.
     private var isInputClosed = false
+    /// Whether the client has closed its side. The handlers behind this one learn it only after all earlier requests.
+    private(set) var hasInputEnded = false
+    var inputEnded: (() -> Void)?
     /// When the first byte of an incomplete head arrived.
     private(set) var headBegunAt: NIODeadline?
     private let limit: Int
@@ -123,8 +126,11 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event as? ChannelEvent == .inputClosed else { return context.fireUserInboundEventTriggered(event) }
+        hasInputEnded = true
+        inputEnded?()
         // The held bytes come first.
-        if event as? ChannelEvent == .inputClosed, isAnswering, held.readableBytes > 0 {
+        if isAnswering, held.readableBytes > 0 {
             isInputClosed = true
         } else {
             context.fireUserInboundEventTriggered(event)

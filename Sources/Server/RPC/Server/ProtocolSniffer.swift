@@ -18,6 +18,9 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     private let client: ArrivingClient
     private var context: ChannelHandlerContext?
     private var buffered = ByteBuffer()
+    /// Whether the pipeline has been built. If the first answer cannot be written, NIO reads the rest of the input before
+    /// that write returns. So more bytes can arrive before this handler has been removed.
+    private var hasDecided = false
     /// After a refusal, input is discarded until this time, so that the peer can read the answer.
     private var lingersUntil: NIODeadline?
 
@@ -41,11 +44,13 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if hasDecided { return context.fireChannelRead(data) }
         guard lingersUntil == nil else { return }
         var bytes = unwrapInboundIn(data)
         buffered.writeBuffer(&bytes)
         guard buffered.readableBytes >= Self.prefaceStart.count else { return }
         if buffered.readableBytesView.starts(with: Self.handshakeStart) { return refuseTLS(context) }
+        hasDecided = true
         let isHTTP2 = buffered.readableBytesView.starts(with: Self.prefaceStart)
         let pipeline = context.pipeline.syncOperations
         do {

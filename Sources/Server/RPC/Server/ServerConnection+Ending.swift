@@ -34,7 +34,7 @@ extension ServerConnection {
         }
         let isLate =
             (!hasGreeted && acceptedAt + limits.handshakeTimeout <= now)
-            || headersSince.map { $0 + limits.handshakeTimeout <= now } == true
+            || (unwritableSince == nil && headersSince.map { $0 + limits.handshakeTimeout <= now } == true)
         if isLate {
             violate(.init(reason: .handshake, code: .settingsTimeout, text: "handshake or header timeout"))
             endForViolation(context)
@@ -94,9 +94,12 @@ extension ServerConnection {
     /// kernel sends a reset, and the peer may not see the GOAWAY.
     func linger(_ context: ChannelHandlerContext) {
         guard isTalking else { return }
-        phase = .lingering(.now() + loop.configuration.lingerTimeout)
+        let limits = loop.configuration
+        // Complete answers may still wait for the socket. A peer that has broken no rule gets time to read them.
+        phase = .lingering(.now() + (violation == nil ? limits.stalledConnectionTimeout : limits.lingerTimeout))
         releaseStreams()
-        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { [self] _ in
+            if case .lingering = phase { phase = .lingering(.now() + limits.lingerTimeout) }
             context.close(mode: .output, promise: nil)
         }
     }

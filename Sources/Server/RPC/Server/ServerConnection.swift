@@ -172,6 +172,8 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         if isSocketWritable {
             unwritableSince = nil
             loop.now = .now()
+            // Nothing was read in the meantime, which is not the peer's fault.
+            if headersSince != nil { headersSince = loop.now }
             flushOutput()
             if isSocketWritable, readIsPending {
                 readIsPending = false
