@@ -71,10 +71,12 @@ final class LogWriter: Sendable {
         thread.withLock { $0 = OwnedThread(name: "wal") { [self] in run() } }
     }
 
+    /// Whether the log thread has nothing to do.
+    var isIdle: Bool { outstanding.load(ordering: .acquiring) == 0 }
+
     /// Whether `persistNow` would neither wait for the log thread nor for a slow disk.
     var isIdleAndQuick: Bool {
-        outstanding.load(ordering: .acquiring) == 0
-            && lastSync.load(ordering: .relaxed) < Self.quickSyncNanoseconds
+        isIdle && lastSync.load(ordering: .relaxed) < Self.quickSyncNanoseconds
     }
 
     /// Writes a batch on the calling thread. Call it only when `isIdleAndQuick`.

@@ -261,6 +261,10 @@ package final class Node: Sendable {
     /// round in which it requested a turn (`TurnScheduler`).
     package func runTurns() { turns.help() }
 
+    /// Wakes the replica's own thread for a turn. While the log is busy nothing happens, because its thread runs a turn
+    /// after each sync.
+    package func requestTurn() { if writer.isIdle { mailbox.wakeConsumer() } }
+
     /// Proposes a command. Returns false when the mailbox is full; the waiter then gets no answer.
     package func propose(
         _ entry: [UInt8], waiter: (any ReplyWaiter)?, _ scheduler: (any TurnScheduler)? = nil

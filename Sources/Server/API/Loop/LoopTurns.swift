@@ -5,11 +5,18 @@ import Node
 
 /// Schedules the replica's turn at the end of the loop's round, after all ready sockets have been read. One turn then
 /// handles all their requests. Confined to the loop.
+///
+/// In a long round, the replica's own thread takes the first requests earlier. Otherwise all clients would move in one
+/// convoy, and the loop would have nothing to do while the log is synced.
 package final class LoopTurns: TurnScheduler, @unchecked Sendable {
     // Unchecked: a sendable closure captures it, but that closure runs on the loop like everything else here.
     private let loop: any EventLoop
     private let node: Node
     private var isScheduled = false
+    /// When the oldest request arrived that no turn has been asked to take, in monotonic nanoseconds.
+    private var waitingSince: UInt64 = 0
+    /// About as long as the sync of a fast disk takes.
+    private static let longRoundNanoseconds: UInt64 = 300_000
 
     package init(_ loop: any EventLoop, node: Node) {
         self.loop = loop
@@ -17,8 +24,14 @@ package final class LoopTurns: TurnScheduler, @unchecked Sendable {
     }
 
     package func scheduleTurn() {
-        if isScheduled { return }
+        let now = monotonicNanoseconds()
+        if isScheduled {
+            guard now &- waitingSince >= Self.longRoundNanoseconds else { return }
+            waitingSince = now
+            return node.requestTurn()
+        }
         isScheduled = true
+        waitingSince = now
         loop.execute { [self] in
             isScheduled = false
             node.runTurns()
