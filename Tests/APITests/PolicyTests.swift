@@ -68,3 +68,26 @@ private func put(_ value: String, _ options: (inout Etcdserverpb_PutRequest) -> 
         #expect(served.write("large", String(repeating: "v", count: 600)) == .requestTooLarge)
     }
 }
+
+/// The server passes over hooks that remember a request. It must go on with the first one that does not.
+@Test(arguments: [["authz", "admit_validate"], ["authz", "admit_mutate", "admit_validate"]])
+func aRememberedDecisionSkipsNoLaterHook(hooks: [String]) throws {
+    let mutates = hooks.contains("admit_mutate")
+    let policy = """
+        local function each(judge) return function(req) for _, op in req:ops() do return judge(op) end end end
+        return {
+          init = function() hook.pure("authz") hook.pure("admit_validate") end,
+          authz = each(function(op) return not op:touches("secret/") end),
+          admit_mutate = \(mutates) and each(function(op) if op.kind == "put" then op:set_value(op.value .. "!") end end) or nil,
+          admit_validate = each(function(op) if op:exceeds(nil, 3) then return false, "too long" end end),
+        }
+        """
+    try withNode(plugin: (["init"] + hooks, policy)) { served in
+        for _ in 0..<5 {
+            for _ in 0..<3 { #expect(served.write("k", "a") == .ok) }
+            #expect(served.write("secret/k", "a").code == .permissionDenied)
+            #expect(served.write("k", "abcd").code == .invalidArgument)
+            #expect(served.write("k", "abc").code == (mutates ? .invalidArgument : .ok))
+        }
+    }
+}

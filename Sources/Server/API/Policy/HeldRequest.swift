@@ -14,6 +14,9 @@ struct HookProgress {
     var isChanged = false
     var changed: [UInt8]?
 
+    /// The hooks before this place have accepted the request.
+    mutating func skip(to stage: PluginHook, place: Int) { (self.stage, self.place) = (stage, place) }
+
     /// Applies the decision of a stage.
     ///
     /// - Returns: nil if the next stage follows.

@@ -163,8 +163,14 @@ final class PolicyGate {
         }
         plugins.beginRequest(hasReadPoint: hasReadPoint)
         var progress = HookProgress()
+        var mustRun = isAsked
+        if isAsked, leases == nil {
+            let next = plugins.recall(entry.record.request, identity)
+            if let next { progress.skip(to: next.hook, place: next.position) }
+            mustRun = next != nil
+        }
         let outcome =
-            isAsked ? decide(method, &entry.record.request, identity, message, leases, &progress) : .allowed
+            mustRun ? decide(method, &entry.record.request, identity, message, leases, &progress) : .allowed
         if case .needsReadPoint = outcome {
             let halfway = halfway(entry, identity, progress, started: started, hasReadPoint: hasReadPoint)
             return .holds(

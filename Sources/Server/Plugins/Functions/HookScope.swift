@@ -74,7 +74,10 @@ final class HookScope {
 
     /// Copies `request` and `identity` into the view. The identity is not copied if the previous request had the same
     /// one.
-    func show(_ identity: PluginIdentity) {
+    func show(_ identity: PluginIdentity) { show(identity, request) }
+
+    /// The same for a request that is not ``request``. That is enough as long as no script runs.
+    func show(_ identity: PluginIdentity, _ request: PluginRequest) {
         if viewIdentity === identity {
             moonraft_view_rewind(view)
         } else {
@@ -90,10 +93,10 @@ final class HookScope {
             viewIdentity = identity
         }
         self.identity = identity
-        showRequest()
+        show(request)
     }
 
-    private func showRequest() {
+    private func show(_ request: PluginRequest) {
         let name = request.rpc.name
         moonraft_view_set_text(view, MOONRAFT_TEXT_RPC.int32, name.utf8Start, name.utf8CodeUnitCount)
         if !request.name.isEmpty { setText(MOONRAFT_TEXT_NAME, request.name) }
@@ -102,18 +105,18 @@ final class HookScope {
         if request.ttl != 0 { set(MOONRAFT_INT_TTL, request.ttl) }
         if request.lease != 0 { set(MOONRAFT_INT_LEASE, request.lease) }
         if let keys = request.leaseKeys { set(MOONRAFT_INT_LEASE_KEYS, Int64(keys) + 1) }
-        showOps()
+        show(request.ops)
     }
 
-    func showOps() {
+    func showOps() { show(request.ops) }
+
+    private func show(_ ops: [PluginOp]) {
         moonraft_view_clear_ops(view)
         requestBytes = 0
-        request.ops.withUnsafeBufferPointer { ops in
-            guard let first = ops.baseAddress else { return }
+        ops.withUnsafeBufferPointer { ops in
+            guard let first = ops.baseAddress, !ops.isEmpty else { return }
             for i in ops.indices { show(first + i) }
-        }
-        if !request.ops.isEmpty && request.ops[0].kind == .range {
-            set(MOONRAFT_INT_REVISION, request.ops[0].revision)
+            if first.pointee.kind == .range { set(MOONRAFT_INT_REVISION, first.pointee.revision) }
         }
     }
 

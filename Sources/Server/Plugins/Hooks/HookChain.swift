@@ -180,7 +180,7 @@ package final class HookChain {
         }
         var warnings: [String] = []
         var isShown = false
-        let chain = links[Int(hook.rawValue - PluginHook.authn.rawValue)]
+        let chain = chain(hook)
         for position in start..<chain.count {
             let link = chain[position]
             let runs = isAsked(link, request, identity, isShown: isShown)
@@ -198,6 +198,9 @@ package final class HookChain {
         }
         return warnings.isEmpty ? .allow : .allow(warnings: warnings)
     }
+
+    @inline(__always)
+    func chain(_ hook: PluginHook) -> [Link] { links[Int(hook.rawValue - PluginHook.authn.rawValue)] }
 
     /// Whether a plugin is bound to a request and its caller.
     ///

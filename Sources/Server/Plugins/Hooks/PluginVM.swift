@@ -202,11 +202,7 @@ final class PluginVM {
             }
         }
         guard let handle else { throw Failure(kind: .lua, text: "no VM") }
-        if LoadedPlugin.recallable.contains(hook), moonraft_vm_recall(handle, hook.rawValue, scope.view) != 0 {
-            (lastInstructions, lastNanoseconds) = (0, 0)
-            counters.called(hook, nanoseconds: 0, slow: false, failure: nil)
-            return .accepted
-        }
+        if LoadedPlugin.recallable.contains(hook), recall(hook) { return .accepted }
         functions.tokens.beginCall()
         let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC
         let requestBytes = isAboutRequest ? scope.requestBytes : 0
@@ -257,6 +253,18 @@ final class PluginVM {
             .error, "hook failed",
             [("hook", hook.name), ("reason", failure.kind.name), ("error", scope.withoutValues(failure.text))])
         throw failure
+    }
+
+    /// Whether ``recall(_:)`` has ever succeeded.
+    private(set) var hasRecalled = false
+
+    /// Whether a pure hook is known to accept the request that the scope shows. If so, this counts as a call.
+    func recall(_ hook: PluginHook) -> Bool {
+        guard let handle, moonraft_vm_recall(handle, hook.rawValue, scope.view) != 0 else { return false }
+        hasRecalled = true
+        (lastInstructions, lastNanoseconds) = (0, 0)
+        counters.called(hook, nanoseconds: 0, slow: false, failure: nil)
+        return true
     }
 
     // MARK: - Records without Lua
