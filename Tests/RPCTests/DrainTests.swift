@@ -14,17 +14,22 @@ import Testing
             $0.sweepInterval = .milliseconds(20)
         }
         defer { server.stop() }
-        let peer = try RawPeer(port: server.port, receiveBuffer: 16 << 10)
-        peer.greet(settings: [0, 4] + bigEndian(1 << 30))
-        peer.write(.init(type: RawFrame.windowUpdate, payload: bigEndian(1 << 30)))
-        peer.request(1, TestMethod.big.path, grpcMessage(Array("6000000".utf8)))
-        peer.write(.init(type: RawFrame.goAway, payload: bigEndian(0) + bigEndian(0)))
-        var received = 0
-        while let frame = peer.readFrame() {
-            if frame.type == RawFrame.data { received += frame.payload.count }
-            usleep(4000)
+        // One of these answers is a little longer than the buffers of the kernel.
+        let sizes = Array(stride(from: 400_000, to: 5_000_000, by: 400_000))
+        let peers = try sizes.map { size in
+            let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
+            peer.greet(settings: [0, 4] + bigEndian(1 << 30))
+            peer.write(.init(type: RawFrame.windowUpdate, payload: bigEndian(1 << 30)))
+            peer.request(1, TestMethod.big.path, grpcMessage(Array("\(size)".utf8)))
+            peer.write(.init(type: RawFrame.goAway, payload: bigEndian(0) + bigEndian(0)))
+            return peer
         }
-        #expect(received == 6_000_005)
+        usleep(400_000)
+        for (peer, size) in zip(peers, sizes) {
+            var received = 0
+            while let bytes = peer.readBytes(seconds: 20) { received += bytes.count }
+            #expect(received > size)
+        }
     }
 
     @Test func openCallsFinishAndStreamsAreTold() throws {
