@@ -63,6 +63,18 @@ class Shared:
         folder = self.plugins.write(name, [hook], lua, manifest)
         return self.ctl("push", str(folder), *flags)
 
+    def bindings(self, text):
+        """Writes a file with these bindings; returns the flag that names it."""
+        file = self.plugins.folder.parent / "bindings.toml"
+        file.write_text(text)
+        return "--bindings=%s" % file
+
+    def refusal(self, *arguments):
+        """What a command prints that must fail."""
+        done = self.ctl(*arguments, check=False)
+        assert done.returncode == 1, done.stdout
+        return done.stderr
+
     def put_in_force(self, name, hook, lua):
         self.push(name, hook, lua)
         return self.ctl("activate")
@@ -173,8 +185,87 @@ def test_a_set_that_forbids_everything_can_be_taken_back(shared):
     assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is in force after revision")
     shared.push("broken", "init", 'return { init = function() return false, "not here" end }')
     assert "not here\nNothing has changed" in shared.ctl("activate", check=False).stderr
-    assert shared.ctl("rollback").stdout.startswith("No set is in force after revision")
+    assert shared.ctl("deactivate").stdout.startswith("No set is in force after revision")
     assert shared.cluster.list()[0].client.put(b"k")
+
+
+def test_a_rollback_does_not_remove_all_plugins(shared):
+    assert "no such plugin set" in shared.refusal("rollback")
+    shared.put_in_force("limit", "admit_validate", LIMIT % 5)
+    for member in shared.cluster.list():
+        done = shared.ctl("rollback", via=member, check=False)
+        assert done.returncode == 1 and "moonctl plugin deactivate" in done.stderr
+        assert failure(member.client.put, b"longer")[1] == "plugin limit: too long"
+    shared.ctl("deactivate")
+    assert shared.ctl("rollback").stdout.startswith("Set 1 is in force")
+
+
+def test_a_new_version_for_the_shadow_is_not_enforced(shared):
+    shared.put_in_force("limit", "admit_validate", LIMIT % 9)
+    same = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
+    shadow = '[[plugin]]\nname = "limit"\nid = "next"\nshadow_of = "limit"\n'
+    for text in (shadow, '[[plugin]]\nname = "limit"\n' + shadow):
+        assert "another package name" in shared.refusal("push", str(same), shared.bindings(text))
+    assert len(shared.list()["sets"]) == 1
+    # The shadow's binding is enough, because the set has the other one.
+    alone = shared.bindings('[[plugin]]\nname = "limit-next"\nshadow_of = "limit"\n')
+    shared.push("limit-next", "admit_validate", LIMIT % 5, alone)
+    shared.ctl("activate")
+    member = shared.cluster.list()[0]
+    assert member.client.put(b"longer")
+    eventually(lambda: "decision differs" in member.log_text())
+
+
+def test_a_shadow_with_another_configuration_warns_of_a_new_version(shared):
+    manifest = '[config.most]\ntype = "array"\nitems = { type = "integer" }\n'
+    both = ('[[plugin]]\nname = "limit"\nconfig = { most = [1] }\n'
+            '[[plugin]]\nname = "limit"\nid = "next"\nshadow_of = "limit"\nconfig = { most = [%d] }\n')
+    assert shared.push("limit", "admit_validate", LIMIT % 9, shared.bindings(both % 2), manifest=manifest).stderr == ""
+    shared.ctl("activate")
+    assert "the same package and configuration" in shared.refusal("push", shared.bindings(both % 1))
+    assert 'runs in "limit" too' in shared.push("limit", "admit_validate", LIMIT % 5, manifest=manifest).stderr
+
+
+def test_push_refuses_a_set_that_cannot_be_activated(shared):
+    shared.push("limit", "admit_validate", LIMIT % 5)
+    other = str(shared.plugins.write("other", ["admit_validate"], LIMIT % 9))
+    binding = '[[plugin]]\nname = "other"\n'
+    for more, part in (("", '"other" and "limit" both have order'), ('order = 1\npath = "x"\n', "has a path"),
+                       ('order = 1\ndigest = "sha256:%s"\n' % ("0" * 64), "another digest")):
+        assert part in shared.refusal("push", other, shared.bindings(binding + more))
+    assert "needs plugin.config.rules" in shared.refusal("push", str(ROOT / "plugins/quota"))
+    assert len(shared.list()["sets"]) == 1
+    shared.ctl("push", other, shared.bindings(binding + 'mode = "off"\n'))
+    shared.ctl("activate")
+
+
+def test_push_leaves_out_folders_that_are_not_plugins(shared):
+    bindings = shared.bindings("""
+[[plugin]]
+name = "quota"
+config = { rules = [{ prefix = "/teams/", keys = 100 }] }
+[[plugin]]
+name = "metrics"
+config = { prefixes = ["/"] }
+[[plugin]]
+name = "rate-limit"
+config = { writes_per_second = 50 }
+""")
+    done = shared.ctl("push", *map(str, sorted((ROOT / "plugins").iterdir())), bindings, "--replace")
+    assert "plugins/types: it is not a plugin" in done.stderr
+    assert len(shared.list()["sets"][0]["packages"]) == len(list(ROOT.glob("plugins/*/plugin.toml")))
+    assert "misspelt" in shared.refusal("push", str(ROOT / "plugins/auth"), str(ROOT / "plugins/misspelt"))
+
+
+def test_bound_lists_plugins_in_the_order_in_which_they_run(shared):
+    folders = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in "abc"]
+    shared.ctl("push", *folders, shared.bindings(
+        '[[plugin]]\nname = "a"\norder = 2000\n[[plugin]]\nname = "b"\norder = 1500\n'
+        '[[plugin]]\nname = "c"\nshadow_of = "b"\n'))
+    shared.ctl("activate")
+    member = shared.cluster.list()[0]
+    member.client.put(b"k")
+    assert [row["id"] for row in json.loads(shared.ctl("bound", "-w", "json", via=member).stdout)] == ["b", "c", "a"]
 
 
 def answer_of_the_first_request(member, call, *arguments, **fields):
@@ -270,9 +361,8 @@ def test_sets_are_listed_compared_and_taken_back(shared):
     shared.ctl("rollback")
     assert failure(client.put, b"longer")[1] == "plugin limit: too long"
     assert client.get(b"secret") is None
-    shared.ctl("rollback")
+    shared.ctl("deactivate")
     assert client.put(b"longer")
-    assert "no such plugin set" in shared.ctl("rollback", check=False).stderr
     shared.ctl("activate", "2")
     assert failure(client.get, b"secret")[1] == HIDDEN
     for member in shared.cluster.list():

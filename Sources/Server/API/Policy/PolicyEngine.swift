@@ -140,7 +140,7 @@ package final class PolicyEngine: Sendable {
 
     /// The loaded plugins as a JSON array, for operators.
     package var listJSON: String {
-        let rows = holder.current.plugins.map { plugin -> String in
+        let rows = holder.current.inOrder.map { plugin -> String in
             let statistics = plugin.shared.hookStatistics
             let calls = statistics.reduce(UInt64(0)) { $0 &+ $1.calls }
             let denies = statistics.reduce(UInt64(0)) { $0 &+ $1.denies }

@@ -51,11 +51,26 @@ final class PluginService {
         let target: PluginState.Target
         switch wanted.target {
         case .set: target = wanted.set == 0 ? .head : .set(wanted.set)
-        case .previous: target = .previous
+        case .previous: return rollBack(request)
         case .none: target = .none
         case .UNRECOGNIZED: throw ApplyError.malformed
         }
         request.propose(Command.pluginActivate(target, caller: request.caller), asker: request.asker)
+    }
+
+    /// Whoever asks for the set before does not expect to lose all policies. The state machine must go on applying such
+    /// entries of old logs, so the check comes before the proposal.
+    private func rollBack(_ request: Request) {
+        request.whenReadable(serializable: false) { [context] in
+            let (active, before) = context.node.status.plugins.withLock { ($0.active, $0.history.last) }
+            if before == 0 {
+                throw RPCStatus(
+                    .failedPrecondition,
+                    "moonraft: no set was in force before set \(active), so a rollback would remove all shared "
+                        + "plugins; if you want that, use `moonctl plugin deactivate`")
+            }
+            request.propose(Command.pluginActivate(.previous, caller: request.caller), asker: request.asker)
+        }
     }
 
     func list(_ request: Request, _ message: UnsafeRawBufferPointer) throws {

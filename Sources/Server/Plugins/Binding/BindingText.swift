@@ -10,15 +10,19 @@ package enum BindingText {
 
     /// Splits a text into its tables.
     ///
+    /// - Parameter base: the tables that these will join. A shadow may follow one of them.
     /// - Throws: the place of the first error, a repeated id or another setting included.
-    package static func tables(_ text: String, file: String) throws(ConfigurationError) -> [Table] {
+    package static func tables(
+        _ text: String, file: String, beside base: [Table] = []
+    ) throws(ConfigurationError) -> [Table] {
         let root = try TOMLDocument.parse(text: text, file: file)
         if let other = root.keys.first(where: { $0 != "plugin" }) {
             throw ConfigurationError(
                 location: root.keyLocation(other) ?? root.location,
                 message: "\(other): only [[plugin]] tables can be here")
         }
-        let bindings = try PluginBinding.parse((root["plugin"]?.array ?? []).compactMap(\.table))
+        let bindings = try PluginBinding.parse(
+            (root["plugin"]?.array ?? []).compactMap(\.table), beside: base.map(\.binding))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
         var starts = bindings.map { min(max(0, $0.location.line - 1), lines.count) }
         starts.append(lines.count)

@@ -94,8 +94,11 @@ package struct PluginBinding: Sendable {
 
     /// Reads all `[[plugin]]` tables of a node.
     ///
+    /// - Parameter others: bindings from elsewhere that a shadow may follow, too.
     /// - Throws: the place of the first error, a repeated id included.
-    package static func parse(_ tables: [TOMLTable]) throws(ConfigurationError) -> [PluginBinding] {
+    package static func parse(
+        _ tables: [TOMLTable], beside others: [PluginBinding] = []
+    ) throws(ConfigurationError) -> [PluginBinding] {
         var bindings: [PluginBinding] = []
         for table in tables {
             let binding = try PluginBinding(table)
@@ -110,7 +113,7 @@ package struct PluginBinding: Sendable {
         }
         for i in bindings.indices {
             guard let id = bindings[i].shadowOf else { continue }
-            guard let original = bindings.first(where: { $0.id == id && $0.shadowOf == nil }) else {
+            guard let original = (bindings + others).first(where: { $0.id == id }), original.shadowOf == nil else {
                 throw ConfigurationError(
                     location: bindings[i].table["shadow_of"]?.location ?? bindings[i].location,
                     message: "plugin.shadow_of: no plugin has the id \"\(id)\", or it is a shadow itself")

@@ -12,6 +12,13 @@ package final class PluginSet: Sendable {
     /// The plugins that this member binds in its own configuration.
     package var own: [LoadedPlugin] { plugins.filter { !$0.binding.isShared } }
 
+    /// All bindings in the order in which they run, each followed by its shadows.
+    package var inOrder: [LoadedPlugin] {
+        plugins.filter { $0.shadowOf == nil }.sorted { $0.order < $1.order }.flatMap { plugin in
+            [plugin] + plugins.filter { $0.shadowOf == plugin.id }
+        }
+    }
+
     /// Indices into `plugins` by hook, in the order in which they run.
     private let chains: [[Int]]
     /// By call: the request and audit hooks that any plugin has for it.

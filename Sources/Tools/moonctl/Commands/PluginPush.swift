@@ -30,12 +30,20 @@ enum PluginPush {
         }
         let session = try Session(invocation, printing: nil)
         var pushed: [Pushed] = []
-        for argument in invocation.arguments {
-            pushed.append(try checked(String(decoding: argument, as: UTF8.self), session))
+        for folder in invocation.arguments.map({ String(decoding: $0, as: UTF8.self) }) {
+            if invocation.arguments.count > 1, isNoPlugin(folder) {
+                session.warn("Left out \(folder): it is not a plugin")
+            } else {
+                pushed.append(try checked(folder, session))
+            }
         }
-        let changes = try tables(file)
+        if pushed.isEmpty, !invocation.arguments.isEmpty { throw CommandError(.error, "no folder holds a plugin") }
+        let changes = try text(file)
         let state = try await PluginSetCommands.sets(session)
-        let set = try set(pushed, changes, state, replaces: invocation.bool("replace"))
+        let base = invocation.bool("replace") ? nil : state.sets.first { $0.number == state.head }
+        let (set, bindings) = try self.set(pushed, changes, from: file, base: base)
+        try await check(set, bindings, pushed, session)
+        warnOfShadows(in: set, bindings, active: state.sets.first { $0.number == state.active }, session)
         for package in pushed where !state.packages.contains(package.package.digest) {
             try await upload(package.package, session)
         }
@@ -46,6 +54,14 @@ enum PluginPush {
         session.line(
             "Set \(reply.number) pushed: \(set.packages.map { "\($0.name) \($0.version)" }.joined(separator: ", "))")
         session.line("`\(Program.name) plugin activate` puts it in force")
+    }
+
+    /// A pattern such as `plugins/*` also finds other files and folders. A wrong name, or a plugin that has lost its
+    /// manifest, stays an error.
+    private static func isNoPlugin(_ path: String) -> Bool {
+        let files = FileManager.default
+        return files.fileExists(atPath: path)
+            && !["plugin.toml", "init.lua"].contains { files.fileExists(atPath: "\(path)/\($0)") }
     }
 
     /// Reads a package, checks its code and runs its tests, so that a mistake is found before anything leaves this
@@ -66,28 +82,26 @@ enum PluginPush {
         }
     }
 
-    private static func tables(_ file: String) throws(CommandError) -> [BindingText.Table] {
-        if file.isEmpty { return [] }
+    private static func text(_ file: String) throws(CommandError) -> String {
+        if file.isEmpty { return "" }
         guard let data = FileManager.default.contents(atPath: file), let text = String(validating: data, as: UTF8.self)
         else { throw CommandError(.error, "cannot read \(file)") }
-        do throws(ConfigurationError) {
-            return try BindingText.tables(text, file: file)
-        } catch {
-            throw CommandError(.error, "\(error)")
-        }
+        return text
     }
 
-    /// The new set: the last one with the new packages and bindings.
+    /// The new set: `base` with the new packages, and with the bindings in `text`.
     private static func set(
-        _ pushed: [Pushed], _ changes: [BindingText.Table], _ state: Moonraftpb_PluginListResponse, replaces: Bool
-    ) throws(CommandError) -> Moonraftpb_PluginSet {
-        let base = replaces ? nil : state.sets.first { $0.number == state.head }
+        _ pushed: [Pushed], _ text: String, from file: String, base: Moonraftpb_PluginSet?
+    ) throws(CommandError) -> (Moonraftpb_PluginSet, [PluginBinding]) {
         var set = Moonraftpb_PluginSet()
+        var bindings: [PluginBinding] = []
         do throws(ConfigurationError) {
-            let old = try BindingText.tables(base?.bindings ?? "", file: "set \(state.head)")
+            let old = try BindingText.tables(base?.bindings ?? "", file: "set \(base?.number ?? 0)")
+            let changes = try BindingText.tables(text, file: file, beside: old)
             set.bindings = BindingText.merge(
                 old, changes: changes, packages: pushed.map { ($0.package.name, $0.manifest.priority) })
-            for name in Set(try BindingText.tables(set.bindings, file: "set").map(\.binding.name)).sorted() {
+            bindings = try BindingText.tables(set.bindings, file: "set").map(\.binding)
+            for name in Set(bindings.map(\.name)).sorted() {
                 if let new = pushed.last(where: { $0.package.name == name }) {
                     var entry = Moonraftpb_PluginPackage()
                     entry.name = name
@@ -103,7 +117,42 @@ enum PluginPush {
         } catch {
             throw CommandError(.error, "\(error)")
         }
-        return set
+        return (set, bindings)
+    }
+
+    /// Checks the bindings against their packages, also those that the set inherits.
+    private static func check(
+        _ set: Moonraftpb_PluginSet, _ bindings: [PluginBinding], _ pushed: [Pushed], _ session: Session
+    ) async throws(CommandError) {
+        var packages: [String: PluginPackage] = [:]
+        for entry in set.packages {
+            if let new = pushed.last(where: { $0.package.name == entry.name }) {
+                packages[entry.name] = new.package
+            } else {
+                let files = try await PluginSetFiles.download(entry, session)
+                packages[entry.name] = try? PluginPackage(name: entry.name, files: files)
+            }
+        }
+        do throws(SetCheck.Problem) {
+            try SetCheck.run(bindings, packages: packages)
+        } catch {
+            throw CommandError(.error, error.message, hint: "Nothing was pushed. \(error.advice)")
+        }
+    }
+
+    /// A shadow that tries another configuration shares its package with the plugin that decides.
+    private static func warnOfShadows(
+        in set: Moonraftpb_PluginSet, _ bindings: [PluginBinding], active: Moonraftpb_PluginSet?, _ session: Session
+    ) {
+        for shadow in bindings where shadow.mode == .shadow {
+            guard let original = bindings.first(where: { $0.id == shadow.shadowOf }), original.name == shadow.name,
+                let old = active?.packages.first(where: { $0.name == shadow.name }),
+                !set.packages.contains(where: { $0.digest == old.digest })
+            else { continue }
+            session.warn(
+                "Warning: the new version of \(shadow.name) runs in \"\(original.id)\" too, not only in its shadow "
+                    + "\"\(shadow.id)\"")
+        }
     }
 
     private static func upload(_ package: PluginPackage, _ session: Session) async throws(CommandError) {

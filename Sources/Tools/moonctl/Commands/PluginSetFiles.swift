@@ -17,19 +17,28 @@ struct PluginSetFiles {
         }
         files["bindings"] = Array(set.bindings.utf8)
         for package in set.packages {
-            var request = Moonraftpb_PluginGetPieceRequest()
-            request.digest = package.digest
-            var count: UInt32 = 1
-            while request.index < count {
-                let piece: Moonraftpb_PluginGetPieceResponse = try await session.call(.pluginGetPiece, request)
-                count = piece.count
-                request.index += 1
-                guard let part = try? Moonraftpb_PluginFiles(serializedBytes: [UInt8](piece.data)) else {
-                    throw CommandError(.error, "the package \(package.name) cannot be unpacked")
-                }
-                for file in part.files { files["\(package.name)/\(file.path)"] = [UInt8](file.data) }
-            }
+            for file in try await Self.download(package, session) { files["\(package.name)/\(file.path)"] = file.bytes }
         }
+    }
+
+    /// Reads the files of one package from the cluster.
+    static func download(
+        _ package: Moonraftpb_PluginPackage, _ session: Session
+    ) async throws(CommandError) -> [(path: String, bytes: [UInt8])] {
+        var files: [(path: String, bytes: [UInt8])] = []
+        var request = Moonraftpb_PluginGetPieceRequest()
+        request.digest = package.digest
+        var count: UInt32 = 1
+        while request.index < count {
+            let piece: Moonraftpb_PluginGetPieceResponse = try await session.call(.pluginGetPiece, request)
+            count = piece.count
+            request.index += 1
+            guard let part = try? Moonraftpb_PluginFiles(serializedBytes: [UInt8](piece.data)) else {
+                throw CommandError(.error, "the package \(package.name) cannot be unpacked")
+            }
+            for file in part.files { files.append((file.path, [UInt8](file.data))) }
+        }
+        return files
     }
 
     /// What leads from this set to another one, in the form of `diff -u`; empty if they are the same.
