@@ -73,4 +73,21 @@ import Testing
         #expect(compare([], ["Not-a-name mode=enforce", "", "a\u{1b}[2J mode=enforce"]).isEmpty)
         #expect(compare(["a mode=enforce"], ["a mode=<b>"]) == ["a: mode"])
     }
+
+    @Test func membersWithOtherSecretPrefixesDiffer() throws {
+        func lines(_ prefixes: [String]) throws -> [String] {
+            fixture.environment.secrets = SecretPrefixes(prefixes)
+            return PluginSet(environment: fixture.environment).fingerprints
+        }
+        let here = try lines(["/a/", "/b/"])
+        func compare(_ prefixes: [String]) throws -> [String] {
+            PluginComparison.differences(here: here, there: try lines(prefixes))
+        }
+        #expect(try compare([]) == ["plugins.secret-prefixes: only here"])
+        #expect(try compare(["/a/"]) == ["plugins.secret-prefixes: prefixes"])
+        #expect(try compare(["/b/", "/a/", "/a/"]).isEmpty)
+        // Older members send no such line, and pass over ids that no plugin can have.
+        #expect(try lines([]).isEmpty)
+        #expect(!PluginName.isValid("plugins.secret-prefixes"))
+    }
 }

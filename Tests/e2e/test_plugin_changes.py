@@ -84,3 +84,12 @@ def test_a_reload_of_one_member_is_told_to_the_others(members):
     first.plugins.bind(BINDING % 5)
     first.signal(signal.SIGHUP)
     eventually(lambda: differences(second) == [0, 0])
+
+
+def test_a_member_with_other_secret_prefixes_is_reported(members):
+    first, second, _ = members.list()
+    assert first.terminate() == 0
+    first.plugins.bind('secret-prefixes = ["/secrets/"]\n\n' + BINDING % 5)
+    first.spawn()
+    eventually(lambda: differences(second) == [0, 1], 15)
+    assert agreement(second).endswith("plugins.secret-prefixes: only there")

@@ -4,13 +4,22 @@
 //
 // Hexadecimal values are the first digits of SHA-256 hashes. For secrets only 16 bits are sent: enough to notice a
 // change, and too few to test guesses. A later version may add aspects; only aspects that both sides know are compared.
+//
+// A member with secret prefixes adds the line `plugins.secret-prefixes prefixes=…`. No plugin can have this id, so
+// members that do not know the line pass over it.
 
 import CLua
 import Text
 
 extension PluginSet {
     /// The lines for the other members. The plugins that all share need none, and shadows decide nothing.
-    package var fingerprints: [String] { own.filter { $0.shadowOf == nil }.map(\.fingerprint).sorted() }
+    package var fingerprints: [String] {
+        let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).sorted()
+        // Without prefixes there is no line, so this member agrees with those of versions that have none.
+        if environment.secrets.isEmpty { return lines }
+        let prefixes = Set(environment.secrets.prefixes.map { Hex.encode($0) }).sorted().joined(separator: ",")
+        return lines + ["\(PluginComparison.secretPrefixes) prefixes=\(ConfigurationDigest.short(prefixes))"]
+    }
 }
 
 extension LoadedPlugin {
@@ -40,6 +49,8 @@ extension LoadedPlugin {
 
 /// Compares the plugins of two members.
 package enum PluginComparison {
+    fileprivate static let secretPrefixes = "plugins.secret-prefixes"
+
     /// The differences, one text for each plugin: `freeze: files, mode (enforce here, audit there)`. The other side is
     /// not trusted, so only its names and numbers are shown.
     package static func differences(here: [String], there: [String]) -> [String] {
@@ -69,7 +80,9 @@ package enum PluginComparison {
         var plugins: [String: [String: String]] = [:]
         for line in lines {
             let words = line.split(separator: " ")
-            guard let id = words.first.map(String.init), PluginName.isValid(id) else { continue }
+            guard let id = words.first.map(String.init), PluginName.isValid(id) || id == secretPrefixes else {
+                continue
+            }
             var aspects: [String: String] = [:]
             for word in words.dropFirst() {
                 let pair = word.split(separator: "=", maxSplits: 1)

@@ -3,7 +3,7 @@
 /// Hooks that can write files never get these values. Hooks that decide about requests do, but all texts that they pass
 /// to clients, logs and records lose every piece of them.
 package struct SecretPrefixes: Sendable, Equatable {
-    private let prefixes: [[UInt8]]
+    let prefixes: [[UInt8]]
 
     package init(_ prefixes: [String] = []) { self.prefixes = prefixes.map { Array($0.utf8) } }
 
