@@ -193,4 +193,24 @@ import Testing
         #expect(!report.succeeded)
         #expect(throws: PluginError.self) { try PluginReports.check(path: fixture.root + "/plugins/p") }
     }
+
+    @Test func aTestFileCanConvertTimes() throws {
+        let fixture = try PluginFixture()
+        try fixture.package(
+            "p", manifest: "hooks = [\"authz\"]\n", lua: "return { authz = function() end }",
+            files: [
+                "tests/a_test.lua": """
+                local noon = time.parse("2026-01-05T12:00:00Z")
+                test("times", function(t)
+                  t.equal(time.rfc3339(noon), "2026-01-05T12:00:00.000000Z")
+                  t.equal(time.date("UTC", noon).hour, 12)
+                  t.raises(time.now, "not available in tests")
+                  t.raises(time.rfc3339, "no clock")
+                  t.truthy(json and base64 and hex and hash and glob and prefix)
+                end)
+                """
+            ])
+        let report = try PluginTestRunner.run(path: fixture.root + "/plugins/p")
+        #expect(report.succeeded, "\(report.text)")
+    }
 }

@@ -9,7 +9,8 @@ enum HostFunctionTable {
 
     /// The functions for a test file: pure functions and the test library.
     static func makeForTests() -> UnsafeMutableBufferPointer<moonraft_function> {
-        make { definition in definition.isDriver || definition.isNative || definition.module == "hash" }
+        make { definition in definition.isDriver || definition.isNative || ["hash", "time"].contains(definition.module)
+        }
     }
 
     private static func make(

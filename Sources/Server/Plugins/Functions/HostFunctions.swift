@@ -88,7 +88,7 @@ final class HostFunctions {
         case .hookRecords: try records.take(call)
         case .hookChanges: throw HostError("hook.changes takes the place of on_event; it cannot be called")
         case .timeNow, .timeMonotonic, .timeRFC3339, .timeParse, .timeDate:
-            try TimeFunctions.run(function, call, context)
+            try TimeFunctions.run(function, call, context.clock)
         case .hashSHA256: try SecretFunctions.hash(call)
         case .hashHMAC: try SecretFunctions.hmac(call, context)
         case .secretEquals: try SecretFunctions.equals(call, context)

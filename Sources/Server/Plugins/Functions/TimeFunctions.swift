@@ -4,15 +4,15 @@ import Text
 enum TimeFunctions {
     private static let weekdays = ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"]
 
-    static func run(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
+    static func run(_ function: HostFunction, _ call: HostCall, _ clock: PluginClock) throws(HostError) {
         switch function {
-        case .timeNow: call.push(context.clock.now())
-        case .timeMonotonic: call.push(context.clock.monotonic())
+        case .timeNow: call.push(clock.now())
+        case .timeMonotonic: call.push(clock.monotonic())
         case .timeParse:
             if let time = Timestamp.parse(try call.string(0, "text")) { call.push(time) } else { call.pushNil() }
-        case .timeDate: call.push(.table(try date(call, context)))
+        case .timeDate: call.push(.table(try date(call, clock)))
         default:
-            let time = call.isNil(0) ? context.clock.now() : try call.number(0, "t")
+            let time = call.isNil(0) ? clock.now() : try call.number(0, "t")
             guard let text = Timestamp.rfc3339(time) else { throw HostError("t is out of range") }
             call.push(text)
         }
@@ -20,13 +20,13 @@ enum TimeFunctions {
 
     /// The fields of `os.date("*t")`, on the clocks of a time zone.
     private static func date(
-        _ call: HostCall, _ context: VMContext
+        _ call: HostCall, _ clock: PluginClock
     ) throws(HostError) -> [(String, LuaValue)] {
         let zone = try call.string(0, "zone")
         guard let rules = TimeZones.shared.rules(zone) else {
             throw HostError("this system has no time zone \"\(zone.cut(to: 64))\"; names are like \"Europe/Berlin\"")
         }
-        let now = call.isNil(1) ? context.clock.now() : try call.number(1, "t")
+        let now = call.isNil(1) ? clock.now() : try call.number(1, "t")
         // The years 0 to 9999.
         guard now >= -62_167_132_800, now < 253_402_214_400 else { throw HostError("t is out of range") }
         let time = Int64(now.rounded(.down))

@@ -101,6 +101,12 @@ final class TestDriver {
             case .hashHMAC:
                 let key = HMACKey(.sha256, try a.array(0, "key"))
                 a.push(Hex.encode(key.code(try a.array(1, "bytes")).bytes))
+            case .timeRFC3339, .timeParse, .timeDate:
+                // Each plugin of a test has a clock of its own, and the real one would make tests unrepeatable.
+                guard !a.isNil(function == .timeDate ? 1 : 0) else {
+                    throw HostError("a test file has no clock; use time.parse, or name the time")
+                }
+                try TimeFunctions.run(function, a, PluginClock(now: { 0 }, monotonic: { 0 }))
             case .testCall:
                 // A failure is a result, so the library can raise it at the test's line.
                 do throws(HostError) {
