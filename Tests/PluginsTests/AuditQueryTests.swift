@@ -183,6 +183,15 @@ import Text
             AuditView.rows(two).map(AuditView.line) == ["2023-11-14 22:13:20.000Z  done     \"a\\u{1B}b\"    [id r]"])
     }
 
+    @Test func aLineShowsARefusalThatDidNotCount() {
+        let record = """
+            {"id":"r","time":"2023-11-14T22:13:20.000000Z","code":0,"plugins":[{"id":"a","verdict":"allow"},\
+            {"id":"night","verdict":"would_deny","text":"not now"}]}
+            """
+        let lines = AuditView.rows([Array(record.utf8)]).map(AuditView.line)
+        #expect(lines == ["2023-11-14 22:13:20.000Z  done     -    plugin night would refuse: not now  [id r]"])
+    }
+
     @Test func onlyTheNewestAreKept() {
         var newest = NewestLines(3)
         for i in 0..<20 { [UInt8(i)].withUnsafeBytes { newest.add($0) } }

@@ -87,6 +87,7 @@ struct AuditOptions {
 enum AuditQueryCommand {
     private static let valued: Set = [
         "--id", "--user", "--prefix", "--since", "--until", "--rpc", "--plugin", "--last", "--config", "--data-dir",
+        "--member",
     ]
     /// Without `--last`, a search shows at most this many requests.
     private static let usualRows = 100_000
@@ -104,6 +105,7 @@ enum AuditQueryCommand {
           --last N          the newest N
           --json            the records as they are in the files
           --config FILE, --data-dir DIR   where the node has its files, if you name none
+          --member NAME     only this member of the configuration file
         """
 
     static func run(_ arguments: [String]) throws {
@@ -195,7 +197,9 @@ enum AuditQueryCommand {
 
     /// The sink folders of the node, or of all members in the configuration.
     private static func configured(_ options: AuditOptions) throws -> [String] {
-        let flags = ["--config", "--data-dir"].flatMap { name in options.values(name).flatMap { [name, $0] } }
+        let flags = ["--config", "--data-dir", "--member"].flatMap { name in
+            options.values(name).flatMap { [name, $0] }
+        }
         let members = try LoadedConfiguration.all(
             flags: CommandLineFlags(flags), environment: ProcessInfo.processInfo.environment)
         return members.map { $0.configuration.member.dataDirectory + "/sinks" }

@@ -20,6 +20,9 @@ enum Moonraft {
             case nil, "serve": try ServeVerb.run(rest)
             case "check": try CheckVerb.run(rest)
             case "config": try ConfigVerb.run(rest)
+            case "plugin" where rest.contains(where: isHelp): print(Usage.text)
+            case "audit" where rest.prefix(1).contains(where: isHelp): print(Usage.text)
+            case "snapshot" where rest.prefix(1).contains(where: isHelp): print(Usage.text)
             case "plugin" where PolicyTrialVerb.names.contains(rest.first ?? ""):
                 try PolicyTrialVerb.run(rest, warn: warn) { fail($0) }
             case "plugin": try PluginVerb.run(rest)
@@ -39,6 +42,8 @@ enum Moonraft {
             fail("\(error)")
         }
     }
+
+    private static func isHelp(_ argument: String) -> Bool { argument == "--help" || argument == "-h" }
 
     private static func processArguments() -> [String] {
         let arguments = moonraft_arguments()

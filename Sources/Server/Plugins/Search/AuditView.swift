@@ -37,7 +37,16 @@ package struct AuditView {
         let outcome = result + String(repeating: " ", count: 7 - result.count)
         var parts: [String] = [time, outcome, who(record), call(record)]
         if let message = record["message"]?.string { parts.append(shown(message)) }
+        parts += objections(record)
         return parts.joined(separator: "  ") + "  [id \(shown(row.id))]"
+    }
+
+    /// Refusals that did not count. The result does not show them, but `--plugin` finds the request by them.
+    private static func objections(_ record: JSONValue) -> [String] {
+        (record["plugins"]?.items ?? []).filter { $0["verdict"]?.string == "would_deny" }.map { decision in
+            let reason = decision["text"]?.string.map { ": " + shown($0) } ?? ""
+            return "plugin \(shown(decision["id"]?.string ?? "")) would refuse\(reason)"
+        }
     }
 
     private static func outcome(_ record: JSONValue) -> String {
