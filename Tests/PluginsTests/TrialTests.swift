@@ -122,6 +122,43 @@ import Testing
             + "\(ops.isEmpty ? "" : ",\"ops\":[{\"kind\":\"put\",\(ops)}]")\(more)}\n"
     }
 
+    private func refusal(by id: String) -> String {
+        ",\"allowed\":false,\"plugins\":[{\"id\":\"\(id)\",\"verdict\":\"deny\"}]"
+    }
+
+    @Test func refusalsOfOthersAreNotReleased() throws {
+        let op = "\"key\":\"/a\",\"value\":\"v\""
+        let records = [
+            record(1, op, refusal(by: "rate-limit")), record(2, op, ",\"allowed\":false"),
+            record(3, op, refusal(by: "limits")),
+        ]
+        let (_, totals) = try replay(["a": records.joined()])
+        #expect(totals.requests == 3 && totals.released == 1)
+    }
+
+    @Test func aVerdictThatDependsOnALeaseIsNotGuessed() throws {
+        try fixture.package(
+            "limits", manifest: "hooks = [\"admit_validate\"]\n",
+            lua: """
+                return { admit_validate = function(req)
+                  req:require{ prefix = "/locks/", max_ttl = 60, text = "a short lease" }
+                end }
+                """)
+        let trial = try PolicyTrial(
+            path: fixture.root + "/plugins/limits", bindings: [], folder: "", asksAuthz: false, store: .empty())
+        func ask(_ key: String, lease: Int64 = 0, keepsLease: Bool = false) -> String? {
+            var request = put(key)
+            request.ops[0].lease = lease
+            request.ops[0].ignoreLease = keepsLease
+            return trial.ask(RecordedRequest(request, place: ""))?.text
+        }
+        #expect(ask("/locks/a") == "a short lease")
+        #expect(ask("/other", lease: 7) == nil && trial.totals.unknown == 0)
+        #expect(ask("/locks/a", lease: 7) == nil && trial.totals.unknown == 1)
+        #expect(ask("/locks/a", keepsLease: true) == nil && trial.totals.unknown == 2)
+        #expect(trial.usesStore)
+    }
+
     /// Two members have a trail each, and each request has two records.
     @Test func recordsComeInTheOrderOfTime() throws {
         let (lines, totals) = try replay([
@@ -146,7 +183,7 @@ import Testing
         let (lines, totals) = try replay([
             "a": record(1, "\"key\":\"/a\",\"value_size\":9") + record(2, "\"key\":\"/json\",\"value_size\":2")
                 + record(3, "\"key_hash\":\"00\",\"value_size\":2") + record(4, "") + "{\"checkpoint\":1}\n"
-                + record(5, "\"key\":\"/a\",\"value_size\":1", ",\"allowed\":false")
+                + record(5, "\"key\":\"/a\",\"value_size\":1", refusal(by: "limits"))
         ])
         #expect(lines == ["a:1: put \"/a\": refused by limits: too large"])
         #expect(totals.requests == 5 && totals.unknown == 3 && totals.released == 1)

@@ -202,3 +202,36 @@ def test_wrong_calls_say_what_is_missing(plugins, tmp_path):
                             ((plugins.next, tmp_path, "--show=x"), "--show: expected a number")):
         done = trial("replay", *arguments, check=False)
         assert done.returncode == 1 and part in done.stderr, done.stderr
+
+
+PUT = {"id": "a", "stage": "completed", "time": "2026-01-01T00:00:00.000000Z", "rpc": "put", "code": 0,
+       "ops": [{"kind": "put", "key": "/room/a", "value": "v"}]}
+
+
+def test_replay_names_its_binding_and_an_empty_store(plugins, tmp_path):
+    audit, bindings, room = tmp_path / "audit.jsonl", tmp_path / "plugins.toml", plugins.folder / "room"
+    audit.write_text(json.dumps(PUT) + "\n")
+    bindings.write_text('[[plugin]]\nname = "room"\nid = "hall"\n')
+    notes = trial("replay", room, audit, "--config", bindings).stderr
+    assert 'with the binding "hall" at %s:1' % bindings in notes and "the store, which is empty here" in notes
+    notes = trial("replay", plugins.next, audit, "--config", bindings).stderr
+    assert "plugins.toml does not bind this plugin, so it runs with its defaults" in notes and "empty" not in notes
+
+
+def test_audit_query_takes_a_member(tmp_path, binary):
+    config = ""
+    for number in (1, 2):
+        folder = tmp_path / ("n%d" % number)
+        (folder / "sinks").mkdir(parents=True)
+        (folder / "sinks/audit.jsonl").write_text(json.dumps({**PUT, "id": folder.name}, separators=(",", ":")) + "\n")
+        config += ('[[cluster.member]]\nname = "%s"\ndata-dir = "%s"\npeer-urls = ["http://127.0.0.1:%d380"]\n'
+                   'client-urls = ["http://127.0.0.1:%d379"]\n' % (folder.name, folder, number, number))
+    (tmp_path / "cluster.toml").write_text(config)
+    found = run([SERVER_BINARY, "audit", "query", "--config", tmp_path / "cluster.toml", "--member", "n2"]).stdout
+    assert "[id n2]" in found and "[id n1]" not in found
+
+
+@pytest.mark.parametrize("verb", ["plugin", "plugin replay", "audit", "snapshot"])
+def test_help_of_a_verb_is_no_error(verb, binary):
+    done = run([SERVER_BINARY, *verb.split(), "--help"])
+    assert done.stdout.startswith("usage: moonraft") and done.stderr == ""

@@ -94,9 +94,15 @@ struct PolicyTrialVerb {
     }
 
     private func trial(_ package: String, asksAuthz: Bool, _ store: JudgingStore) throws -> PolicyTrial {
-        try PolicyTrial(
+        let trial = try PolicyTrial(
             path: package, bindings: loaded.configuration.plugins.bindings,
             folder: loaded.file.map(LoadedPlugins.folder(of:)) ?? ".", asksAuthz: asksAuthz, store: store)
+        for binding in trial.usedBindings { warn("note: the policy runs with the binding \(binding)") }
+        if trial.usedBindings.isEmpty {
+            let lack = loaded.file.map { "\($0) does not bind" } ?? "no file binds"
+            warn("note: \(lack) this plugin, so it runs with its defaults; --config names the file with its binding")
+        }
+        return trial
     }
 
     /// Asks about the requests of audit files, in the order of time.
@@ -104,13 +110,13 @@ struct PolicyTrialVerb {
         let view = try history?.view()
         let store = view ?? .empty()
         let trial = try trial(package, asksAuthz: true, store)
-        if history == nil && trial.readsStore {
-            warn("note: the policy reads the store, which is empty here; also name a data folder or a backup")
-        }
         var records = try RecordedRequests(paths)
         while let record = try records.next() {
             if record.revision > 0 { history?.advance(to: record.revision - 1) }
             ask(trial, record)
+        }
+        if history == nil && trial.usesStore {
+            warn("note: the policy depends on the store, which is empty here; also name a data folder or a backup")
         }
         end(trial)
     }

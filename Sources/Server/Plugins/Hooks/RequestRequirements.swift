@@ -21,6 +21,16 @@ package final class RequestRequirements {
             items.map { Requirement($0.requirement.alternatives, isAdvisory: $0.plugin.mode != .enforce) })
     }
 
+    /// Like ``encoded``, but no lease is short enough. A trial learns from it whether the length of a lease matters.
+    var encodedAgainstLeases: [UInt8] {
+        Requirement.encode(
+            items.map { item in
+                var alternatives = item.requirement.alternatives
+                for i in alternatives.indices where alternatives[i].kind == .leaseAtMost { alternatives[i].limit = 0 }
+                return Requirement(alternatives)
+            })
+    }
+
     /// What follows from requirements that were not met.
     package struct Outcome {
         /// Why the request was refused; nil if all of them were only advisory.

@@ -22,11 +22,35 @@ package class JudgingStore: PolicyStoreView {
 
     /// The requirements that the request would not meet now, as in `ApplyResult.unmet`.
     package func unmet(_ requirements: RequestRequirements, by request: PluginRequest) -> [Int] {
+        unmet(encoded: requirements.encoded, by: request)
+    }
+
+    /// Whether requirements that the request meets with short leases could fail with the leases that it really had.
+    func dependsOnUnknownLease(_ requirements: RequestRequirements, _ request: PluginRequest) -> Bool {
+        withKeptLeases(request).ops.contains { $0.kind == .put && $0.lease != 0 && lease($0.lease) == .unknown }
+            && !unmet(encoded: requirements.encodedAgainstLeases, by: request).isEmpty
+    }
+
+    /// Stands for the lease of a key that this store lacks.
+    private static let someLease = Int64.max
+
+    /// The request with the leases that its puts keep (`ignore_lease`).
+    private func withKeptLeases(_ original: PluginRequest) -> PluginRequest {
+        var request = original
+        for (i, op) in original.ops.enumerated() where op.kind == .put && op.ignoreLease {
+            request.ops[i].lease = get(op.key)?.lease ?? Self.someLease
+            request.ops[i].ignoreLease = false
+        }
+        return request
+    }
+
+    private func unmet(encoded requirements: [UInt8], by original: PluginRequest) -> [Int] {
+        let request = withKeptLeases(original)
         let txn = Self.txn(request)
         machine.store.beginBatch()
         defer { machine.store.endBatch() }
         for op in request.ops where op.kind == .put && op.lease != 0 { grant(op.lease) }
-        return requirements.encoded.withUnsafeBytes { requirements in
+        return requirements.withUnsafeBytes { requirements in
             txn.withUnsafeBytes { txn in
                 guard let verdict = try? machine.judge(requirements, of: .txn, txn) else {
                     preconditionFailure("requirements that a hook made are malformed")
@@ -61,7 +85,6 @@ package class JudgingStore: PolicyStoreView {
                         put.data(2, op.value)
                         put.int64(3, op.lease)
                         put.bool(5, op.ignoreValue)
-                        put.bool(6, op.ignoreLease)
                     }
                 }
             case .deleteRange:

@@ -19,8 +19,13 @@ package final class PolicyTrial {
     private let asksAuthz: Bool
     private let store: JudgingStore
     package private(set) var totals = TrialTotals()
-    /// Whether the policy has asked for a lease. Nothing tells what leases of the past were like.
+    /// The ids and places of the bindings in use. Empty if the configuration has none, so that the defaults apply.
+    package let usedBindings: [String]
+    /// The ids under which the policy appears in audit records.
+    private let ids: Set<String>
+    /// Whether the verdict depends on a lease. Nothing tells what leases of the past were like.
     private var waitsForLease = false
+    private var hasSetConditions = false
 
     /// The time of the current request, or the real one.
     private final class Clock: Sendable {
@@ -48,8 +53,12 @@ package final class PolicyTrial {
         var environment = PluginEnvironment(configurationDirectory: folder, sinkDirectory: "")
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.now })
         environment.openSink = { _ throws(SinkError) in throw SinkError("there are no sinks here") }
+        let named = try Self.bindings(of: manifest, in: bindings)
+        let used = try named.isEmpty ? Self.defaultBindings(package, manifest) : named
+        usedBindings = named.map { "\"\($0.id)\" at \($0.location.file):\($0.location.line)" }
+        ids = Set(used.map { $0.shadowOf ?? $0.id })
         set = try PluginSet(
-            bindings: try Self.bindings(package, manifest, bindings), folder: "", environment: environment)
+            bindings: used.map { $0.enforced(with: package.directory) }, folder: "", environment: environment)
         chain = HookChain(set, storeView: store)
         self.clock = clock
         self.asksAuthz = asksAuthz
@@ -57,14 +66,21 @@ package final class PolicyTrial {
     }
 
     private static func bindings(
-        _ package: PluginPackage, _ manifest: PluginManifest, _ tables: [TOMLTable]
+        of manifest: PluginManifest, in tables: [TOMLTable]
     ) throws(PluginError) -> [PluginBinding] {
         do throws(ConfigurationError) {
             let named = try PluginBinding.parse(tables).filter { $0.name == manifest.name }
             let active = named.filter { $0.shadowOf == nil }
-            if !named.isEmpty {
-                return (active.isEmpty ? named : active).map { $0.enforced(with: package.directory) }
-            }
+            return active.isEmpty ? named : active
+        } catch {
+            throw PluginError(error)
+        }
+    }
+
+    private static func defaultBindings(
+        _ package: PluginPackage, _ manifest: PluginManifest
+    ) throws(PluginError) -> [PluginBinding] {
+        do throws(ConfigurationError) {
             let needs = manifest.config.filter { $0.schema.isRequired }.map(\.name)
             guard needs.isEmpty else {
                 let keys = needs.joined(separator: ", ")
@@ -74,9 +90,7 @@ package final class PolicyTrial {
             }
             let text = "[[plugin]]\nname = \(LuaText.quoted(manifest.name))\n"
             let document = try TOMLDocument.parse(text: text, file: package.directory)
-            return try PluginBinding.parse((document["plugin"]?.array ?? []).compactMap(\.table)).map {
-                $0.enforced(with: package.directory)
-            }
+            return try PluginBinding.parse((document["plugin"]?.array ?? []).compactMap(\.table))
         } catch {
             throw PluginError(error)
         }
@@ -84,7 +98,8 @@ package final class PolicyTrial {
 
     /// Whether a binding only applies to certain callers, who must then be known.
     package var asksForCallers: Bool { self.set.plugins.contains { $0.match.users != nil || $0.match.roles != nil } }
-    package var readsStore: Bool { self.set.plugins.contains(where: \.readsStore) }
+    /// Whether the policy may read the store, or has set a condition so far.
+    package var usesStore: Bool { hasSetConditions || self.set.plugins.contains(where: \.readsStore) }
 
     /// Runs the request hooks in their order. Returns nil if the request would pass unchanged.
     package func ask(_ recorded: RecordedRequest) -> Finding? {
@@ -102,7 +117,7 @@ package final class PolicyTrial {
             totals.unknown += 1
             return nil
         }
-        totals.count(finding, wasRefused: recorded.wasRefused)
+        totals.count(finding, wasRefusedByPolicy: !recorded.refusers.isEmpty && recorded.refusers.isSubset(of: ids))
         return finding
     }
 
@@ -126,12 +141,14 @@ package final class PolicyTrial {
             return nil
         }
         if decision.isAllowed, request.isWrite, let requirements = chain.requestRequirements {
+            hasSetConditions = true
             let outcome = requirements.failed(store.unmet(requirements, by: request), request, identity)
             if outcome.denial != nil, let record = outcome.decisions.first {
                 return Finding(
                     verdict: .refused, plugin: record.plugin.id, hook: record.hook.name,
                     text: record.detail?.text ?? "")
             }
+            waitsForLease = store.dependsOnUnknownLease(requirements, request)
         }
         if !decision.isAllowed, let record = chain.records.last {
             return Finding(

@@ -11,6 +11,8 @@ package struct RecordedRequest: Sendable {
     /// Where the write was applied; 0 if unknown.
     package var revision: Int64 = 0
     package var wasRefused = false
+    /// The ids of the plugins that refused it.
+    package var refusers: Set<String> = []
     /// The values are zeros, because only their sizes are known.
     package var hidesValues = false
     /// Keys are unknown, so no policy can be asked.
@@ -40,9 +42,21 @@ extension RecordedRequest {
         time = record["time"]?.string.flatMap(Timestamp.parse)
         revision = record["revision"]?.integer ?? 0
         wasRefused = record["allowed"]?.boolean == false
+        if wasRefused { refusers = Self.refusers(in: record) }
         let ops = record["ops"]?.items ?? []
         hidesKeys = ops.isEmpty && [.put, .range, .deleteRange, .txn, .watch].contains(rpc)
         for op in ops { add(op) }
+    }
+
+    private static func refusers(in record: JSONValue) -> Set<String> {
+        let decisions = record["plugins"]?.items ?? []
+        let denials = decisions.filter { $0["verdict"]?.string == "deny" }.compactMap { $0["id"]?.string }
+        if !denials.isEmpty { return Set(denials) }
+        // A failure that refuses ends the chain. Earlier ones were let through.
+        guard let last = decisions.last, last["verdict"]?.string == "error", let id = last["id"]?.string else {
+            return []
+        }
+        return [id]
     }
 
     private mutating func add(_ record: JSONValue) {

@@ -5,7 +5,7 @@ package struct TrialTotals: Sendable {
     package var requests = 0
     /// Requests that could not be judged, because their keys, values or leases are unknown.
     package var unknown = 0
-    /// Requests that were refused when they were made, and would now pass.
+    /// Requests that only this policy refused when they were made, and would now pass.
     package var released = 0
     private var verdicts: [PolicyTrial.Finding.Verdict: Int] = [:]
     private var reasons: [String: Int] = [:]
@@ -14,8 +14,8 @@ package struct TrialTotals: Sendable {
     private static let maximumReasons = 1000
     private static let shownReasons = 20
 
-    mutating func count(_ finding: PolicyTrial.Finding?, wasRefused: Bool) {
-        if wasRefused && finding?.verdict != .refused && finding?.verdict != .failed { released += 1 }
+    mutating func count(_ finding: PolicyTrial.Finding?, wasRefusedByPolicy: Bool) {
+        if wasRefusedByPolicy && finding?.verdict != .refused && finding?.verdict != .failed { released += 1 }
         guard let finding else { return }
         verdicts[finding.verdict, default: 0] += 1
         let reason =
@@ -40,7 +40,9 @@ package struct TrialTotals: Sendable {
         let sorted = reasons.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
         for (reason, count) in sorted.prefix(Self.shownReasons) { lines.append("  \(count) x \(reason)") }
         if sorted.count > Self.shownReasons { lines.append("  and \(sorted.count - Self.shownReasons) other reasons") }
-        if released > 0 { lines.append("\(released) were refused when they were made, and would now pass") }
+        if released > 0 {
+            lines.append("\(released) were refused by this policy when they were made, and would now pass")
+        }
         if unknown > 0 {
             lines.append("\(unknown) could not be judged: their keys, values or leases are unknown")
         }
