@@ -5,6 +5,7 @@ Method: the recipes' files and bindings are taken from the page. Each is used th
 
 import datetime
 import re
+import shutil
 import time
 import urllib.request
 import zoneinfo
@@ -13,11 +14,12 @@ import pytest
 
 from cluster import Cluster
 from clusters import FLAGS, leader_and_followers
-from harness import ROOT, SERVER_BINARY, eventually, failure, run
+from harness import ROOT, SERVER_BINARY, eventually, failure, prefix_end, run
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
-RECIPES = ["Locks need a short lease", "Quiet hours", "The author inside the value", "The age of the oldest job"]
+RECIPES = ["No accidental mass delete", "Locks need a short lease", "Quiet hours", "The author inside the value",
+           "The age of the oldest job"]
 
 
 def install(directory, titles):
@@ -40,10 +42,41 @@ def install(directory, titles):
 def cluster(tmp_path_factory, binary):
     directory = tmp_path_factory.mktemp("recipes")
     config = install(directory, RECIPES)
+    shutil.copytree(ROOT / "plugins/key-validation", directory / "plugins/key-validation")
     for package in (directory / "plugins").iterdir():
         run([SERVER_BINARY, "plugin", "check", str(package)])
     with Cluster(directory / "members", 3, FLAGS + ["--config", str(config)], token="recipes") as made:
         yield made.start()
+
+
+def test_no_accidental_mass_delete(cluster):
+    for member in cluster.serving():
+        client, everything = member.client, (b"/bulk/", prefix_end(b"/bulk/"))
+        lease = client.grant(600).ID
+        for number in range(101):
+            client.put(b"/bulk/%03d" % number, lease=lease if number < 21 else 0)
+        refusal = ("FAILED_PRECONDITION", "plugin bulk-delete: more than 20 keys: put /allow-bulk-delete first")
+        assert failure(client.delete, b"/bulk/000", b"/bulk/021") == refusal
+        assert failure(client.revoke, lease) == refusal
+        client.put(b"/allow-bulk-delete")
+        assert failure(client.delete, *everything)[1].startswith("plugin guard-rails: ")
+        client.delete(b"/bulk/000")
+        assert client.delete(*everything).deleted == 100
+        client.delete(b"/allow-bulk-delete")
+
+
+def test_the_longest_lease_may_have_a_fraction(tmp_path, binary):
+    install(tmp_path, ["Locks need a short lease"])
+    (tmp_path / "plugins/leased/tests").mkdir()
+    (tmp_path / "plugins/leased/tests/fraction_test.lua").write_text("""
+test("a fraction", function(t)
+  local p = t.plugin{ config = { longest = { ["/l/"] = "60500ms" } },
+    leases = { [7] = { ttl = 60 }, [8] = { ttl = 61 } } }
+  t.allowed(p:admit_validate({ rpc = "put", key = "/l/a", lease = 7 }))
+  t.denied(p:admit_validate({ rpc = "put", key = "/l/a", lease = 8 }), nil, "at most 60 seconds")
+end)
+""")
+    run([SERVER_BINARY, "plugin", "test", str(tmp_path / "plugins/leased")])
 
 
 def test_locks_need_a_short_lease(cluster):
@@ -71,10 +104,12 @@ def test_quiet_hours(cluster):
 def test_the_author_inside_the_value(cluster):
     for member in cluster.serving():
         # Nobody is logged in, so nobody is the author.
-        member.client.put(b"/doc", b'{"n": 1.0,  "updated-by": "root"}')
-        assert member.client.get(b"/doc").value == b'{"n": 1.0}'
-        member.client.put(b"/text", b"no JSON")
-        assert member.client.get(b"/text").value == b"no JSON"
+        member.client.put(b"/docs/a", b'{"n": 1.0,  "updated-by": "root"}')
+        assert member.client.get(b"/docs/a").value == b'{"n": 1.0}'
+        member.client.put(b"/docs/text", b"no JSON")
+        assert member.client.get(b"/docs/text").value == b"no JSON"
+        assert "no author can be added" in failure(member.client.put, b"/docs/a", b"{{ template }}")[1]
+        member.client.put(b"/elsewhere", b"{{ template }}")
 
 
 def test_the_age_of_the_oldest_job(cluster):
