@@ -107,4 +107,17 @@ import Testing
         let line = String(repeating: "x", count: 4 << 20)
         #expect(throws: SinkError.self) { for _ in 0..<20 { try add([line], to: backlog) } }
     }
+
+    @Test func aLaterShortLineDoesNotOvertakeALongOne() throws {
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        for backlog in [MemoryBacklog(), try spool()] as [any Backlog] {
+            for line in ["a", "0123456789", "b"] { try add([line], to: backlog) }
+            var sent: [[String]] = []
+            while sent.count < 5, let parcel = try backlog.first(9, bytes: 8) {
+                sent.append(lines(parcel))
+                #expect(backlog.drop(parcel))
+            }
+            #expect(sent == [["a"], ["0123456789"], ["b"]])
+        }
+    }
 }

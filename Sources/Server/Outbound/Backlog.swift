@@ -55,8 +55,11 @@ final class MemoryBacklog: Backlog {
         state.withLock { state in
             var parcel = Parcel(epoch: state.epoch)
             var offset = state.offset
-            for chunk in state.chunks where parcel.count < count && parcel.bytes.count < bytes {
+            for chunk in state.chunks {
+                let before = parcel.bytes.count
                 chunk.withUnsafeBytes { parcel.add($0[offset...], count, bytes) }
+                // A short line of a later chunk might still fit, but it must not overtake.
+                if parcel.bytes.count - before < chunk.count - offset { break }
                 offset = 0
             }
             return parcel.count == 0 ? nil : parcel

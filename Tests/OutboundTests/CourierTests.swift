@@ -1,0 +1,155 @@
+// Property: each line is delivered or becomes a dead letter, once and in order, and the figures of the sink say so.
+// Method: a carrier whose outcomes the test decides.
+
+import Foundation
+import NIOCore
+import NIOPosix
+import Plugins
+import Synchronization
+import Testing
+
+@testable import Outbound
+
+@Suite(.timeLimit(.minutes(2))) final class CourierTests {
+    /// Unchecked: only the event loop of the courier uses `done`.
+    private final class Receiver: Carrier, @unchecked Sendable {
+        let parcels = AsyncStream.makeStream(of: String.self)
+        let log = Mutex([String]())
+        var done: ((ParcelOutcome) -> Void)?
+
+        func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void) {
+            self.done = done
+            parcels.continuation.yield(String(decoding: parcel.bytes, as: UTF8.self))
+        }
+
+        func close() {}
+    }
+
+    private let directory = NSTemporaryDirectory() + "moonraft-courier-" + UUID().uuidString
+    private let loop = MultiThreadedEventLoopGroup.singleton.next()
+    private let receiver = Receiver()
+    private let courier: Courier
+    private let sink: RemoteSink
+    private var state: SinkDelivery.State { courier.delivery.state }
+    private var log: [String] { receiver.log.withLock { $0 } }
+
+    init() {
+        courier = Courier(
+            backlog: MemoryBacklog(), delivery: SinkDelivery(name: "out", isVolatile: true),
+            deadLetters: DeadLetters(directory: directory, path: "dead.jsonl"), on: loop
+        ) { [receiver] level, message, fields in
+            let line = ([level.rawValue, message] + fields.map { "\($0.name)=\($0.value)" }).joined(separator: "|")
+            receiver.log.withLock { $0.append(line) }
+        }
+        sink = RemoteSink(courier)
+        courier.start({ [receiver] in receiver }, most: 4, patience: 0)
+    }
+
+    deinit {
+        courier.stop()
+        try? FileManager.default.removeItem(atPath: directory)
+    }
+
+    private func write(_ lines: [String]) throws {
+        for line in lines { try Array(line.utf8).withUnsafeBytes { try sink.write($0, now: 0) } }
+        try sink.flush(now: 0)
+    }
+
+    private func nextParcel() async -> String? { await receiver.parcels.stream.first { _ in true } }
+
+    /// Returns when the courier has dealt with the outcome.
+    private func answer(_ outcome: ParcelOutcome) async throws {
+        try await loop.submit { [receiver] in receiver.done?(outcome) }.get()
+        try await loop.submit {}.get()
+    }
+
+    @Test func whatTheReceiverDidNotTakeComesAgain() async throws {
+        try write(["a", "b", "c", "d", "e"])
+        let ticket = SinkTicket([courier.delivery])
+        #expect(await nextParcel() == "a\nb\nc\nd\n")
+        #expect(state.accepted == 5 && state.waiting == 5 && state.waitingBytes == 10)
+        try await answer(.received(1))
+        #expect(await nextParcel() == "b\nc\nd\ne\n")
+        #expect(state.settled == 1 && state.waitingBytes == 8 && !ticket.isSettled)
+        try write(["f"])
+        try await answer(.received(4))
+        #expect(await nextParcel() == "f\n")
+        #expect(ticket.isSettled)
+        try await answer(.received(1))
+        var expected = SinkDelivery.State()
+        (expected.accepted, expected.settled, expected.requests) = (6, 6, 3)
+        #expect(state == expected && log.isEmpty)
+    }
+
+    @Test func onlyTheRefusedLineBecomesADeadLetter() async throws {
+        try write(["a", "b"])
+        let steps: [(String, ParcelOutcome)] = [
+            ("a\nb\n", .refused("HTTP 400")), ("a\n", .refused("HTTP 400")), ("b\n", .received(1)),
+        ]
+        for (parcel, outcome) in steps {
+            #expect(await nextParcel() == parcel)
+            try await answer(outcome)
+        }
+        var expected = SinkDelivery.State()
+        (expected.accepted, expected.settled, expected.deadLetters, expected.requests) = (2, 2, 1, 3)
+        #expect(state == expected)
+        #expect(try String(contentsOfFile: directory + "/dead.jsonl", encoding: .utf8) == "a\n")
+        #expect(
+            log == [
+                "error|sink gave up lines, which are in the file of dead letters|reason=HTTP 400|lines=1|"
+                    + "file=dead.jsonl|lines_left_out=0"
+            ])
+    }
+
+    @Test func aLineWaitsIfItCannotBecomeADeadLetter() async throws {
+        try Data().write(to: URL(fileURLWithPath: directory))
+        try write(["a"])
+        #expect(await nextParcel() == "a\n")
+        try await answer(.refused("HTTP 400"))
+        #expect(state.waiting == 1 && state.deadLetters == 0 && state.problem != nil)
+    }
+
+    @Test func anOutageIsLoggedWhenItBeginsAndWhenItEnds() async throws {
+        try write(["a"])
+        for outcome: ParcelOutcome in [.busy(0.001), .failed("away", after: nil), .failed("gone", after: nil)] {
+            #expect(await nextParcel() == "a\n")
+            try await answer(outcome)
+        }
+        #expect(await nextParcel() == "a\n")
+        #expect(state.problem == "gone" && state.failures == 2 && state.requests == 4)
+        try await answer(.received(1))
+        #expect(state.problem == nil && state.waiting == 0)
+        #expect(
+            log == ["warn|sink cannot deliver; it tries again until it can|reason=away", "info|sink delivers again"])
+    }
+
+    @Test func theAnswerAboutClearedLinesCountsForNothing() async throws {
+        try write(["a", "b"])
+        #expect(await nextParcel() == "a\nb\n")
+        courier.delivery.clear()
+        #expect(state.waiting == 0 && state.waitingBytes == 0)
+        try await answer(.failed("away", after: 600))
+        #expect(state.problem == nil && state.failures == 0)
+        try write(["c"])
+        #expect(await nextParcel() == "c\n")
+    }
+
+    @Test func theWriterIsToldOnceWhenAFullSinkHasRoomAgain() async throws {
+        courier.delivery.onRoom { [receiver] in receiver.log.withLock { $0.append("room") } }
+        try write(Array(repeating: "x", count: 4_999))
+        #expect(!state.isFull)
+        try write(["x", "x"])
+        for isFull in [true, false, false] {
+            _ = await nextParcel()
+            try await answer(.received(1))
+            #expect(state.isFull == isFull && log == (isFull ? [] : ["room"]))
+        }
+    }
+
+    @Test func linesThatFindNoRoomAreNotCounted() throws {
+        try write(["a"])
+        let large = [UInt8](repeating: 0x0A, count: 64 << 20)
+        #expect(throws: SinkError.self) { try large.withUnsafeBytes { try courier.accept($0, count: 1) } }
+        #expect(state.accepted == 1 && state.waitingBytes == 2)
+    }
+}

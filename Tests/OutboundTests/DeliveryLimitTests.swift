@@ -1,0 +1,165 @@
+// Property: waits, parcels, spools and requests have the sizes and forms of docs/plugin-api.md. Method: the values on
+// both sides of each limit.
+
+import Cryptography
+import Foundation
+import NIOCore
+import NIOHTTP1
+import Testing
+import Text
+
+@testable import Outbound
+@testable import Plugins
+
+@Suite final class DeliveryLimitTests {
+    private let directory = NSTemporaryDirectory() + "moonraft-delivery-" + UUID().uuidString
+    private let away = ParcelOutcome.failed("away", after: nil)
+
+    deinit { try? FileManager.default.removeItem(atPath: directory) }
+
+    private func add(_ line: String, to backlog: any Backlog) throws {
+        try Array((line + "\n").utf8).withUnsafeBytes { try backlog.append($0, count: 1) }
+    }
+
+    @Test func parcelsShrinkAfterFailuresAndGrowBackToTheirLimit() {
+        var pace = CourierPace(most: 10, patience: 0)
+        var sizes: [Int] = []
+        for isReceived in [false, false, false, false, true, true, true, true] {
+            _ = pace.next(after: isReceived ? .received(pace.lines) : away, of: pace.lines, now: 0, jitter: 0)
+            sizes.append(pace.lines)
+        }
+        #expect(sizes == [5, 2, 1, 1, 2, 4, 8, 10])
+        #expect(pace.next(after: .busy(3), of: 10, now: 0, jitter: 0) == .wait(3))
+        #expect(pace.lines == 10 && pace.problem == nil)
+    }
+
+    @Test(arguments: [(0.0, 0.15), (1.0, 0.25)])
+    func chanceMovesAWaitByAQuarter(_ jitter: Double, _ expected: Double) {
+        var pace = CourierPace(most: 1, patience: 0)
+        guard case .wait(let seconds) = pace.next(after: .failed("away", after: 0.01), of: 1, now: 0, jitter: jitter)
+        else { return _ = Issue.record("no wait") }
+        #expect(abs(seconds - expected) < 1e-9)
+    }
+
+    @Test func patienceStartsAgainAfterAnyAnswerAndAfterGivingUp() {
+        for between: ParcelOutcome in [.received(1), .refused("no"), away] {
+            var pace = CourierPace(most: 1, patience: 60)
+            _ = pace.next(after: away, of: 1, now: 0, jitter: 0.5)
+            _ = pace.next(after: between, of: 1, now: 60, jitter: 0.5)
+            #expect(pace.next(after: away, of: 1, now: 61, jitter: 0.5) == .wait(between == away ? 0.4 : 0.2))
+        }
+        var patient = CourierPace(most: 1, patience: 0)
+        _ = patient.next(after: away, of: 1, now: 0, jitter: 0.5)
+        #expect(patient.next(after: away, of: 1, now: 1e9, jitter: 0.5) == .wait(0.4))
+    }
+
+    @Test func aParcelMayHaveExactlyItsBytes() throws {
+        for backlog in [MemoryBacklog(), try SpoolBacklog(directory: directory, maximumBytes: 100)] as [any Backlog] {
+            for line in ["aaaa", "bbbb", "cccc"] { try add(line, to: backlog) }
+            #expect(try backlog.first(9, bytes: 10)?.count == 2)
+            #expect(try backlog.first(9, bytes: 9)?.count == 1)
+        }
+    }
+
+    @Test func memoryIsFullAt8MiB() throws {
+        let backlog = MemoryBacklog()
+        try add(String(repeating: "x", count: (8 << 20) - 2), to: backlog)
+        #expect(!backlog.isFull)
+        try add("", to: backlog)
+        #expect(backlog.isFull)
+    }
+
+    @Test func aSpoolIsFullAboveHalfAndRefusesAboveAll() throws {
+        let spool = try SpoolBacklog(directory: directory, maximumBytes: 10)
+        try add("1234", to: spool)
+        #expect(!spool.isFull)
+        try add("", to: spool)
+        #expect(spool.isFull)
+        try add("123", to: spool)
+        #expect(throws: SinkError.self) { try add("", to: spool) }
+        #expect(spool.clear() == 0 && spool.size == 10)
+        let attributes = try FileManager.default.attributesOfItem(atPath: directory + "/1.lines")
+        #expect(attributes[.posixPermissions] as? Int == 0o600)
+    }
+
+    @Test(arguments: [("9 2\n", "b c d"), ("8 2\n", "a b c d"), ("9 99\n", "c d"), ("9 -2\n", "a b c d")])
+    func aPositionCountsOnlyForTheFileThatItNames(_ position: String, _ expected: String) throws {
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        for (name, text) in [("9.lines", "a\nb\n"), ("10.lines", "c\nd\n"), ("position", position)] {
+            try Data(text.utf8).write(to: URL(fileURLWithPath: "\(directory)/\(name)"))
+        }
+        let spool = try SpoolBacklog(directory: directory, maximumBytes: 100)
+        #expect(try spool.countLines() == expected.split(separator: " ").count)
+        var lines: [String] = []
+        for _ in 0..<5 {
+            guard let parcel = try spool.first(1, bytes: 100) else { break }
+            parcel.forEach { lines.append(String(decoding: $0, as: UTF8.self)) }
+            _ = spool.drop(parcel)
+        }
+        #expect(lines.joined(separator: " ") == expected)
+    }
+
+    @Test func onlyLinesThatACrashWouldLoseHoldBackAFeed() {
+        for isVolatile in [true, false] {
+            let delivery = SinkDelivery(name: "out", isVolatile: isVolatile)
+            delivery.update { $0.accepted = 2 }
+            #expect(SinkTicket([delivery]).isSettled == !isVolatile)
+            delivery.onClear { [weak delivery] in delivery?.update { $0.settled = 2 } }
+            delivery.clear()
+            #expect(delivery.state.waiting == (isVolatile ? 0 : 2))
+        }
+    }
+
+    @Test func everyStatusHasItsMeaning() throws {
+        let url = try SinkURL("http://h/a")
+        var found: [String: [Int]] = [:]
+        for status in 100..<600 {
+            let head = HTTPResponseHead(
+                version: .http1_1, status: .init(statusCode: status), headers: ["Location": "/b", "Retry-After": "-1"])
+            switch WebhookVerdict(head, from: url, of: 3) {
+            case .final(.received(3)): found["received", default: []].append(status)
+            case .final(.refused): found["refused", default: []].append(status)
+            case .redirect: found["followed", default: []].append(status)
+            case .final(.failed(_, after: nil)): break
+            default: found["other", default: []].append(status)
+            }
+        }
+        let expected: [String: [Int]] = [
+            "received": Array(200...299), "refused": [400, 413, 415, 422], "followed": [307, 308],
+        ]
+        #expect(found == expected)
+    }
+
+    @Test func aRequestHasTheHeadersOfItsTarget() throws {
+        var target = WebhookTarget(url: try SinkURL("http://h:443/in"))
+        target.isCloudEvents = false
+        target.headers = [.init(name: "User-Agent", value: "mine"), .init(name: "X-Team", value: "a")]
+        let request = WebhookRequest(Parcel(bytes: Array("1\n".utf8), count: 1), target, nil)
+        #expect(String(buffer: request.body) == "[1]")
+        let headers = request.head(to: target.url, seconds: 1).headers.map { "\($0.name.lowercased()): \($0.value)" }
+        #expect(
+            headers.sorted() == [
+                "content-length: 3", "content-type: application/json", "host: h:443", "user-agent: mine", "x-team: a",
+            ])
+    }
+
+    @Test func aPlainSecretSignsAsItIsAndTheIdFollowsTheBody() throws {
+        let secret = Array("secretAAAA".utf8)
+        let target = WebhookTarget(url: try SinkURL("http://h"))
+        let request = WebhookRequest(Parcel(bytes: Array("1\n".utf8), count: 1), target, WebhookRequest.key(secret))
+        let headers = request.head(to: target.url, seconds: 5).headers
+        let id = "msg_" + Hex.encode(HashFunction.sha256.hash(Array("[1]".utf8)).bytes.prefix(16))
+        #expect(headers["webhook-id"] == [id])
+        let code = Base64.encode(HMACKey(.sha256, secret).code(Array("\(id).5.[1]".utf8)).bytes)
+        #expect(headers["webhook-signature"] == ["v1,\(code)"])
+    }
+
+    @Test func addressesHaveTheirStandardPorts() throws {
+        #expect(try SinkURL("http://h").port == 80 && SinkURL("https://h").port == 443)
+        #expect(
+            try SinkURL("https://h:443/x").origin == "https://h" && SinkURL("https://h:80").origin == "https://h:80")
+        #expect(try SinkURL("http://[::1]").host == "::1" && SinkURL("http://h:65535").port == 65_535)
+        #expect(try SinkURL("https://h:8/a").redirected(to: "/b?c") == SinkURL("https://h:8/b?c"))
+        #expect(throws: SinkURL.Problem.self) { try SinkURL("http://h/a").redirected(to: "//other/b") }
+    }
+}
