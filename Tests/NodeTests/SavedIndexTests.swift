@@ -39,7 +39,7 @@ import Testing
         for key in written.utf8 {
             let waiter = Waiter()
             #expect(node.propose(Command.encode(kind: .put, body: [0x0A, 1, key]), waiter: waiter))
-            #expect((0..<12).contains { _ in waiter.wait() != nil })
+            #expect(waiter.wait() != nil)
         }
         return node.usesSavedIndex
     }
@@ -55,7 +55,7 @@ import Testing
     private func loads() throws -> Bool {
         let directory = try DataDirectory(root: folder.path, disk: PosixDisk())
         defer { try? directory.close() }
-        return try SavedIndex(directory, options).load {
+        return try SavedIndex(directory, options).load { _ in
             try Backend(path: directory.database, configuration: options.backend)
         }.1 != nil
     }
@@ -99,8 +99,16 @@ import Testing
         #expect(try !loads())
     }
 
-    /// Damages the last record as rot would, without a change of the file's time.
-    private func damageARecord() throws {
+    /// Damages the length of the last record's key.
+    private func damageARecord() throws { try damage { $0 + 1 } }
+
+    /// Damages the kind of the page that holds the last record.
+    private func damageAPage() throws { try damage { $0 - $0 % Int(getpagesize()) + 10 } }
+
+    /// Changes a byte as rot would, without a change of the file's time.
+    ///
+    /// - Parameter target: gets the position of the last record, and returns that of the byte.
+    private func damage(_ target: (Int) -> Int) throws {
         try run(writing: "abZ")
         let path = folder.path + "/member/db/data.mdb"
         var before = stat()
@@ -108,7 +116,7 @@ import Testing
         let sound = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
         let file = try #require(FileHandle(forWritingAtPath: path))
         for place in 0..<sound.count - 2 where sound[place] == 0x0A && sound[place + 1...place + 2] == [1, 0x5A] {
-            try file.seek(toOffset: UInt64(place + 1))
+            try file.seek(toOffset: UInt64(target(place)))
             try file.write(contentsOf: [0x7F] as [UInt8])
         }
         try file.close()
@@ -119,8 +127,8 @@ import Testing
         "backend: the record of revision 4 in \"\(folder.path)/member/db/data.mdb\" is damaged"
     }
 
-    @Test func aSavedIndexDoesNotHideADamagedRecord() throws {
-        try damageARecord()
+    /// Starts from the saved index, and returns the message with which the node would stop the process.
+    private func fatalMessage() throws -> String {
         let box = Mailbox<String>(capacity: 1)
         let node = try Node(options: options) { message in
             box.post(message)
@@ -128,7 +136,25 @@ import Testing
         }
         var messages: [String] = []
         box.take(into: &messages, deadline: monotonicNanoseconds() + 60_000_000_000)
-        #expect(node.usesSavedIndex && messages == [damageMessage])
+        #expect(node.usesSavedIndex)
+        return messages.joined()
+    }
+
+    @Test func aSavedIndexDoesNotHideADamagedRecord() throws {
+        try damageARecord()
+        #expect(try fatalMessage() == damageMessage)
+    }
+
+    @Test func aSavedIndexDoesNotHideADamagedPage() throws {
+        try damageAPage()
+        #expect(try fatalMessage().contains("(bucket key): is not the leaf page"))
+    }
+
+    @Test func pagesAreCheckedBeforeTheStartIfTheSavedIndexIsOfNoUse() throws {
+        try damageAPage()
+        try Data(contentsOf: file).dropLast().write(to: file)
+        let error = #expect(throws: NodeStartError.self) { try self.run() }
+        #expect(error?.description.contains("is not the leaf page") == true)
     }
 
     @Test func aStartThatFindsADamagedRecordNamesTheFile() throws {

@@ -267,4 +267,27 @@ import Testing
         }
         #expect(refused > positions.count / 10)
     }
+
+    @Test func anOpenBackendIsCheckedAsItWasWhileWritesContinue() throws {
+        _ = try makeFile(compacting: false)
+        let backend = try Backend(
+            path: temporary.path + "/db", configuration: BackendConfiguration(mapBytes: 64 << 20), checksRecords: false)
+        let check = try BackendCheck(backend)
+        // Without the check's hold on its pages, these commits would use them again.
+        for first in stride(from: Int64(700), to: 1200, by: 50) {
+            try backend.update { transaction throws(BackendError) in
+                for main in first..<first + 50 {
+                    try RevisionKey(main: main, sub: 0).withBytes { key throws(BackendError) in
+                        _ = try transaction.delete(.key, key: key)
+                    }
+                }
+            }
+        }
+        var questions = 0
+        try check.run {
+            questions += 1
+            return true
+        }
+        #expect(questions == 1)
+    }
 }

@@ -27,8 +27,8 @@ struct OpenedData {
         directory = try Self.open(options, disk)
         savedIndex = SavedIndex(directory, options)
         let contents: StoreContents?
-        (backend, contents) = try savedIndex.load { [directory] in
-            try Backend(path: directory.database, configuration: options.backend)
+        (backend, contents) = try savedIndex.load { [directory] checksRecords in
+            try Backend(path: directory.database, configuration: options.backend, checksRecords: checksRecords)
         }
         usesSavedIndex = contents != nil
         files = ReceivedSnapshots(directory: directory.snapshots)

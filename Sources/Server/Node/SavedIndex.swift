@@ -42,33 +42,45 @@ final class SavedIndex: Sendable {
 
     /// Runs `open` and reads the saved index at the same time, because both take a while. Removes the file.
     ///
-    /// - Returns: the backend, and the index of its records if that was saved.
-    func load(while open: () throws -> Backend) throws -> (Backend, StoreContents?) {
-        let stamp = stamp()
+    /// - Parameter open: learns whether it must check the pages of the records. If no program has written the database
+    ///   since the stop, that can wait.
+    /// - Returns: the backend, and the index of its records if that was saved. With an index, the caller must start a
+    ///   ``RecordCheck``.
+    func load(while open: (_ checksRecords: Bool) throws -> Backend) throws -> (Backend, StoreContents?) {
+        guard let stamp = stamp(), (try? BlockFile(path, .read).read(atMost: stamp.count)) == stamp else {
+            try? PosixDisk().remove(path)
+            return (try open(true), nil)
+        }
         let thread = OwnedThread(name: "index") { [self] in
             try? read(stamp)
             try? PosixDisk().remove(path)
         }
         defer { thread.join() }
-        let backend = try open()
+        let backend = try open(false)
         thread.join()
-        guard let (contents, appliedIndex) = loaded.withLock({ $0.take() }) else { return (backend, nil) }
+        if let (contents, appliedIndex) = loaded.withLock({ $0.take() }),
+            try Self.belongs(contents, appliedIndex, to: backend)
+        {
+            return (backend, contents)
+        }
+        try BackendCheck(backend).run()
+        return (backend, nil)
+    }
 
+    private static func belongs(_ contents: StoreContents, _ appliedIndex: [UInt8], to backend: Backend) throws -> Bool
+    {
         // A member can stop while a snapshot has replaced its database, but not yet its index.
         let reader = try backend.makeReader()
         try reader.renew()
         let stored = try Array(StateKey.appliedIndex.utf8).withUnsafeBytes { try reader.get(.meta, key: $0) }
         // The count also shows that the file was complete.
-        let belongs = try stored?.elementsEqual(appliedIndex) == true && reader.count(.key) == contents.recordCount
-        return (backend, belongs ? contents : nil)
+        return try stored?.elementsEqual(appliedIndex) == true && reader.count(.key) == contents.recordCount
     }
 
-    private func read(_ stamp: [UInt8]?) throws {
+    private func read(_ stamp: [UInt8]) throws {
         let file = try BlockFile(path, .read)
         let limit = Self.maximumBlockBytes
-        guard let stamp, try file.read(atMost: limit) == stamp, let appliedIndex = try file.read(atMost: 8) else {
-            return
-        }
+        guard try file.read(atMost: limit) == stamp, let appliedIndex = try file.read(atMost: 8) else { return }
         var loader = IndexLoader(configuration: options.store)
         while let block = try file.read(atMost: limit) {
             guard block.withUnsafeBytes({ loader.add($0) }) else { return }

@@ -36,13 +36,14 @@ package final class Backend: Sendable {
     /// Opens the backend in a directory, and creates that directory with mode 0700 if it is missing. Refuses a
     /// directory that any user can write to.
     ///
+    /// - Parameter checksRecords: false leaves the pages of the records to a ``BackendCheck``.
     /// - Throws: `.unsupportedFormat` for a newer format or for a file with content but no version; `.corrupt` for
     ///   a file with a damaged structure.
     package init(
-        path: String, configuration: BackendConfiguration = BackendConfiguration()
+        path: String, configuration: BackendConfiguration = BackendConfiguration(), checksRecords: Bool = true
     ) throws(BackendError) {
         try onBackendDisk { () throws(DiskError) in try PosixDisk().createDirectory(path) }
-        try Self.checkFile(BackendFiles.data(path))
+        try Self.checkFile(BackendFiles.data(path), includesRecords: checksRecords)
         BackendFiles.removeRebuild(path)
         self.path = path
         self.configuration = configuration
@@ -72,7 +73,7 @@ package final class Backend: Sendable {
     /// Checks the structure of a data file. LMDB maps the file and trusts it, so a page number beyond the end would
     /// crash the process instead of giving an error. The check reads every page except long values once. If the
     /// file fits into the page cache, loading the records then finds them there.
-    static func checkFile(_ path: String) throws(BackendError) {
+    static func checkFile(_ path: String, includesRecords: Bool = true) throws(BackendError) {
         let disk = PosixDisk()
         let file: DiskFile
         do throws(DiskError) {
@@ -86,7 +87,7 @@ package final class Backend: Sendable {
         // A crash right after the creation leaves an empty file, which LMDB treats as new.
         if size == 0 { return }
         do throws(BackendFileFault) {
-            try BackendFile(disk: disk, file: file, byteCount: size, isLive: true).checkStructure()
+            try BackendFile(disk: disk, file: file, byteCount: size, isLive: true).checkStructure { includesRecords }
         } catch {
             throw .corrupt(path: path, detail: error.description)
         }

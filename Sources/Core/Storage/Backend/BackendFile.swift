@@ -136,13 +136,16 @@ package struct BackendFile {
     /// Checks everything that LMDB trusts: the free list, the buckets, their branch pages and the positions of the
     /// nodes in their leaf pages. All pages that these refer to exist afterwards. Does not read values. Takes about
     /// 0.1 µs per record.
-    package func checkStructure() throws(BackendFileFault) {
+    ///
+    /// - Parameter includesRecords: asked before each page of the bucket of records. Once it returns false, the check
+    ///   passes over the rest of that bucket.
+    package func checkStructure(includesRecords: @escaping () -> Bool = { true }) throws(BackendFileFault) {
         // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
         guard lastPage < filePages &+ Self.maxMissingPages else {
             throw BackendFileFault(
                 "file", "is cut short: it holds \(filePages) pages, but the last page is page \(lastPage)")
         }
-        let walker = BackendFileWalker(self)
+        let walker = BackendFileWalker(self, includesRecords: includesRecords)
         try walker.walkFree()
         try walker.checkEnd()
         try walker.walkMain(skippingValues: true) { _, _, _ in }

@@ -18,8 +18,12 @@ final class BackendFileWalker {
     /// The current leaf page.
     let leafPage: UnsafeMutableRawBufferPointer
 
-    init(_ file: BackendFile) {
+    /// Whether the walk continues in the bucket of records.
+    private let includesRecords: () -> Bool
+
+    init(_ file: BackendFile, includesRecords: @escaping () -> Bool = { true }) {
         self.file = file
+        self.includesRecords = includesRecords
         visited = [UInt64](repeating: 0, count: Int(file.lastPage / 64) + 1)
         leafPage = .allocate(byteCount: file.pageBytes, alignment: 8)
     }
@@ -92,6 +96,7 @@ final class BackendFileWalker {
                 throw BackendFileFault(label, "has flags \(database.flags)")
             }
             let tree = Tree(database, name: label, skipsValues: skippingValues)
+            tree.holdsRecords = BackendBucket.key.name.utf8.elementsEqual(name)
             try walk(tree) { key, flags, value throws(BackendFileFault) in
                 guard flags & Self.namedDatabase == 0 else {
                     throw BackendFileFault(label, "holds a bucket")
@@ -110,6 +115,9 @@ final class BackendFileWalker {
         let hasIntegerKeys: Bool
         /// Whether only the positions of the nodes on leaf pages are checked, not their values.
         let skipsValues: Bool
+        var holdsRecords = false
+        /// Whether the walk has left the tree before its end.
+        var isLeft = false
         var branchPages: UInt64 = 0
         var leafPages: UInt64 = 0
         var overflowPages: UInt64 = 0
@@ -146,6 +154,7 @@ final class BackendFileWalker {
             }
             try walk(tree, page: claimed.root, level: 1, from: nil, below: nil, leaf)
         }
+        if tree.isLeft { return }
         let pairs: [(String, UInt64, UInt64)] = [
             ("branch pages", claimed.branchPages, tree.branchPages),
             ("leaf pages", claimed.leafPages, tree.leafPages),
@@ -162,6 +171,8 @@ final class BackendFileWalker {
         _ tree: Tree, page number: UInt64, level: Int, from: ArraySlice<UInt8>?,
         below: ArraySlice<UInt8>?, _ leaf: Leaf
     ) throws(BackendFileFault) {
+        if tree.holdsRecords && !tree.isLeft { tree.isLeft = !includesRecords() }
+        if tree.isLeft { return }
         try visit(number, from: tree.name)
         let isLeaf = level == tree.claimed.depth
         if isLeaf && tree.skipsValues { return try checkLeaf(tree, page: number, from: from, below: below) }

@@ -15,7 +15,7 @@ package final class BackendSnapshot: ByteSource {
 
     private let environment: BackendEnvironment
     private let reader: BackendReader
-    private let file: DiskFile
+    let file: DiskFile
     private let maxUsedBytes: UInt64
     /// The first two pages of the copy.
     private let metaPages: [UInt8]
@@ -76,16 +76,16 @@ package final class BackendSnapshot: ByteSource {
         }
     }
 
+    /// Whether reading has taken so long that pinned pages would fill the map.
+    var isTooOld: Bool { (try? environment.usedBytes()).map { $0 > maxUsedBytes } ?? true }
+
     package func read(
         at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
     ) throws(DiskError) {
         guard offset <= byteCount, UInt64(buffer.count) <= byteCount - offset else {
             throw DiskError(.read, path: file.path, .unexpectedEnd)
         }
-        // If reading takes too long, pinned pages would fill the map.
-        guard let used = try? environment.usedBytes(), used <= maxUsedBytes else {
-            throw DiskError(.read, path: file.path, .snapshotTooOld)
-        }
+        if isTooOld { throw DiskError(.read, path: file.path, .snapshotTooOld) }
         var rest = buffer
         var offset = offset
         if offset < UInt64(metaPages.count) {

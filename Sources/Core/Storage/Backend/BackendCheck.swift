@@ -1,0 +1,41 @@
+/// Checks the structure of the file of an open backend, while writes continue. It sees the commit at which it was made,
+/// whose pages cannot be reused until it is released.
+///
+/// Unchecked: one thread makes it, and hands it to the thread that runs it.
+package final class BackendCheck: @unchecked Sendable {
+    /// The check asks whether it may continue after this many pages.
+    private static let pagesPerStep = 256
+
+    private let snapshot: BackendSnapshot
+    private let file: BackendFile
+    private let path: String
+
+    /// Call it on the writer's thread between two updates.
+    package init(_ backend: Backend) throws(BackendError) {
+        let snapshot = try backend.snapshot()
+        let size = try onBackendDisk { () throws(DiskError) in try PosixDisk().size(snapshot.file) }
+        let path = BackendFiles.data(backend.path)
+        do throws(BackendFileFault) {
+            file = try BackendFile(disk: PosixDisk(), file: snapshot.file, byteCount: size, isLive: true)
+        } catch {
+            throw .corrupt(path: path, detail: error.description)
+        }
+        self.snapshot = snapshot
+        self.path = path
+    }
+
+    /// Reads all pages. It ends early if `isWanted` returns false, or if its pinned pages would fill the map.
+    ///
+    /// - Throws: `.corrupt` with the first fault.
+    package func run(while isWanted: @escaping () -> Bool = { true }) throws(BackendError) {
+        var pages = 0
+        do throws(BackendFileFault) {
+            try file.checkStructure { [snapshot] in
+                defer { pages += 1 }
+                return pages % Self.pagesPerStep != 0 || (isWanted() && !snapshot.isTooOld)
+            }
+        } catch {
+            throw .corrupt(path: path, detail: error.description)
+        }
+    }
+}
