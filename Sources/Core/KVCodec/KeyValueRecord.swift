@@ -71,20 +71,16 @@ package struct RawCursor {
     /// array's capacity and uniqueness for each byte.
     @inlinable @inline(__always)
     package static func array(count: Int, _ body: (inout RawCursor) -> Void) -> [UInt8] {
-        // Array's initializers with a count look up type metadata at run time, which costs more than a few zeros. But a
-        // debug build appends the zeros one by one, and would need a second for a value of 1 MB.
+        // Array's initializers with a count look up type metadata at run time.
         var bytes: [UInt8] = []
-        if count <= 512 && !_isDebugAssertConfiguration() {
-            bytes.reserveCapacity(count)
-            bytes.append(contentsOf: repeatElement(0, count: count))
-        } else {
-            bytes = Array(unsafeUninitializedCapacity: count) { _, initialized in initialized = count }
-        }
-        bytes.withUnsafeMutableBytes { buffer in
-            guard let start = buffer.baseAddress else { return }
-            var cursor = RawCursor(start)
-            body(&cursor)
-            precondition(cursor.pointer - start == count, "wrote \(cursor.pointer - start) bytes instead of \(count)")
+        bytes.append(addingCapacity: count) { added in
+            added.withUnsafeMutableBufferPointer { buffer, initialized in
+                guard let start = buffer.baseAddress.map(UnsafeMutableRawPointer.init) else { return }
+                var cursor = RawCursor(start)
+                body(&cursor)
+                initialized = cursor.pointer - start
+                precondition(initialized == count, "wrote \(initialized) bytes instead of \(count)")
+            }
         }
         return bytes
     }

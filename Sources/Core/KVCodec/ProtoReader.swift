@@ -40,20 +40,21 @@ let maximumGroupNesting = 64
 
 /// Reads one encoded message. The returned slices point into the input and must not outlive it.
 package struct ProtoReader {
-    @usableFromInline var bytes: UnsafeRawBufferPointer
-    @usableFromInline var offset: Int
+    @usableFromInline var position: UnsafeRawPointer
+    @usableFromInline var left: Int
 
     @inlinable package init(_ bytes: UnsafeRawBufferPointer) {
-        self.bytes = bytes
-        self.offset = 0
+        // Nothing is read through the pointer of an empty message.
+        position = bytes.baseAddress ?? UnsafeRawPointer(("" as StaticString).utf8Start)
+        left = bytes.count
     }
 
     /// Whether everything has been read.
-    @inlinable package var isAtEnd: Bool { offset >= bytes.count }
+    @inlinable package var isAtEnd: Bool { left == 0 }
 
     /// The next field key; nil at the end of the message.
     @inlinable package mutating func next() throws(DecodeError) -> ProtoTag? {
-        if offset >= bytes.count { return nil }
+        if isAtEnd { return nil }
         let raw = try varint()
         let field = raw >> 3
         if field == 0 || field > 0x1FFF_FFFF { throw .illegalTag(raw) }
@@ -64,14 +65,12 @@ package struct ProtoReader {
     @inlinable package mutating func varint() throws(DecodeError) -> UInt64 {
         var result: UInt64 = 0
         var shift: UInt64 = 0
-        while offset < bytes.count {
-            let byte = bytes[offset]
-            offset &+= 1
+        while left > 0 {
+            let byte = take(1).load(as: UInt8.self)
             if shift == 63 && byte > 1 { throw .varintTooLong }
             result |= UInt64(byte & 0x7F) &<< shift
             if byte < 0x80 { return result }
             shift &+= 7
-            if shift > 63 { throw .varintTooLong }
         }
         throw .truncated
     }
@@ -107,10 +106,9 @@ package struct ProtoReader {
             throw .wrongWireType(field: tag.field, wireType: tag.wireType)
         }
         let length = try varint()
-        guard length <= UInt64(bytes.count &- offset) else { throw .truncated }
-        let start = offset
-        offset &+= Int(length)
-        return UnsafeRawBufferPointer(rebasing: bytes[start..<offset])
+        guard length <= UInt64(truncatingIfNeeded: left) else { throw .truncated }
+        let count = Int(truncatingIfNeeded: length)
+        return UnsafeRawBufferPointer(start: take(count), count: count)
     }
 
     /// Skips an unknown field. This includes groups: no etcd message has them, but a message with a group is still
@@ -142,8 +140,18 @@ package struct ProtoReader {
     }
 
     @inlinable mutating func advance(_ count: Int) throws(DecodeError) {
-        guard bytes.count &- offset >= count else { throw .truncated }
-        offset &+= count
+        guard left >= count else { throw .truncated }
+        _ = take(count)
+    }
+
+    /// Passes over bytes that are known to be there, and returns their start.
+    @inlinable @inline(__always)
+    mutating func take(_ count: Int) -> UnsafeRawPointer {
+        defer {
+            position += count
+            left &-= count
+        }
+        return position
     }
 }
 

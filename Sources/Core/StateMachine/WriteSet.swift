@@ -101,10 +101,11 @@ struct WriteSet {
             addDeletes(of: failure)
         }
 
+        // Hashing is most of the work, and a set that grows hashes its keys again.
+        puts.reserveCapacity(puts.count + operations.count)
         for operation in operations {
             guard case .put(let put) = operation else { continue }
-            try check(KeySlice(put.key))
-            puts.insert(KeySlice(put.key))
+            if deletes(KeySlice(put.key)) || !puts.insert(KeySlice(put.key)).inserted { throw .duplicateKey }
         }
     }
 
