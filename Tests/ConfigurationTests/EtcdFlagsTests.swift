@@ -179,6 +179,11 @@ import Testing
         return try LoadedConfiguration(flags: flags, environment: environment) { _ in text }
     }
 
+    @Test func etcdsFileMayHaveTheLineEndsOfWindows() throws {
+        let entries = try EtcdConfigurationFile.parse(text: "name: n1\r\ndata-dir: /d\r\n", file: "e.yml")
+        #expect(entries.map(\.text) == ["n1", "/d"])
+    }
+
     @Test func etcdsOwnFileIsRead() throws {
         let loaded = try loadEtcdFile(
             """

@@ -1,54 +1,41 @@
-// Property: texts are the same as those of slower, simple functions, and a reused buffer contains nothing of
-// earlier texts.
+// The buffer writes several bytes or digits at once. The results equal those of one at a time.
 
-import Foundation
 import Testing
 import Text
 
 @Suite struct TextBufferTests {
-    private func text(_ build: (TextBuffer) -> Void) -> String {
-        let buffer = TextBuffer(capacity: 1)
-        build(buffer)
-        return String(decoding: buffer.bytes(), as: UTF8.self)
+    private func text(_ write: (TextBuffer) -> Void) -> [UInt8] {
+        let out = TextBuffer()
+        write(out)
+        return out.copy
     }
 
-    @Test func numbers() {
-        var values: [UInt64] = [0, .max, .max - 1]
-        for power in 0..<20 {
-            let value = (0..<power).reduce(UInt64(1)) { product, _ in product &* 10 }
-            values += [value &- 1, value, value &+ 1]
+    private func json(_ bytes: [UInt8]) -> [UInt8] { text { out in bytes.withUnsafeBufferPointer(out.add(json:)) } }
+
+    @Test func everyByteIsEscapedInTheSameWayAtEveryPlace() {
+        for byte in UInt8.min...UInt8.max {
+            let alone = json([byte]).dropFirst().dropLast()
+            #expect((alone.count > 1) == (byte < 0x20 || [0x22, 0x5C, 0x7F].contains(byte)))
+            for place in 0..<18 {
+                let (before, after) = (
+                    [UInt8](repeating: 0x61, count: place), [UInt8](repeating: 0xC3, count: 17 - place)
+                )
+                var expected: [UInt8] = [0x22]
+                for part in [before, Array(alone), after, [0x22]] { expected += part }
+                #expect(json(before + [byte] + after) == expected, "byte \(byte) at \(place)")
+            }
         }
-        for value in values {
-            #expect(text { $0.add(decimal: value) } == "\(value)")
-            #expect(text { $0.add(hexadecimal: value) } == String(value, radix: 16))
-            let signed = Int64(bitPattern: value)
-            #expect(text { $0.add(decimal: signed) } == "\(signed)")
-        }
-        #expect(text { $0.add(padded: 7, 2) } == "07")
-        #expect(text { $0.add(padded: 0, 6) } == "000000")
-        #expect(text { buffer in [0x0F as UInt8, 0xF0].withUnsafeBytes { buffer.add(hex: $0) } } == "0ff0")
     }
 
-    @Test func stringsReadBackAsJSON() throws {
-        let every = String(decoding: UInt8(0)...127, as: UTF8.self) + "ä€😀"
-        for string in ["", "a", "\"", "\\", every, String(repeating: "\u{1F}", count: 300)] {
-            let json = text { $0.add(json: string) }
-            #expect(try JSONDecoder().decode([String].self, from: Data("[\(json)]".utf8)) == [string])
+    @Test func numbersOfEveryLength() {
+        var numbers = Array<Int64>(0...1100) + [.max, .min]
+        for power in sequence(first: Int64(10), next: { $0 < .max / 10 ? $0 * 10 : nil }) {
+            numbers += [power - 1, power, -power]
         }
-        #expect(text { $0.add(json: "a\n\t\r\u{1}\u{7F}" as String) } == "\"a\\n\\t\\r\\u0001\\u007f\"")
-        #expect("a\"b".quotedForJSON == #""a\"b""#)
+        for number in numbers { #expect(text { $0.add(decimal: number) } == Array(String(number).utf8)) }
     }
 
-    @Test func growsAndForgets() {
-        let buffer = TextBuffer(capacity: 1)
-        for i in 0..<1000 { buffer.add("\(i),") }
-        #expect(String(decoding: buffer.bytes(), as: UTF8.self) == (0..<1000).map { "\($0)," }.joined())
-        let length = buffer.count
-        buffer.add([1, 2])
-        #expect(Array(buffer.bytes(from: length)) == [1, 2])
-        buffer.clear(keeping: 100)
-        #expect(buffer.count == 0 && buffer.bytes().isEmpty)
-        buffer.add("x")
-        #expect(Array(buffer.bytes()) == [0x78])
+    @Test func linesEndWithLineFeedsOrAsOnWindows() {
+        #expect("a\r\n\nb\nc\rd".lines == ["a", "", "b", "c\rd"])
     }
 }

@@ -1,3 +1,5 @@
+import Text
+
 /// Reads etcd's own configuration file (`etcd --config-file etcd.conf.yml`) as a list of its flags.
 ///
 /// Such files are YAML, and use little of it: keys with a scalar or a list, and a few sections of keys. That much is read;
@@ -23,7 +25,7 @@ enum EtcdConfigurationFile {
         var section: String?
         // The key that a list or a section may follow: it stood alone on its line.
         var open: String?
-        var lines = text.split(separator: "\n", omittingEmptySubsequences: false).enumerated().makeIterator()
+        var lines = text.lines.enumerated().makeIterator()
         while let (number, line) = lines.next() {
             var content = withoutComment(line)
             let indentation = content.prefix { $0 == " " }.count

@@ -81,11 +81,10 @@ package final class JWTKeySet: Sendable {
         var keys: [Key] = []
         var lines: [Substring] = []
         var inside = false
-        for line in text.split(separator: "\n", omittingEmptySubsequences: true) {
-            let line = line.hasSuffix("\r") ? line.dropLast() : line
+        for line in text.lines where !line.isEmpty {
             if line.hasPrefix("-----BEGIN ") {
                 guard line == "-----BEGIN PUBLIC KEY-----" || line == "-----BEGIN RSA PUBLIC KEY-----" else {
-                    throw JWTError("only public keys are read from PEM, found \(line)")
+                    throw JWTError("only public keys are read from PEM, found \(line.prefix(40))")
                 }
                 inside = true
                 lines = []

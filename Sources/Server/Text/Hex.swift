@@ -13,9 +13,11 @@ package enum Hex {
 
     /// Writes two digits for each byte.
     static func write(_ bytes: UnsafeRawBufferPointer, to out: UnsafeMutablePointer<UInt8>) {
-        for (i, byte) in bytes.enumerated() {
-            out[2 * i] = digit(byte >> 4)
-            out[2 * i + 1] = digit(byte & 15)
+        // Without checks for overflow, the compiler turns this loop into vector instructions.
+        for i in 0..<bytes.count {
+            let byte = bytes[i]
+            out[2 &* i] = digit(byte &>> 4)
+            out[2 &* i &+ 1] = digit(byte & 15)
         }
     }
 

@@ -26,7 +26,7 @@ package final class TextBuffer {
     @inlinable package var count: Int { length }
 
     /// The text from `offset` on. Valid until the next call that adds.
-    package func bytes(from offset: Int = 0) -> UnsafeRawBufferPointer {
+    @inlinable package func bytes(from offset: Int = 0) -> UnsafeRawBufferPointer {
         precondition(offset >= 0 && offset <= count, "offset \(offset) of \(count) bytes")
         return UnsafeRawBufferPointer(start: start + offset, count: count - offset)
     }
@@ -81,7 +81,7 @@ package final class TextBuffer {
         length += bytes.count
     }
 
-    package func add(_ bytes: [UInt8]) { bytes.withUnsafeBytes { add($0) } }
+    @inlinable package func add(_ bytes: [UInt8]) { bytes.withUnsafeBytes { add($0) } }
 
     // Literals use the function for StaticString.
     @_disfavoredOverload
@@ -111,6 +111,14 @@ package final class TextBuffer {
     /// Exactly `width` digits. A longer number loses its first ones.
     package func add(padded value: Int64, _ width: Int) { put(value.magnitude, width) }
 
+    @inline(__always)
+    private static var digitPairs: StaticString {
+        """
+        0001020304050607080910111213141516171819202122232425262728293031323334353637383940414243444546474849\
+        5051525354555657585960616263646566676869707172737475767778798081828384858687888990919293949596979899
+        """
+    }
+
     /// The last `width` decimal digits of a number.
     @inline(__always)
     private func put(_ value: UInt64, _ width: Int) {
@@ -119,9 +127,7 @@ package final class TextBuffer {
         var i = width
         while i >= 2 {
             i &-= 2
-            let pair = UInt8(truncatingIfNeeded: rest % 100)
-            out[i] = UInt8(ascii: "0") &+ pair / 10
-            out[i &+ 1] = UInt8(ascii: "0") &+ pair % 10
+            memcpy(out + i, Self.digitPairs.utf8Start + Int(truncatingIfNeeded: rest % 100 &* 2), 2)
             rest /= 100
         }
         if i == 1 { out[0] = UInt8(ascii: "0") &+ UInt8(truncatingIfNeeded: rest % 10) }
@@ -153,7 +159,15 @@ package final class TextBuffer {
         var out = first
         out.pointee = UInt8(ascii: "\"")
         out += 1
-        for byte in text {
+        var plain = 0
+        while let start = text.baseAddress, plain &+ 8 <= text.count {
+            let word = UnsafeRawPointer(start + plain).loadUnaligned(as: UInt64.self)
+            if Self.needsEscape(word) { break }
+            UnsafeMutableRawPointer(out + plain).storeBytes(of: word, as: UInt64.self)
+            plain &+= 8
+        }
+        out += plain
+        for byte in text[plain...] {
             if byte >= 0x20 && byte != 0x22 && byte != 0x5C && byte != 0x7F {
                 out.pointee = byte
                 out += 1
@@ -163,6 +177,16 @@ package final class TextBuffer {
         }
         out.pointee = UInt8(ascii: "\"")
         length += out + 1 - first
+    }
+
+    /// Whether one of eight bytes is a control character, a quote or a backslash.
+    @inline(__always)
+    private static func needsEscape(_ word: UInt64) -> Bool {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        // The subtraction sets the highest bit of a byte that is below the limit.
+        func below(_ word: UInt64, _ limit: UInt64) -> UInt64 { (word &- ones &* limit) & ~word }
+        func equal(_ byte: UInt64) -> UInt64 { below(word ^ (ones &* byte), 1) }
+        return (below(word, 0x20) | equal(0x22) | equal(0x5C) | equal(0x7F)) & (ones &* 0x80) != 0
     }
 
     @inline(never)
@@ -208,6 +232,9 @@ extension String {
         out.add(json: self)
         return String(decoding: out.copy, as: UTF8.self)
     }
+
+    /// The lines without their ends, including empty ones. Swift takes CR LF for one character that is not LF.
+    package var lines: [Substring] { split(omittingEmptySubsequences: false) { $0 == "\n" || $0 == "\r\n" } }
 
     /// The first `maximum` bytes.
     package func cut(to maximum: Int) -> String {

@@ -1,0 +1,152 @@
+// Property: a key set takes only keys and algorithms within its limits, and picks the key that a token names. Method:
+// tokens with fresh keys, and the values on both sides of each limit.
+
+import Cryptography
+import JWT
+import Testing
+import Text
+
+@Suite struct KeySetTests {
+    private func secret(_ number: Int, bytes: Int = 32) -> [UInt8] { [UInt8](repeating: UInt8(number), count: bytes) }
+
+    private func entry(_ number: Int, bytes: Int = 32, _ more: String = "") -> String {
+        #"{"kty":"oct","k":"\#(Base64URL.encode(secret(number, bytes: bytes)))"\#(more)}"#
+    }
+
+    private func keys(_ entries: [String], _ algorithms: Set<JWTAlgorithm>? = [.hs256]) throws(JWTError) -> JWTKeySet {
+        try JWTKeySet(file: Array(" \t\r\n{\"keys\":[\(entries.joined(separator: ","))]}".utf8), algorithms: algorithms)
+    }
+
+    private func problem(_ body: () throws -> Any) -> String? {
+        do {
+            _ = try body()
+            return nil
+        } catch {
+            return (error as? JWTError)?.message ?? "\(error)"
+        }
+    }
+
+    private func token(
+        _ number: Int, header: String = "", claims: String = #"{"exp":2000}"#, _ algorithm: JWTAlgorithm = .hs256
+    ) -> [UInt8] {
+        let header = #"{"alg":"\#(algorithm.rawValue)"\#(header)}"#
+        let text = JWTSigningKey.secret(secret(number)).token(header: header, claims: claims, algorithm: algorithm)
+        return Array((text ?? "").utf8)
+    }
+
+    private func refusal(_ keys: JWTKeySet, _ token: [UInt8], _ options: JWTOptions = JWTOptions()) -> String? {
+        problem { try keys.verify(token, options, now: 1000) }
+    }
+
+    /// Signer and verifier share one table, so only a signature made without it shows a mistake there.
+    @Test func eachAlgorithmSignsAsRFC7518Says() throws {
+        let methods: [(JWTAlgorithm, KeyKind, SignatureMethod)] = [
+            (.rs256, .rsa, .rsa(.sha256)), (.rs384, .rsa, .rsa(.sha384)), (.rs512, .rsa, .rsa(.sha512)),
+            (.ps256, .rsa, .pss(.sha256)), (.ps384, .rsa, .pss(.sha384)), (.ps512, .rsa, .pss(.sha512)),
+            (.es256, .p256, .ecdsa(.sha256)), (.es384, .p384, .ecdsa(.sha384)), (.es512, .p521, .ecdsa(.sha512)),
+            (.edDSA, .ed25519, .ed25519),
+        ]
+        func signed(_ algorithm: JWTAlgorithm, _ sign: (UnsafeRawBufferPointer) -> [UInt8]?) -> [UInt8] {
+            let parts = [#"{"alg":"\#(algorithm.rawValue)"}"#, #"{"exp":2000}"#]
+            let text = Array(parts.map { Base64URL.encode(Array($0.utf8)) }.joined(separator: ".").utf8)
+            return text + Array(".\(Base64URL.encode(text.withUnsafeBytes(sign) ?? []))".utf8)
+        }
+        let rsa = PrivateKey(generating: .rsa)
+        for (algorithm, kind, method) in methods {
+            let key = try #require(kind == .rsa ? rsa : PrivateKey(generating: kind))
+            let keys = try JWTKeySet(file: Array(key.publicKey.pem.utf8), algorithms: nil)
+            #expect(refusal(keys, signed(algorithm) { key.signature(of: $0, method) }) == nil, "\(algorithm)")
+        }
+        let hashes: [(JWTAlgorithm, HashFunction)] = [(.hs256, .sha256), (.hs384, .sha384), (.hs512, .sha512)]
+        for (algorithm, hash) in hashes {
+            let keys = try JWTKeySet(secret: secret(1), algorithms: [algorithm])
+            #expect(refusal(keys, signed(algorithm) { HMACKey(hash, secret(1)).code($0).bytes }) == nil)
+        }
+    }
+
+    @Test func aSecretHasAtLeast16Bytes() {
+        #expect(problem { try JWTKeySet(secret: secret(1, bytes: 16), algorithms: [.hs256]) } == nil)
+        #expect(problem { try JWTKeySet(secret: secret(1, bytes: 15), algorithms: [.hs256]) } != nil)
+        #expect(problem { try keys([entry(1, bytes: 16)]) } == nil)
+        #expect(problem { try keys([entry(1), entry(2, bytes: 15)]) } == "key 2: an HS secret has at least 16 bytes")
+    }
+
+    @Test func aSecretIsOnlyForTheListedSymmetricAlgorithms() throws {
+        for algorithms: Set<JWTAlgorithm> in [[], [.rs256], [.hs256, .rs256]] {
+            #expect(problem { try JWTKeySet(secret: secret(1), algorithms: algorithms) } != nil)
+        }
+        #expect(problem { try keys([entry(1)], [.rs256]) }?.contains("needs its HS algorithm") == true)
+        #expect(refusal(try keys([entry(1)]), token(1, .hs384)) == "the algorithm is not accepted")
+        let bound = try keys([entry(1, #","alg":"HS384""#)], [.hs256, .hs384])
+        #expect(refusal(bound, token(1, .hs384)) == nil && refusal(bound, token(1)) == "no key for this token")
+    }
+
+    @Test func aSetHasAtMost64Keys() {
+        #expect(problem { try keys((1...64).map { entry($0) }) } == nil)
+        #expect(problem { try keys((1...65).map { entry($0) }) } == "more than 64 keys")
+    }
+
+    @Test func theIdOfATokenChoosesItsKey() throws {
+        let keys = try keys([entry(1, #","kid":"a""#), entry(2, #","kid":"b""#), entry(3)])
+        func accepted(_ header: String) -> [Int] { (1...3).filter { refusal(keys, token($0, header: header)) == nil } }
+        #expect(accepted(#","kid":"b""#) == [2])
+        #expect(accepted(#","kid":"other""#) == [3])
+        #expect(accepted("") == [1, 2, 3])
+    }
+
+    @Test func atMostEightKeysAreTried() throws {
+        let keys = try keys((1...9).map { entry($0) })
+        #expect(refusal(keys, token(8)) == nil && refusal(keys, token(9)) == "the signature does not match")
+    }
+
+    @Test func keysOfUnknownKindsArePassedOver() throws {
+        let keys = try keys([#"{"kty":"new"}"#, entry(1, #","alg":"new""#), entry(2)])
+        #expect(refusal(keys, token(1)) != nil && refusal(keys, token(2)) == nil)
+    }
+
+    @Test func everyBlockOfAPEMFileIsAKey() throws {
+        let pair = try (0..<2).map { _ in try #require(PrivateKey(generating: .ed25519)) }
+        let text = pair.map(\.publicKey.pem).joined(separator: "a comment\n")
+        let keys = try JWTKeySet(file: Array(text.utf8), algorithms: nil)
+        for key in pair {
+            let token = JWTSigningKey.key(key).token(
+                header: #"{"alg":"EdDSA"}"#, claims: #"{"exp":2000}"#, algorithm: .edDSA)
+            #expect(refusal(keys, Array((token ?? "").utf8)) == nil)
+            #expect(JWTSigningKey.key(key).token(header: "{}", claims: "{}", algorithm: .es256) == nil)
+        }
+        let cut = Array((text + "-----BEGIN PUBLIC KEY-----\n").utf8)
+        #expect(problem { try JWTKeySet(file: cut, algorithms: nil) } == "a PEM block is not finished")
+    }
+
+    @Test func aTokenHasAtMost16KiBAndThreeParts() throws {
+        let keys = try keys([entry(1)])
+        #expect(refusal(keys, [UInt8](repeating: 65, count: 16_384)) == "not a token of three parts")
+        #expect(refusal(keys, [UInt8](repeating: 65, count: 16_385)) == "the token is too large")
+        #expect(refusal(keys, token(1) + Array(".".utf8)) == "not a token of three parts")
+    }
+
+    @Test func claimsThatAreAskedForMustBeThere() throws {
+        let keys = try keys([entry(1)])
+        var options = JWTOptions()
+        (options.issuer, options.audience, options.maximumAge, options.required) = ("me", "kv", 100, ["sub"])
+        let cases: [(String, String?)] = [
+            (#""sub":1,"iss":"me","aud":"kv","iat":841"#, nil),
+            (#""sub":1,"iss":"me","aud":"kv","iat":840"#, "the token is too old"),
+            (#""sub":1,"iss":"me","aud":"kv""#, "the claim iat is missing"),
+            (#""sub":1,"iss":"me","iat":900"#, "the audience is not accepted"),
+            (#""sub":1,"iss":"me","aud":"kv2","iat":900"#, "the audience is not accepted"),
+            (#""sub":1,"aud":"kv","iat":900"#, "the issuer is not accepted"),
+            (#""iss":"me","aud":"kv","iat":900"#, "the claim sub is missing"),
+            (#""sub":1,"iss":"me","aud":"kv","iat":900,"exp":940"#, "the token has expired"),
+        ]
+        for (claims, expected) in cases {
+            #expect(refusal(keys, token(1, claims: "{\(claims)}"), options) == expected, "\(claims)")
+        }
+    }
+
+    @Test func aPEMFileMayHaveTheLineEndsOfWindows() throws {
+        let key = try #require(PrivateKey(generating: .ed25519))
+        let text = key.publicKey.pem.replacing("\n", with: "\r\n")
+        #expect(problem { try JWTKeySet(file: Array(text.utf8), algorithms: nil) } == nil)
+    }
+}

@@ -1,0 +1,63 @@
+// Property: each encoding knows exactly the characters of its alphabet. Method: all 256 bytes, and Foundation's Base64.
+
+import Foundation
+import Testing
+import Text
+
+@Suite struct AlphabetTests {
+    private func appended(_ text: [UInt8]) -> [UInt8]? {
+        text.withUnsafeBytes { text in
+            guard let count = Base64.decodedCount(text) else { return nil }
+            var bytes: [UInt8] = [7]
+            guard Base64.decode(text, count: count, appendingTo: &bytes), bytes.first == 7 else { return nil }
+            return Array(bytes.dropFirst())
+        }
+    }
+
+    @Test func base64BetweenBuffersIsThatOfFoundation() {
+        for length in Array(0...9) + [256] {
+            let bytes = (0..<length).map { UInt8(truncatingIfNeeded: 255 - $0 * 5) }
+            let text = Data(bytes).base64EncodedString()
+            let out = TextBuffer(capacity: 1)
+            bytes.withUnsafeBytes { out.add(base64: $0) }
+            #expect(String(decoding: out.copy, as: UTF8.self) == "\"\(text)\"")
+            for form in [text, Base64.encode(bytes, isPadded: false), Base64URL.encode(bytes)] {
+                #expect(appended(Array(form.utf8)) == bytes, "\(form)")
+            }
+        }
+    }
+
+    @Test func aForeignCharacterIsFoundInEveryPlace() {
+        for length in [2, 3, 4, 7] {
+            for place in 0..<length {
+                var text = [UInt8](repeating: UInt8(ascii: "A"), count: length)
+                text[place] = UInt8(ascii: "*")
+                #expect(appended(text) == nil, "\(place) of \(length)")
+            }
+        }
+        for text in ["A", "AAAAA", "A===", "AA=", "+-AA", "/AAA_A"] { #expect(appended(Array(text.utf8)) == nil) }
+    }
+
+    @Test func digitsAreThoseOfTheAlphabets() {
+        let common = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+        for byte in UInt8.min...UInt8.max {
+            let text: [UInt8] = [65, 65, 65, byte, 65, 65, 65, 65]
+            let standard = Array((common + "+/").utf8).firstIndex(of: byte).map { [0, 0, UInt8($0), 0, 0, 0] }
+            let url = Array((common + "-_").utf8).firstIndex(of: byte).map { [0, 0, UInt8($0), 0, 0, 0] }
+            #expect(text.withUnsafeBytes { Base64.decode($0) } == standard)
+            #expect(Base64URL.decode(text[...]) == url)
+            #expect(appended(text) == standard ?? url)
+            #expect(Hex.value(byte) == UInt8(String(Unicode.Scalar(byte)), radix: 16))
+        }
+    }
+
+    @Test func onlyPrintableCharactersStayAsTheyAre() {
+        #expect(String(decoding: Percent.encode("\u{1F} ~\u{7F}é"), as: UTF8.self) == "%1F ~%7F%C3%A9")
+        #expect(Percent.decode(Array("a%41".utf8)) == "aA" && Percent.decode(Array("a%4".utf8)) == "a%4")
+    }
+
+    @Test func textsAreCutByBytes() {
+        #expect("abcd".cut(to: 4) == "abcd" && "abcde".cut(to: 4) == "abcd" && "äöü".cut(to: 4) == "äö")
+        #expect(([0x7F] as [UInt8]).isUTF8 && Array("é".utf8).isUTF8 && !([0x80] as [UInt8]).isUTF8)
+    }
+}
