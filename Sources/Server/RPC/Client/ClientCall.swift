@@ -79,20 +79,20 @@ final class ClientCall {
             return
         }
         assembly.append(contentsOf: chunk)
-        if let needed = neededBytes(), assembly.count < needed { return }
+        if let needed = neededBytes(atMost: maxMessageBytes), assembly.count < needed { return }
         let taken = assembly
         assembly = []
         let used = taken.withUnsafeBytes { parse($0, maxMessageBytes) }
         if failure == nil, used < taken.count { assembly = Array(taken[used...]) }
     }
 
-    private func neededBytes() -> Int? {
+    private func neededBytes(atMost limit: Int) -> Int? {
         guard assembly.count >= 5 else { return 5 }
         let length = assembly.withUnsafeBytes {
             UInt32(bigEndian: $0.loadUnaligned(fromByteOffset: 1, as: UInt32.self))
         }
         // `parse` must see a message that is too long, to refuse it.
-        return length > UInt32(Int32.max) ? nil : 5 + Int(length)
+        return Int(length) > limit ? nil : 5 + Int(length)
     }
 
     private func parse(_ bytes: UnsafeRawBufferPointer, _ maxMessageBytes: Int) -> Int {

@@ -130,7 +130,7 @@ package struct RPCServerConfiguration: Sendable {
         maxBufferedBytesPerConnection = limits.unreadBytes
         keepaliveMinInterval = TimeAmount(limit: keepalive.minimumTime)
         keepaliveInterval = Self.orNever(keepalive.interval)
-        keepaliveTimeout = TimeAmount(limit: keepalive.timeout)
+        keepaliveTimeout = Self.orNever(keepalive.timeout)
         handshakeTimeout = TimeAmount(limit: limits.handshakeTimeout)
         requestReceiveTimeout = TimeAmount(limit: limits.requestTimeout)
         idleTimeout = Self.orNever(limits.idleTimeout)

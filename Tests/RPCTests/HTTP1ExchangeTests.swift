@@ -1,0 +1,170 @@
+// The exact bytes and limits of HTTP/1.1 and of WebSockets. Requests below `/v3` go around the general parser.
+import NIOCore
+import Testing
+
+@testable import RPC
+
+@Suite struct HTTP1ExchangeTests {
+    private func post(_ path: String, _ body: String = "{}", _ headers: String = "") -> String {
+        "POST \(path) HTTP/1.1\r\n\(headers)Content-Length: \(body.count)\r\n\r\n\(body)"
+    }
+
+    @Test(arguments: ["/v3/x", "/x"]) func bothParsersGiveTheSameRequestAndTheSameAnswer(path: String) throws {
+        let server = try EmbeddedServer()
+        for (status, line) in [(200, "200 OK"), (404, "404 Not Found")] {
+            try server.send(post(path + "?a=b?c", "{}", "X-Token: t\r\ngrpc-timeout: 3u\r\n"))
+            let (request, responder) = try #require(server.service.requests.last)
+            #expect(request.method == "POST" && request.path == path && request.query == "a=b?c")
+            #expect(request.path(after: "/") == String(path.dropFirst()) && request.path(after: "/y") == nil)
+            #expect(request.header("x-token") == "t" && request.header("x-toke") == nil)
+            #expect(request.timeoutNanoseconds == 3000 && request.body == Array("{}".utf8) && !request.isSecure)
+
+            responder.commonHeaders = [("b", "2")]
+            responder.respond(status, headers: [("a", "1")], body: [0x78])
+            responder.respond(500)
+            #expect(try server.text() == "HTTP/1.1 \(line)\r\na: 1\r\nb: 2\r\ncontent-length: 1\r\n\r\nx")
+            #expect(!responder.isOpen && server.isOpen)
+        }
+    }
+
+    @Test(arguments: ["/v3/x", "/x"]) func anAnswerInPartsHasChunksWithHexadecimalLengths(path: String) throws {
+        let server = try EmbeddedServer()
+        try server.send(post(path))
+        let responder = try server.responder()
+        responder.begin(201, headers: [("a", "1")])
+        #expect(try server.text() == "HTTP/1.1 201 Created\r\na: 1\r\ntransfer-encoding: chunked\r\n\r\n")
+        responder.write([])
+        responder.write(Array("seventeen letters".utf8))
+        responder.end()
+        #expect(try server.text() == "11\r\nseventeen letters\r\n0\r\n\r\n")
+        try server.send(post(path))
+        #expect(server.service.requests.count == 2)
+    }
+
+    @Test(arguments: ["/v3/x", "/x"]) func aDrainTellsTheHandlerAndEndsTheConnectionAfterTheAnswer(path: String) throws
+    {
+        let server = try EmbeddedServer()
+        try server.send(post(path))
+        let responder = try server.responder()
+        responder.onDrain = { [service = server.service] in service.events.append("drain") }
+        server.loop.beginDrain()
+        #expect(server.isOpen && server.service.events == ["drain"])
+        responder.respond(200)
+        #expect(try server.text().hasPrefix("HTTP/1.1 200") && !server.isOpen)
+    }
+
+    @Test(arguments: ["/v3/x", "/x"]) func anAnswerDuringADrainSaysThatItIsTheLast(path: String) throws {
+        let server = try EmbeddedServer()
+        try server.send(String(post(path).prefix(20)))
+        server.loop.beginDrain()
+        try server.send(String(post(path).dropFirst(20)))
+        try server.responder().respond(200)
+        #expect(try server.text().contains("\r\nconnection: close\r\n"))
+    }
+
+    @Test func aClientThatAsksIsToldToContinueAndItsBodyMayHaveExactlyTheLimit() throws {
+        let server = try EmbeddedServer { $0.maxHTTPBodyBytes = 10 }
+        let request = post("/x", "0123456789", "Expect: 100-Continue\r\n")
+        try server.send(String(request.dropLast(3)))
+        #expect(try server.text() == "HTTP/1.1 100 Continue\r\n\r\n" && server.loop.partialBytes == 7)
+        try server.send("789")
+        #expect(server.service.requests.map(\.request.body.count) == [10] && server.loop.partialBytes == 0)
+    }
+
+    @Test func incompleteBodiesCountTowardsTheLimitOfTheLoop() throws {
+        let server = try EmbeddedServer { $0.maxPartialBytesPerLoop = 7 }
+        try server.send(String(post("/x", "0123456789").dropLast(3)))
+        #expect(try server.text().isEmpty)
+        try server.send("7")
+        #expect(try server.text().hasPrefix("HTTP/1.1 503 ") && server.loop.partialBytes == 0)
+
+        let lost = try EmbeddedServer()
+        try lost.send(String(post("/x", "0123456789").dropLast(3)))
+        try lost.http1().closeNow()
+        #expect(lost.loop.partialBytes == 0 && lost.loop.statistics.connectionsOpen == 0)
+    }
+
+    enum Wait: Int, CaseIterable { case forHead = 1000, forBody = 3000, forNextRequest = 5000 }
+
+    @Test(arguments: Wait.allCases) func eachWaitHasItsOwnLimit(wait: Wait) throws {
+        let server = try EmbeddedServer {
+            ($0.handshakeTimeout, $0.requestReceiveTimeout, $0.idleTimeout) = (
+                .seconds(1000), .seconds(3000), .seconds(5000)
+            )
+        }
+        try server.send(String(post("/x").dropLast(wait == .forHead ? 10 : wait == .forBody ? 1 : 0)))
+        if wait == .forNextRequest {
+            try server.http1().sweep(now: .now() + .hours(1000))
+            try server.responder().respond(200)
+        }
+        try server.http1().sweep(now: server.acceptedAt + .seconds(Int64(wait.rawValue) - 1))
+        #expect(server.isOpen)
+        try server.http1().sweep(now: .now() + .seconds(Int64(wait.rawValue)))
+        #expect(!server.isOpen)
+    }
+
+    // MARK: WebSockets
+
+    private func upgraded(_ server: EmbeddedServer) throws -> WebSocket {
+        try server.send("GET /v3/watch HTTP/1.1\r\nHost: h\r\n\r\n")
+        let socket = try #require(try server.responder().upgrade(headers: [("a", "1")]))
+        #expect(
+            try server.text()
+                == "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\na: 1\r\n\r\n")
+        socket.onMessage = { [service = server.service] in service.messages.append($0) }
+        socket.onClose = { [service = server.service] in service.events.append("closed") }
+        return socket
+    }
+
+    /// A short frame of a client, with a mask of zeros.
+    private func frame(_ first: UInt8, _ payload: [UInt8]) -> [UInt8] {
+        [first, 0x80 | UInt8(truncatingIfNeeded: payload.count), 0, 0, 0, 0] + payload
+    }
+
+    @Test func aWebSocketAnswersPingsAndAGoodbye() throws {
+        let server = try EmbeddedServer()
+        let socket = try upgraded(server)
+        try server.send(frame(0x89, [1, 2]) + frame(0x8A, []) + frame(0x81, [0x61]))
+        Array("b".utf8).withUnsafeBytes { socket.send(text: $0) }
+        #expect(try server.output() == [0x8A, 2, 1, 2, 0x81, 1, 0x62] && server.service.messages == [[0x61]])
+        try server.send(frame(0x88, []))
+        #expect(try server.output() == [0x88, 2, 0x03, 0xE8] && server.service.events == ["closed"])
+    }
+
+    @Test func aWebSocketThatTheServerClosesDoesNotCallItBack() throws {
+        let server = try EmbeddedServer()
+        let socket = try upgraded(server)
+        socket.close(1011, "x")
+        socket.close(1000)
+        #expect(try server.output() == [0x88, 3, 0x03, 0xF3, 0x78] && server.service.events.isEmpty)
+    }
+
+    @Test func incompleteMessagesOfAWebSocketCountTowardsTheLimitOfTheLoop() throws {
+        let server = try EmbeddedServer { $0.maxPartialBytesPerLoop = 3 }
+        _ = try upgraded(server)
+        try server.send(frame(0x02, [1, 2, 3]))
+        #expect(try server.output().isEmpty && server.loop.partialBytes == 3)
+        try server.send(frame(0x00, [4]))
+        #expect(try server.output().dropFirst(2).prefix(2) == [0x03, 0xF5], "1013: try again later")
+        #expect(server.service.events == ["closed"] && server.loop.partialBytes == 0)
+    }
+
+    @Test func aSilentWebSocketIsPingedAndAnyByteAnswersThat() throws {
+        let server = try EmbeddedServer { ($0.keepaliveInterval, $0.keepaliveTimeout) = (.seconds(70), .seconds(30)) }
+        let socket = try upgraded(server)
+        for isAnswered in [true, false] {
+            let due = socket.lastReadAt + .seconds(70)
+            #expect(try !socket.sweep(now: due - .nanoseconds(1)) && server.output().isEmpty)
+            #expect(try !socket.sweep(now: due) && server.output() == [0x89, 0])
+            #expect(!socket.sweep(now: due + .seconds(30) - .nanoseconds(1)))
+            if isAnswered { try server.send(frame(0x8A, [])) } else { #expect(socket.sweep(now: due + .seconds(30))) }
+        }
+    }
+
+    @Test func framesOfTheServerHaveTheShortestLength() {
+        let heads = [125, 126, 65_535, 65_536].map { WebSocketFrames.head(.binary, $0) }
+        #expect(
+            heads == [[0x82, 125], [0x82, 126, 0, 126], [0x82, 126, 255, 255], [0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0]])
+        #expect(WebSocketFrames.closing(1000, String(repeating: "x", count: 200)).count == 125)
+    }
+}

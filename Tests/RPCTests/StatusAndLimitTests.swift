@@ -1,0 +1,177 @@
+// Values that need no connection: gRPC's names and codes, addresses, the limits from the settings, sums of counters.
+import Limits
+import NIOCore
+import NIOEmbedded
+import Testing
+
+@testable import RPC
+
+@Suite struct StatusAndLimitTests {
+    /// The names are labels of metrics.
+    @Test func codesHaveTheNumbersAndNamesOfGRPC() {
+        let names = """
+            OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists PermissionDenied \
+            ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable DataLoss \
+            Unauthenticated
+            """
+        #expect((0...17).compactMap { RPCCode(rawValue: $0)?.name }.joined(separator: " ") == names)
+        #expect("\(RPCStatus(.notFound, "x"))" == "rpc error: code = NotFound desc = x")
+    }
+
+    @Test func addressesAreWrittenAsGoWritesThemAndOnlyLoopbackIsLocal() throws {
+        let cases = [
+            ("127.0.0.1", "127.0.0.1:5", true), ("127.9.9.9", "127.9.9.9:5", true), ("::1", "[::1]:5", true),
+            ("::ffff:127.0.0.1", "127.0.0.1:5", true), ("::ffff:10.0.0.1", "10.0.0.1:5", false),
+            ("10.127.0.1", "10.127.0.1:5", false), ("2001:db8::1", "[2001:db8::1]:5", false),
+            ("127::1", "[127::1]:5", false),
+        ]
+        for (host, text, isLocal) in cases {
+            let peer = PeerAddress(try SocketAddress(ipAddress: host, port: 5))
+            #expect(peer.description == text && peer.isLocal == isLocal, "\(host)")
+        }
+        let socket = PeerAddress(try SocketAddress(unixDomainSocketPath: "/run/x"))
+        #expect(socket.description == "/run/x" && socket.isLocal)
+        #expect(PeerAddress(nil).description == "unknown" && !PeerAddress(nil).isLocal)
+    }
+
+    @Test func everySettingReachesItsOwnLimit() {
+        var (limits, keepalive) = (ConnectionLimits(), KeepaliveLimits())
+        (limits.maximumConcurrentStreams, limits.streamWindowBytes, limits.connectionWindowBytes) = (1, 2, 3)
+        (limits.unreadBytes, limits.headerListBytes, limits.streamResetBurst) = (4, 5, 6)
+        (limits.streamResetsPerSecond, limits.controlFrameBurst, limits.controlFramesPerSecond) = (7, 8, 9)
+        (limits.handshakeTimeout, limits.requestTimeout) = (.milliseconds(1100), .milliseconds(2200))
+        (limits.idleTimeout, limits.drainTimeout) = (.milliseconds(3300), .milliseconds(4400))
+        (keepalive.minimumTime, keepalive.interval) = (.milliseconds(5500), .milliseconds(6600))
+        keepalive.timeout = .milliseconds(7700)
+        let made = RPCServerConfiguration(limits, keepalive, requestBytes: 256 << 10, streamBufferBytes: 400)
+
+        let numbers = [
+            made.maxConcurrentStreams, made.initialWindowBytes, made.connectionWindowBytes,
+            made.maxBufferedBytesPerConnection, made.maxHeaderListBytes, made.maxResetBurst, made.resetsPerSecond,
+            made.maxControlFrameBurst, made.controlFramesPerSecond,
+        ]
+        #expect(numbers == Array(1...9))
+        let times = [
+            made.handshakeTimeout, made.requestReceiveTimeout, made.idleTimeout, made.drainTimeout,
+            made.keepaliveMinInterval, made.keepaliveInterval, made.keepaliveTimeout,
+        ]
+        #expect(times == (1...7).map { TimeAmount.milliseconds($0 * 1100) })
+        #expect(made.writeBufferHighWaterBytes == 400 && made.writeBufferLowWaterBytes == 100)
+        // etcd allows 512 KiB more than the request, and Base64 needs a third more than that.
+        #expect(made.maxReceiveMessageBytes == 768 << 10 && made.maxHTTPBodyBytes > 1 << 20)
+
+        (limits.idleTimeout, keepalive.interval) = (.zero, .zero)
+        let never = RPCServerConfiguration(limits, keepalive)
+        #expect(min(never.idleTimeout, never.keepaliveInterval) > .hours(24 * 300))
+    }
+
+    @Test func theCountersOfTwoLoopsAddUp() {
+        var one = ServerStatistics(methodCount: 1)
+        (one.bytesIn, one.bytesOut, one.messageBytesIn, one.messageBytesOut) = (1, 2, 3, 4)
+        (one.connectionsAccepted, one.unknownMethods, one.connectionsOpen, one.streamsOpen) = (5, 6, 7, 8)
+        (one.started, one.handled, one.messagesReceived, one.messagesSent, one.refusals) = ([9], [10], [11], [12], [13])
+        let method = MethodID(rawValue: 0)
+        one.durations.observe(method, isOK: true, nanoseconds: 500_000_000)
+        one.durations.observe(method, isOK: false, nanoseconds: 2_000_000_000)
+
+        var sum = ServerStatistics(methodCount: 0)
+        for _ in 0..<2 { sum.add(one) }
+        var numbers = [sum.bytesIn, sum.bytesOut, sum.messageBytesIn, sum.messageBytesOut, sum.connectionsAccepted]
+        numbers += [sum.unknownMethods, UInt64(sum.connectionsOpen), UInt64(sum.streamsOpen)]
+        numbers += [sum.started, sum.handled, sum.messagesReceived, sum.messagesSent, sum.refusals].compactMap(\.first)
+        #expect(numbers == (1...13).map { UInt64(2 * $0) })
+        #expect([true, false].map { sum.durations.doubling(method, isOK: $0).sumSeconds } == [1, 4])
+        #expect(sum.durations.decimal(method).sumSeconds == 5 && sum.durations.decimal(method).counts.reduce(0, +) == 4)
+    }
+
+    @Test func aBucketNeverHoldsMoreThanItsCapacity() {
+        let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
+        func taken(_ bucket: inout RateBucket, after time: TimeAmount) -> Int {
+            (0..<100).count { _ in bucket.take(now: start + time) }
+        }
+        var bucket = RateBucket(burst: 5, perSecond: 10, now: start)
+        bucket.credit(50)
+        #expect(
+            [0, 99, 100, 400, 60_000, 9_000_000].map { taken(&bucket, after: .milliseconds($0)) } == [5, 0, 1, 3, 5, 5])
+        var saving = RateBucket(burst: 5, perSecond: 10, savedSeconds: 2, now: start)
+        #expect([0, 60].map { taken(&saving, after: .seconds($0)) } == [5, 20])
+    }
+
+    @Test func timeoutsHaveSixUnitsAndAreNeverShortened() {
+        let read = ["7n", "7u", "7m", "7S", "7M", "7H"].map { Array($0.utf8).withUnsafeBytes(RequestHead.parseTimeout) }
+        #expect(read == [7, 7_000, 7_000_000, 7_000_000_000, 420_000_000_000, 25_200_000_000_000])
+        let amounts: [TimeAmount] = [
+            .nanoseconds(-1), .nanoseconds(99_999_999), .nanoseconds(100_000_001), .seconds(100),
+        ]
+        #expect(amounts.map(ClientConnection.timeoutText) == ["0n", "99999999n", "100001u", "100000m"])
+    }
+
+    // MARK: The client
+
+    /// The messages and the status of a call to which the server sends these frames.
+    private func outcome(limit: Int = 100, _ frames: RawFrame...) throws -> [String] {
+        let channel = EmbeddedChannel()
+        defer { _ = try? channel.finish(acceptAlreadyClosed: true) }
+        var configuration = RPCClientConfiguration()
+        configuration.maxReceiveMessageBytes = limit
+        let connection = ClientConnection(
+            eventLoop: channel.eventLoop, configuration: configuration, scheme: "http", authority: "x")
+        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        try channel.pipeline.syncOperations.addHandler(connection)
+        var seen: [String] = []
+        let call = ClientCall(consumesAtOnce: true) { event in
+            if case .message(let bytes) = event { seen.append("\(bytes)") }
+            if case .closed(let status, _) = event { seen.append("\(status.code)") }
+        }
+        connection.open(call, path: "/a/b", metadata: [], timeout: nil)
+        connection.finishSending(call)
+        channel.embeddedEventLoop.run()
+        try channel.writeInbound(ByteBuffer(bytes: ([RawFrame(type: RawFrame.settings)] + frames).flatMap(\.bytes)))
+        return seen
+    }
+
+    private func headers(_ fields: (String, String)..., ends: Bool = true) -> RawFrame {
+        RawFrame(type: RawFrame.headers, flags: ends ? 5 : 4, stream: 1, payload: hpack(fields))
+    }
+
+    /// gRPC's table "HTTP to gRPC status code mapping".
+    @Test func theClientUnderstandsTheAnswersOfAProxy() throws {
+        let codes: [Int: RPCCode] = [
+            200: .unknown, 400: .internal, 401: .unauthenticated, 403: .permissionDenied, 404: .unimplemented,
+            429: .unavailable, 500: .unknown, 502: .unavailable, 503: .unavailable, 504: .unavailable,
+        ]
+        for (status, code) in codes {
+            #expect(try outcome(headers((":status", "\(status)"))) == ["\(code)"], "\(status)")
+        }
+    }
+
+    /// gRPC's table of HTTP/2 errors.
+    @Test func theClientUnderstandsAReset() throws {
+        let codes: [UInt32: RPCCode] = [
+            0: .internal, 1: .internal, 7: .unavailable, 8: .cancelled, 11: .resourceExhausted, 12: .permissionDenied,
+        ]
+        for (error, code) in codes {
+            let reset = RawFrame(type: RawFrame.reset, stream: 1, payload: bigEndian(error))
+            #expect(try outcome(reset) == ["\(code)"], "\(error)")
+        }
+    }
+
+    @Test func theClientTakesOnlyWholePlainMessagesWithinItsLimit() throws {
+        func answer(_ body: [UInt8], status: String = "0") throws -> [String] {
+            try outcome(
+                limit: 2, headers((":status", "200"), ("content-type", "application/grpc"), ends: false),
+                RawFrame(type: RawFrame.data, stream: 1, payload: body), headers(("grpc-status", status)))
+        }
+        #expect(try answer(grpcMessage([1, 2]) + grpcMessage([])) == ["[1, 2]", "[]", "ok"])
+        #expect(try answer(grpcMessage([1, 2, 3])) == ["resourceExhausted"])
+        #expect(try answer(grpcMessage([1], flag: 1)) == ["internal"])
+        #expect(try answer(grpcMessage([1]) + [0]) == ["[1]", "internal"])
+        #expect(try answer([], status: "17") == ["unknown"] && answer([], status: "x") == ["unknown"])
+    }
+
+    @Test func aKeepaliveTimeoutOfZeroNeverCloses() {
+        var keepalive = KeepaliveLimits()
+        keepalive.timeout = .zero
+        #expect(RPCServerConfiguration(ConnectionLimits(), keepalive).keepaliveTimeout > .hours(24))
+    }
+}
