@@ -32,11 +32,16 @@ struct BatchHead {
 }
 
 /// The encoded events of one batch for a group of watchers.
-struct EventPayload {
+final class EventPayload {
     let shared: SharedBytes
-    let eventCount: Int
     /// The end offset of each event in `shared`, ascending. Large responses are split there.
     let ends: [Int]
+    var eventCount: Int { ends.count }
+
+    init(shared: SharedBytes, ends: [Int]) {
+        self.shared = shared
+        self.ends = ends
+    }
 }
 
 /// The encodings of one batch for one group. Each is made on first use.
@@ -81,7 +86,6 @@ struct EventEncodings {
             ends.append(writer.count)
         }
         if ends.isEmpty { return nil }
-        return EventPayload(
-            shared: SharedBytes(writer.bytes), eventCount: ends.count, ends: ends)
+        return EventPayload(shared: SharedBytes(writer.bytes), ends: ends)
     }
 }

@@ -181,26 +181,27 @@ final class WatchHub {
         if groups.isEmpty { return }
         var head = BatchHead(context, revision: batch.revision)
         for (group, events) in groups {
-            var encodings = EventEncodings()
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
+            var encodings = EventEncodings()
+            // Most watchers of a group want the same.
+            var variant: EventVariant?
+            var payload: EventPayload?
             for watcher in watchers where watcher.state == state && watcher.nextRevision <= batch.revision {
-                guard
-                    let payload = encodings.payload(
-                        watcher.variant, batch: batch, events: events, context: context)
-                else {
-                    watcher.nextRevision = batch.revision + 1
-                    continue
+                if watcher.variant != variant {
+                    variant = watcher.variant
+                    payload = encodings.payload(watcher.variant, batch: batch, events: events, context: context)
                 }
-                guard watcher.stream.isWritable else {
-                    // The watcher has received everything before this batch.
-                    watcher.nextRevision = batch.revision
-                    move(watcher, to: .stalled)
-                    continue
+                if let payload {
+                    guard watcher.stream.offer(watcher, &head, payload) else {
+                        // The watcher has received everything before this batch.
+                        watcher.nextRevision = batch.revision
+                        move(watcher, to: .stalled)
+                        continue
+                    }
+                    eventsSent &+= UInt64(payload.eventCount)
                 }
-                watcher.stream.send(watcher, &head, payload)
                 watcher.nextRevision = batch.revision + 1
-                eventsSent &+= UInt64(payload.eventCount)
             }
         }
         groups.removeAll(keepingCapacity: true)

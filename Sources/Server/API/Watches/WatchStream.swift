@@ -164,14 +164,15 @@ final class WatchStream: CallHandler, WatcherStream {
 
     // MARK: Calls from the hub
 
-    var isWritable: Bool { call.isWritable }
-
-    func send(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) {
+    func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool {
+        guard call.isWritable else { return false }
         watcher.wasToldSinceTick = true
         if watcher.fragments && payload.shared.count > fragmentBytes {
-            return sendFragments(watcher, &head, payload)
+            sendFragments(watcher, &head, payload)
+        } else {
+            head.with(watchID: watcher.id) { call.send(head: $0, shared: payload.shared) }
         }
-        head.with(watchID: watcher.id) { call.send(head: $0, shared: payload.shared) }
+        return true
     }
 
     /// Splits a response between events. It never splits a single event, however large.

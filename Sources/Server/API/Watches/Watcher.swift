@@ -61,10 +61,8 @@ struct SlowWatcher: Sendable {
 protocol WatcherStream: AnyObject {
     /// The client's address.
     var peer: String { get }
-    /// Whether the client can take more data.
-    var isWritable: Bool { get }
-    /// Sends the events of one revision.
-    func send(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload)
+    /// Sends the events of one revision. Returns false and sends nothing if the client cannot take more data.
+    func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)
     /// Called when a watcher still needs events from before `revision`, which have been compacted.
