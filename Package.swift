@@ -58,7 +58,7 @@ let targets = inOrder([
                 name: "Plugins",
                 dependencies: [
                     "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
-                    "Configuration",
+                    "Configuration", "Metrics",
                 ]),
             .target(
                 name: "Outbound",
@@ -147,8 +147,7 @@ let tests: [Target] = [
         name: "APITests",
         dependencies: [
             "API", "Node", "Replica", "StateMachine", "MVCC", "KVCodec", "Plugins", "Configuration", "RPC", "Wire",
-            logging,
-            protobuf,
+            "Events", "Peering", logging, nio, protobuf,
         ]),
     .testTarget(name: "OutboundTests", dependencies: ["Outbound", "Plugins", "Text", nio, nioPosix, nioHTTP1]),
     .testTarget(

@@ -8,8 +8,8 @@ import Synchronization
 /// A fixed number of 64-bit counters with one writing thread.
 package final class CounterArray: @unchecked Sendable {
     // Unchecked: the pointer is set once, and its memory is only accessed through atomics.
-    private let cells: UnsafeMutablePointer<Atomic<UInt64>>
-    package let count: Int
+    @usableFromInline let cells: UnsafeMutablePointer<Atomic<UInt64>>
+    @usableFromInline package let count: Int
 
     package init(count: Int) {
         self.count = count
@@ -23,7 +23,7 @@ package final class CounterArray: @unchecked Sendable {
     }
 
     /// Adds to a counter. Only the owning thread may call this.
-    @inline(__always)
+    @inlinable @inline(__always)
     package func add(_ index: Int, _ amount: UInt64 = 1) {
         precondition(index >= 0 && index < count, "counter \(index) of \(count)")
         let value = cells[index].load(ordering: .relaxed)

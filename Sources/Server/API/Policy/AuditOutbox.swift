@@ -11,7 +11,8 @@ final class AuditOutbox {
     /// A pool of records for requests in progress.
     var entries = AuditEntryPool()
     /// Records of this turn for which no request waits. They are sent when the turn ends, or when there are
-    /// ``gatherLimit``.
+    /// ``gatherLimit``. Those in `waiting` come after those in `gathered` and in the scribe.
+    private var waiting: [AuditEntry] = []
     private var gathered = AuditBatch()
     private static let gatherLimit = 256
     private static let gatherBytes = 1 << 20
@@ -50,32 +51,50 @@ final class AuditOutbox {
     /// Queues a record for which no request waits. The caller must not use the entry afterwards, because another
     /// request may reuse it.
     func handOver(_ entry: AuditEntry) {
-        if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes {
-            scribe.take(entry)
-            handOverGathered()
-            return thread.audit(entry)
+        // The records are written after the replies of this turn have gone out, so that clients need not wait for that.
+        waiting.append(entry)
+        // While the node stops, the loop no longer ends turns, but answers still arrive. Then send records at once.
+        if waiting.count >= Self.gatherLimit || entry.bytes > AuditEntryPool.keptBytes || loop.turnEnded == nil {
+            return handOverGathered()
         }
-        gather(entry)
-        entries.give(entry)
+        if waiting.count == 1 { loop.gathered() }
     }
 
     /// Queues a copy of a record for which no request waits. The caller keeps the entry for the next stage.
     func handOverCopy(_ entry: AuditEntry) {
         if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes { return handOver(AuditEntry(entry.record)) }
+        gatherWaiting()
         gather(entry)
+        if loop.turnEnded == nil { sendGathered() } else { loop.gathered() }
+    }
+
+    private func handOverGathered() {
+        gatherWaiting()
+        sendGathered()
+    }
+
+    private func gatherWaiting() {
+        if waiting.isEmpty { return }
+        for entry in waiting {
+            if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes {
+                scribe.take(entry)
+                sendGathered()
+                thread.audit(entry)
+            } else {
+                gather(entry)
+                entries.give(entry)
+            }
+        }
+        waiting.removeAll(keepingCapacity: true)
     }
 
     private func gather(_ entry: AuditEntry) {
         scribe.take(entry)
         if scribe.hasOthers { gathered.append(entry) }
-        // While the node stops, the loop no longer ends turns, but answers still arrive. Then send records at once.
-        let isFull =
-            max(gathered.count, scribe.count) >= Self.gatherLimit || scribe.bytes >= Self.gatherBytes
-        if isFull || loop.turnEnded == nil { return handOverGathered() }
-        loop.gathered()
+        if max(gathered.count, scribe.count) >= Self.gatherLimit || scribe.bytes >= Self.gatherBytes { sendGathered() }
     }
 
-    private func handOverGathered() {
+    private func sendGathered() {
         if let lines = scribe.finish() { thread.audit(lines) }
         if gathered.count == 0 { return }
         thread.audit(gathered)
@@ -85,8 +104,9 @@ final class AuditOutbox {
     /// Calls `body` with nil once the record is written, or with an error text.
     func whenWritten(_ record: AuditEntry, _ body: @escaping (String?) -> Void) {
         // Send earlier records first to keep the order.
+        gatherWaiting()
         scribe.take(record)
-        handOverGathered()
+        sendGathered()
         let loop = loop
         let back = LoopReturn(body)
         let isQueued = thread.audit(record) { failure in

@@ -76,7 +76,7 @@ struct AuditTrail {
         entry.record.stage = .completed
         entry.record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
         entry.record.code = Int(status.code.rawValue)
-        entry.record.message = status.message
+        if !status.message.isEmpty || !entry.record.message.isEmpty { entry.record.message = status.message }
         // Conditions of plugins and new rights are judged when the write is applied.
         if status.code != .ok && (status.isFromPlugin || status.code == .permissionDenied) {
             entry.record.isAllowed = false

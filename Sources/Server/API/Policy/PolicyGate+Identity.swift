@@ -8,7 +8,7 @@ extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {
         if !plugins.set.hasAuthn || call.metadata.isEmpty { return .known(anonymous(call)) }
         guard let token = Self.token(call) else { return .known(anonymous(call)) }
-        if let known = call.connectionState as? KnownToken, known.generation == generation, known.token == token,
+        if let known = call.connectionState(KnownToken.self), known.generation == generation, known.token == token,
             known.until > Double(wallClockNanoseconds()) / 1e9
         {
             return .known(known.identity)
@@ -56,7 +56,7 @@ extension PolicyGate {
 
     /// The identity of a client without credentials. It is created once for each connection.
     private func anonymous(_ call: ServerCall) -> PluginIdentity {
-        if let known = call.connectionState as? PluginIdentity, known.source == .none { return known }
+        if let known = call.connectionState(PluginIdentity.self), known.source == .none { return known }
         guard call.peer.socketAddress != nil else { return Self.nobody }
         let identity = PluginIdentity(peer: "\(call.peer)")
         call.connectionState = identity
@@ -65,7 +65,7 @@ extension PolicyGate {
 
     /// The identity of a user of the cluster. It is created again when another user calls on the connection.
     func identity(of user: SignedInUser, _ call: ServerCall) -> PluginIdentity {
-        if let known = call.connectionState as? PluginIdentity, known.source == .core, known.user == user.name.text,
+        if let known = call.connectionState(PluginIdentity.self), known.source == .core, known.user == user.name.text,
             known.roles == user.roleNames
         {
             return known
@@ -150,5 +150,14 @@ private final class KnownToken {
         self.identity = identity
         self.until = until
         self.generation = generation
+    }
+}
+
+extension ServerCall {
+    /// The connection's state if it has exactly this class. `as?` would cost 400 instructions more.
+    @inline(__always)
+    fileprivate func connectionState<State: AnyObject>(_: State.Type) -> State? {
+        guard let state = connectionState, type(of: state) == State.self else { return nil }
+        return unsafeDowncast(state, to: State.self)
     }
 }

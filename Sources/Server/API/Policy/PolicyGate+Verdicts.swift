@@ -101,7 +101,7 @@ extension PolicyGate {
         }
         // Records and metrics describe only what the client sent.
         entry.record.request.detachLeaseKeys()
-        engine.decisions.note(plugins.records, entry.record.request, identity)
+        if engine.decisions.isCollecting { engine.decisions.note(plugins.records, entry.record.request, identity) }
         let denial: RPCStatus?
         switch outcome {
         case .allowed:
@@ -133,7 +133,9 @@ extension PolicyGate {
         _ denial: RPCStatus?, _ requirements: RequestRequirements?, _ entry: AuditEntry, _ identity: PluginIdentity,
         started: UInt64?
     ) -> (required: AuditEntry?, trail: AuditTrail?) {
-        let (decided, completed) = plugins.set.auditNeeds(entry.record.request, identity)
+        let (decided, completed) =
+            plugins.set.auditNeeds(of: entry.record.request.rpc)
+            ?? plugins.set.auditNeeds(entry.record.request, identity)
         entry.measure()
         if decided == .none && completed == .none && requirements == nil {
             outbox.entries.give(entry)

@@ -130,7 +130,6 @@ final class PolicyGate {
     ) -> Verdict {
         guard let kind = method.pluginKind else { return .pass(nil) }
         let isAsked = !hooks.isDisjoint(with: .request)
-        let started = isAsked ? monotonicNanoseconds() : 0
         let hasReadPoint = hasReadPoint || isAtReadPoint
         let identity: PluginIdentity
         switch caller ?? self.identity(call) {
@@ -148,15 +147,16 @@ final class PolicyGate {
             }
         }
         let entry = outbox.entries.take()
+        let usesLeases: Bool
         do {
-            try RequestOps.fill(&entry.record.request, method, kind, message)
+            usesLeases = try RequestOps.fill(&entry.record.request, method, kind, message)
         } catch {
             outbox.entries.give(entry)
             return .refused(.undecodable(error), trailOfRefusal(call, method, message))
         }
         if let leases {
             leases.attach(to: &entry.record.request)
-        } else if entry.record.request.usesLeases && decides(on: kind) {
+        } else if usesLeases && decides(on: kind) {
             let question = LeaseQuestion(method, entry.record.request, identity, outlivesCall: outlivesCall)
             outbox.entries.give(entry)
             return .asks(question)
@@ -165,18 +165,19 @@ final class PolicyGate {
         var progress = HookProgress()
         var mustRun = isAsked
         if isAsked, leases == nil {
-            let next = plugins.recall(entry.record.request, identity)
+            let next = plugins.recall(&entry.record.request, identity)
             if let next { progress.skip(to: next.hook, place: next.position) }
             mustRun = next != nil
         }
-        let outcome =
-            mustRun ? decide(method, &entry.record.request, identity, message, leases, &progress) : .allowed
+        if !mustRun { return conclude(.allowed, progress, call, entry, identity, leases?.refusal, started: nil) }
+        let started = monotonicNanoseconds()
+        let outcome = decide(method, &entry.record.request, identity, message, leases, &progress)
         if case .needsReadPoint = outcome {
             let halfway = halfway(entry, identity, progress, started: started, hasReadPoint: hasReadPoint)
             return .holds(
                 HeldRequest(method, .known(identity), leases: leases, outlivesCall: outlivesCall, halfway))
         }
-        return conclude(outcome, progress, call, entry, identity, leases?.refusal, started: isAsked ? started : nil)
+        return conclude(outcome, progress, call, entry, identity, leases?.refusal, started: started)
     }
 
     /// The state of a request whose hook has just been stopped.

@@ -35,8 +35,10 @@ final class RecentDecisions: Sendable {
     }
 
     @inline(__always)
+    var isCollecting: Bool { isWatched.load(ordering: .relaxed) }
+
     func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
-        if isWatched.load(ordering: .relaxed), !decisions.isEmpty { add(decisions, request, identity) }
+        if isCollecting, !decisions.isEmpty { add(decisions, request, identity) }
     }
 
     private func add(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {

@@ -11,17 +11,20 @@ import Wire
 /// Builds plugin requests from messages and messages from changed requests.
 enum RequestOps {
     /// Fills `request` from a message and reuses its memory.
+    ///
+    /// - Returns: whether the request uses leases.
     static func fill(
         _ request: inout PluginRequest, _ method: Method, _ kind: RPCKind, _ message: UnsafeRawBufferPointer
-    ) throws(DecodeError) {
+    ) throws(DecodeError) -> Bool {
         guard method == .put, request.ops.count == 1 else {
             request = try Self.request(method, kind, message)
-            return
+            return request.usesLeases
         }
         let put = try PutRequestView(message)
         request.become(kind)
         request.ops[0].become(.put, key: put.key, value: put.value)
         set(&request.ops[0], put)
+        return put.lease != 0
     }
 
     static func request(

@@ -68,6 +68,7 @@ struct Request {
     /// the request.
     ///
     /// - Parameter hooks: the hooks that may run, if the caller knows them.
+    @inline(__always)
     func admit(
         _ method: Method, _ message: UnsafeRawBufferPointer, hooks: HookSet = .everything,
         _ body: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
@@ -79,7 +80,16 @@ struct Request {
         guard let gate = path.gate, gate.selects(method) else { return run(message, body) }
         let verdict = gate.judge(
             call, method, message, hooks: hooks, from: user.map { .known(gate.identity(of: $0, call)) })
-        if case .pass(let trail) = verdict { return with(trail, hasReadPoint: false).run(message, body) }
+        guard case .pass(let trail) = verdict else { return settle(verdict, gate, method, message, body) }
+        var request = self
+        request.trail = trail
+        request.run(message, body)
+    }
+
+    private func settle(
+        _ verdict: PolicyGate.Verdict, _ gate: PolicyGate, _ method: Method, _ message: UnsafeRawBufferPointer,
+        _ body: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
+    ) {
         var original: [UInt8]?
         if case .refused = verdict {} else { original = message.array }
         gate.settle(verdict, call, message) { [self] admission in
@@ -108,7 +118,7 @@ struct Request {
     ///
     /// - Returns: why the request must not be served; nil if it may.
     func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
-        guard let user, path.access.isOn else { return nil }
+        guard let user, path.access.isOn, method.needsUser else { return nil }
         guard let now = path.access.user(user.caller) else { return .invalidToken }
         return now.refusal(method, message)
     }
@@ -121,6 +131,7 @@ struct Request {
 
     static let leaseRule = "the lease has keys to which the user has no right, or its rights have just changed"
 
+    @inline(__always)
     private func run(
         _ message: UnsafeRawBufferPointer, _ body: (Request, UnsafeRawBufferPointer) throws -> Void
     ) {

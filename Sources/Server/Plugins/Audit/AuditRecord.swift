@@ -51,8 +51,8 @@ package struct AuditRecord: Sendable {
         microseconds = 0
         self.clusterID = clusterID
         self.memberID = memberID
-        self.identity = identity
-        if !decisions.isEmpty { decisions.removeAll(keepingCapacity: true) }
+        if self.identity !== identity { self.identity = identity }
+        if !decisions.isEmpty { decisions = [] }
         isAllowed = true
         code = 0
         if !message.isEmpty { message = "" }

@@ -38,8 +38,11 @@ package final class AuditRecordJSON {
     private let out = TextBuffer()
     private var time = Timestamp.Writer()
     private var node: (cluster: UInt64, member: UInt64, text: [UInt8]) = (0, 0, [])
-    /// Memory kept for the next record.
-    private static let keptBytes = 64 << 10
+    /// The last caller that was written, and its text.
+    private var caller: PluginIdentity?
+    private let callerText = TextBuffer()
+    /// Memory kept for the next records.
+    private static let keptBytes = 256 << 10
     /// The longest text that an entry keeps for its next stage.
     private static let keptCommonBytes = 4096
     /// Tells the texts of writers apart.
@@ -58,14 +61,31 @@ package final class AuditRecordJSON {
 
     /// The record's line. Its bytes are valid until the next call.
     ///
-    /// - Parameters:
-    ///   - choice: the levels; nil for the level of the options.
-    ///   - keepsText: whether this writer gets all stages of the request, with the same choice. Most of the line is then
-    ///     written once.
-    func encode(
-        _ entry: AuditEntry, _ choice: AuditLevels.Choice? = nil, keepsText: Bool = false
-    ) -> UnsafeRawBufferPointer {
+    /// - Parameter choice: the levels; nil for the level of the options.
+    func encode(_ entry: AuditEntry, _ choice: AuditLevels.Choice? = nil) -> UnsafeRawBufferPointer {
         out.clear(keeping: Self.keptBytes)
+        add(entry, choice ?? AuditLevels.Choice(level: options.level), keepsText: false)
+        return out.bytes()
+    }
+
+    /// Adds the record's line to those that ``takeLines()`` returns. This writer must get all stages of the request, with
+    /// the same choice, because it writes most of their text only once.
+    ///
+    /// - Returns: the length of the line with its newline.
+    func addLine(_ entry: AuditEntry, _ choice: AuditLevels.Choice) -> Int {
+        let start = out.count
+        add(entry, choice, keepsText: true)
+        out.add(byte: UInt8(ascii: "\n"))
+        return out.count - start
+    }
+
+    /// The lines that were added since the last call.
+    func takeLines() -> [UInt8] {
+        defer { out.clear(keeping: Self.keptBytes) }
+        return out.copy
+    }
+
+    private func add(_ entry: AuditEntry, _ choice: AuditLevels.Choice, keepsText: Bool) {
         // The node made the id, of plain characters.
         out.add(idStart)
         out.add(entry.record.id)
@@ -88,16 +108,14 @@ package final class AuditRecordJSON {
             }
         }
         if !isDecided { addOutcome(entry) }
-        out.add(extra)
+        if !extra.isEmpty { out.add(extra) }
         out.add("}")
-        return out.bytes()
     }
 
     /// What all stages have in common, if the request succeeds.
-    private func addCommon(_ entry: AuditEntry, _ choice: AuditLevels.Choice?) {
-        let level = choice?.level ?? options.level
-        addNode(entry)
-        add(entry.record.identity)
+    private func addCommon(_ entry: AuditEntry, _ choice: AuditLevels.Choice) {
+        let level = choice.level
+        addOrigin(entry)
         out.add(",\"rpc\":\"")
         out.add(entry.record.request.rpc.name)
         out.add("\"")
@@ -106,7 +124,7 @@ package final class AuditRecordJSON {
         integer(",\"ttl\":", entry.record.request.ttl)
         integer(",\"at_revision\":", entry.record.request.revision)
         if level != .metadata && !entry.record.request.ops.isEmpty {
-            add(entry.record.request.ops, level, choice?.each ?? [])
+            add(entry.record.request.ops, level, choice.each)
         }
         out.add(entry.record.isAllowed ? ",\"allowed\":true,\"code\":" : ",\"allowed\":false,\"code\":")
         out.add(decimal: Int64(entry.record.code))
@@ -114,8 +132,8 @@ package final class AuditRecordJSON {
         if !entry.record.decisions.isEmpty { add(entry.record.decisions) }
     }
 
-    /// The ids of cluster and member, which are the same in nearly all records.
-    private func addNode(_ entry: AuditEntry) {
+    /// Cluster, member and caller. The first two are the same in nearly all records.
+    private func addOrigin(_ entry: AuditEntry) {
         if node.text.isEmpty || node.cluster != entry.record.clusterID || node.member != entry.record.memberID {
             node = (entry.record.clusterID, entry.record.memberID, [])
             let start = out.count
@@ -128,6 +146,12 @@ package final class AuditRecordJSON {
         } else {
             out.add(node.text)
         }
+        if caller === entry.record.identity { return out.add(callerText.bytes()) }
+        let start = out.count
+        add(entry.record.identity)
+        caller = entry.record.identity
+        callerText.clear(keeping: Self.keptCommonBytes)
+        callerText.add(out.bytes(from: start))
     }
 
     private func add(_ identity: PluginIdentity) {
@@ -188,19 +212,22 @@ package final class AuditRecordJSON {
             let hashed = isHashed(op.pointee.key) || isHashed(op.pointee.rangeEnd)
             bytes(",\"range_end\":", ",\"range_end_b64\":", hashed ? ",\"range_end_hash\":" : nil, op.pointee.rangeEnd)
         }
-        if op.pointee.hasValue {
+        if op.pointee.kind.hasValue(op.pointee.target) {
             out.add(",\"value_size\":")
             out.add(decimal: Int64(op.pointee.value.count))
-            let isSecret = !options.secrets.isEmpty && options.secrets.cover(op.pointee.key, op.pointee.rangeEnd)
-            if (level == .keysAndHash || level == .full) && isCovered(op) && (!isSecret || key != nil) {
-                out.add(",\"value_hash\":\"")
-                hash(op.pointee.value)
-                out.add("\"")
-                if level == .full && !isSecret { bytes(",\"value\":", ",\"value_b64\":", nil, op.pointee.value) }
-            }
+            if (level == .keysAndHash || level == .full) && isCovered(op) { addValue(op, level) }
         }
         integer(",\"lease\":", op.pointee.lease)
         if level == .full { addOptions(op) }
+    }
+
+    private func addValue(_ op: UnsafePointer<PluginOp>, _ level: AuditJSONOptions.Level) {
+        let isSecret = options.secrets.cover(op.pointee.key, op.pointee.rangeEnd)
+        if isSecret && key == nil { return }
+        out.add(",\"value_hash\":\"")
+        hash(op.pointee.value)
+        out.add("\"")
+        if level == .full && !isSecret { bytes(",\"value\":", ",\"value_b64\":", nil, op.pointee.value) }
     }
 
     /// Everything else that a hook can see. With it, a policy can be asked about the record later.
@@ -234,9 +261,12 @@ package final class AuditRecordJSON {
 
     private func add(_ decisions: [DecisionRecord]) {
         let isKnown =
-            decisions.count == decided.records.count
-            && decisions.indices.allSatisfy { decisions[$0].isPlain && decisions[$0].equals(decided.records[$0]) }
-        if isKnown { return out.add(decided.text) }
+            decisions.sharesMemory(with: decided.records)
+            || decisions.elementsEqual(decided.records) { $0.isPlain && $0.equals($1) }
+        if isKnown {
+            decided.records = decisions
+            return out.add(decided.text)
+        }
         let start = out.count
         write(decisions)
         if decisions.allSatisfy(\.isPlain) { decided = (decisions, Array(out.bytes(from: start))) }
@@ -292,12 +322,14 @@ package final class AuditRecordJSON {
         (key?.code(bytes) ?? HashFunction.sha256.hash(bytes)).withUnsafeBytes { out.add(hex: $0) }
     }
 
+    @inline(__always)
     private func optional(_ name: StaticString, _ value: String) {
         guard !value.isEmpty else { return }
         out.add(name)
         out.add(json: value)
     }
 
+    @inline(__always)
     private func integer(_ name: StaticString, _ value: Int64) {
         guard value != 0 else { return }
         out.add(name)
@@ -319,5 +351,12 @@ package final class AuditRecordJSON {
             out.add(encoded)
             out.add(json: Base64.encode(value))
         }
+    }
+}
+
+extension Array {
+    /// Whether one array is an unchanged copy of the other.
+    fileprivate func sharesMemory(with other: Self) -> Bool {
+        withUnsafeBufferPointer { own in other.withUnsafeBufferPointer { own.baseAddress == $0.baseAddress } }
     }
 }

@@ -18,8 +18,8 @@ package struct AuditLines: Sendable {
         /// The binding, and its sink.
         let plugin: String
         let sink: String
-        var count = 0
-        var bytes: [UInt8] = []
+        let count: Int
+        let bytes: [UInt8]
     }
 
     var parts: [Part] = []

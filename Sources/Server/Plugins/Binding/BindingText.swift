@@ -1,4 +1,5 @@
 import Configuration
+import Text
 
 /// Texts with `[[plugin]]` tables and nothing else. A set of plugins keeps them as the operator wrote them.
 package enum BindingText {
@@ -23,7 +24,7 @@ package enum BindingText {
         }
         let bindings = try PluginBinding.parse(
             (root["plugin"]?.array ?? []).compactMap(\.table), beside: base.map(\.binding))
-        let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
+        let lines = text.lines
         var starts = bindings.map { min(max(0, $0.location.line - 1), lines.count) }
         starts.append(lines.count)
         var tables: [Table] = []

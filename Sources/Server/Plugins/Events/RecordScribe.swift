@@ -5,13 +5,14 @@
 /// parts, which would cost more than writing it.
 package final class RecordScribe {
     private final class Writer {
-        /// The index of the part that gets the lines.
-        let part: Int
+        let sink: String
         let form: AuditRecordJSON
         let levels: AuditLevels
+        /// Lines that `form` holds.
+        var count = 0
 
-        init(part: Int, _ plan: RecordPlan.Writer) {
-            self.part = part
+        init(_ plan: RecordPlan.Writer) {
+            sink = plan.sink
             form = AuditRecordJSON(options: plan.form)
             levels = plan.levels
         }
@@ -25,10 +26,10 @@ package final class RecordScribe {
         let calls = HookCounters()
         var records: UInt64 = 0
 
-        init(_ plugin: LoadedPlugin, _ plan: RecordPlan, firstPart: Int) {
+        init(_ plugin: LoadedPlugin, _ plan: RecordPlan) {
             self.plugin = plugin
             filter = AuditFilter(plugin)
-            writers = plan.writers.enumerated().map { Writer(part: firstPart + $0, $1) }
+            writers = plan.writers.map(Writer.init)
             counter = plan.counter
             plugin.shared.attach(calls)
         }
@@ -37,7 +38,6 @@ package final class RecordScribe {
     }
 
     private let auditors: [Auditor]
-    private var lines = AuditLines()
     /// Records since the last ``finish()``, and the size of their lines.
     package private(set) var count = 0
     package private(set) var bytes = 0
@@ -59,8 +59,7 @@ package final class RecordScribe {
                 hasOthers = true
                 continue
             }
-            auditors.append(Auditor(plugin, plan, firstPart: lines.parts.count))
-            lines.parts += plan.writers.map { AuditLines.Part(plugin: plugin.id, sink: $0.sink) }
+            auditors.append(Auditor(plugin, plan))
         }
         self.auditors = auditors
         self.hasOthers = hasOthers
@@ -74,11 +73,8 @@ package final class RecordScribe {
             for writer in auditor.writers {
                 let choice = writer.levels.choose(entry)
                 if choice.level == .none { continue }
-                let line = writer.form.encode(entry, choice, keepsText: true)
-                lines.parts[writer.part].bytes.append(contentsOf: line)
-                lines.parts[writer.part].bytes.append(UInt8(ascii: "\n"))
-                lines.parts[writer.part].count += 1
-                bytes += line.count + 1
+                bytes += writer.form.addLine(entry, choice)
+                writer.count += 1
             }
             count += 1
         }
@@ -96,13 +92,14 @@ package final class RecordScribe {
         if bytes == 0 { return nil }
         bytes = 0
         var taken = AuditLines()
-        for i in lines.parts.indices where !lines.parts[i].bytes.isEmpty {
-            taken.parts.append(lines.parts[i])
-            // The next turn probably needs as much memory.
-            let size = lines.parts[i].bytes.count
-            lines.parts[i].bytes = []
-            lines.parts[i].bytes.reserveCapacity(size)
-            lines.parts[i].count = 0
+        for auditor in auditors {
+            for writer in auditor.writers where writer.count > 0 {
+                taken.parts.append(
+                    AuditLines.Part(
+                        plugin: auditor.plugin.id, sink: writer.sink, count: writer.count,
+                        bytes: writer.form.takeLines()))
+                writer.count = 0
+            }
         }
         return taken
     }

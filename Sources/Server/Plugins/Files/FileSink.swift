@@ -20,6 +20,9 @@ package final class FileSink: PluginSink {
     private let path: String
     private var descriptor: Int32 = -1
     private var size = 0
+    /// The size when the file last left the page cache, and by how much it must grow until the next time.
+    private var dropped = 0
+    private static let droppedBytes = 1 << 20
     /// When the current file was started, in seconds since 1970.
     private var begun = 0.0
     private let batch = TextBuffer(capacity: 16 << 10)
@@ -85,6 +88,7 @@ package final class FileSink: PluginSink {
         }
         descriptor = opened
         size = Int(info.st_size)
+        dropped = 0
         begun = size == 0 ? 0 : Double(info.st_mtim.tv_sec)
         try cutTornLine()
     }
@@ -276,6 +280,15 @@ package final class FileSink: PluginSink {
             }
             isSynced = true
         }
+        dropCachedPages()
+    }
+
+    /// Nobody reads the lines soon. In the page cache they would push out the database, and count towards the memory of
+    /// a container.
+    private func dropCachedPages() {
+        guard descriptor >= 0, size - dropped >= Self.droppedBytes else { return }
+        posix_fadvise(descriptor, 0, off_t(size), POSIX_FADV_DONTNEED)
+        dropped = size
     }
 
     package func close() {

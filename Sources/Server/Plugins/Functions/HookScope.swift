@@ -91,8 +91,8 @@ final class HookScope {
             }
             moonraft_view_mark(view)
             viewIdentity = identity
+            self.identity = identity
         }
-        self.identity = identity
         show(request)
     }
 
@@ -162,7 +162,7 @@ final class HookScope {
         if op.pointee.keysOnly { flags |= MOONRAFT_FLAG_KEYS_ONLY }
         if op.pointee.countOnly { flags |= MOONRAFT_FLAG_COUNT_ONLY }
         if op.pointee.serializable { flags |= MOONRAFT_FLAG_SERIALIZABLE }
-        if kind == .put || (kind == .compare && target == .value) { flags |= MOONRAFT_FLAG_HAS_VALUE }
+        if kind.hasValue(target) { flags |= MOONRAFT_FLAG_HAS_VALUE }
         return moonraft_op(
             kind: kind.rawValue, target: target.rawValue, result: op.pointee.result.rawValue, flags: UInt8(flags),
             value_size: UInt64(op.pointee.value.count), lease: op.pointee.lease, limit: op.pointee.limit,

@@ -275,7 +275,7 @@ final class SinkFunctions {
             case ("source", .string(let text)): attributes.source = String(decoding: text, as: UTF8.self)
             case ("subject", .string(let text)): attributes.subject = String(decoding: text, as: UTF8.self)
             case ("time", .number(let time)) where abs(time) < 1e11: attributes.time = time
-            case ("time", .integer(let time)) where abs(time) < 100_000_000_000: attributes.time = Double(time)
+            case ("time", .integer(let time)) where time.magnitude < 100_000_000_000: attributes.time = Double(time)
             case ("severity", _): attributes.severity = try RemoteSinkOptions.place(pair, in: SyslogForm.severities)
             default: throw HostError("the line's option \(name) is unknown or has a wrong value")
             }

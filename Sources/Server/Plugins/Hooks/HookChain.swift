@@ -20,6 +20,9 @@ package final class HookChain {
         }
     }
 
+    /// The decisions of the last request whose hooks remembered it. Requests with the same decisions share this array.
+    var recalled: [DecisionRecord] = []
+
     let scope: HookScope
     /// What the first hook of a continued request keeps from its last run.
     var resumed: HookReplay?
@@ -107,7 +110,7 @@ package final class HookChain {
     package func beginRequest(hasReadPoint: Bool = true) {
         scope.hasReadPoint = hasReadPoint
         resumed = nil
-        if !records.isEmpty { records.removeAll(keepingCapacity: true) }
+        if !records.isEmpty { records = [] }
         if !requirements.isEmpty { requirements = [] }
     }
 
@@ -134,10 +137,10 @@ package final class HookChain {
     /// The requirements so far, for a request that must wait before its next hook.
     package func takeRequirements() -> [RequestRequirements.Item] { requirements }
 
-    /// Returns the records in `memory`, whose own memory is used for the next request.
-    package func takeRecords(_ memory: inout [DecisionRecord]) {
-        swap(&records, &memory)
-        records.removeAll(keepingCapacity: true)
+    /// Moves the records to `target`.
+    package func takeRecords(_ target: inout [DecisionRecord]) {
+        target = records
+        records = []
     }
 
     // MARK: - Chains
@@ -221,12 +224,12 @@ package final class HookChain {
         let plugin = link.plugin
         let vm = link.vm
         let isOpen = link.isOpen
+        scope.clearNotes()
         if isOpen && !link.breaker.allows(now: clock.monotonic()) {
             vm.counters.skipped(hook)
             note(plugin, hook, .skipped, vm: nil, text: "circuit breaker open")
             return nil
         }
-        scope.clearNotes()
         if var replay = resumed {
             replay.restart()
             scope.replay = replay

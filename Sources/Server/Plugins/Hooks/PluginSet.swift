@@ -9,6 +9,8 @@ package final class PluginSet: Sendable {
     package let environment: PluginEnvironment
     /// The plugins that all members share; nil before the cluster has activated any.
     package let shared: SharedBindings?
+    /// Whether a plugin checks credentials.
+    package let hasAuthn: Bool
     /// The plugins that this member binds in its own configuration.
     package var own: [LoadedPlugin] { plugins.filter { !$0.binding.isShared } }
 
@@ -65,6 +67,7 @@ package final class PluginSet: Sendable {
         shared = nil
         self.environment = environment
         chains = PluginHook.allCases.map { _ in [] }
+        hasAuthn = false
         hooksByRPC = RPCKind.allCases.map { _ in [] }
         matchers = RPCKind.allCases.map { _ in Matcher() }
         fixedNeeds = RPCKind.allCases.map { _ in (.none, .none) }
@@ -136,6 +139,7 @@ package final class PluginSet: Sendable {
                 (plugins[$0].order, $0) < (plugins[$1].order, $1)
             }
         }
+        hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
         fixedNeeds = RPCKind.allCases.map { rpc in
             let auditors = plugins.filter { $0.hooks.contains(.audit) && $0.auditRPCs.contains(rpc) }
             if auditors.contains(where: \.looksAtRequests) { return nil }
@@ -209,7 +213,6 @@ package final class PluginSet: Sendable {
     // MARK: - Selection
 
     package var isEmpty: Bool { plugins.isEmpty }
-    package var hasAuthn: Bool { !chain(.authn).isEmpty }
     /// Whether a hook that checks credentials may read the store.
     package var authnReadsStore: Bool { chain(.authn).contains { plugins[$0].readsStore } }
 
@@ -249,13 +252,18 @@ package final class PluginSet: Sendable {
     /// Whether a plugin wants a record of this stage, and whether the request must wait for it.
     package enum AuditNeed: Sendable { case none, bestEffort, required }
 
-    /// The needs of both stages. They are computed in advance, unless an audit hook of this call depends on keys or
-    /// callers.
+    /// The needs of both stages for every request of a call; nil if an audit hook depends on keys or callers.
+    package func auditNeeds(of rpc: RPCKind) -> (decided: AuditNeed, completed: AuditNeed)? {
+        fixedNeeds[Int(rpc.rawValue)]
+    }
+
+    /// The needs of both stages.
     package func auditNeeds(
         _ request: PluginRequest, _ identity: PluginIdentity
     ) -> (decided: AuditNeed, completed: AuditNeed) {
-        if let known = fixedNeeds[Int(request.rpc.rawValue)] { return known }
-        return (auditNeed(.decided, request, identity), auditNeed(.completed, request, identity))
+        auditNeeds(of: request.rpc) ?? (
+            auditNeed(.decided, request, identity), auditNeed(.completed, request, identity)
+        )
     }
 
     /// Whether every write needs a record (`plugins.audit-rule`).

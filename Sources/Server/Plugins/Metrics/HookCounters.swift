@@ -1,4 +1,4 @@
-import Synchronization
+import Metrics
 
 /// How a call of a hook can fail.
 package enum HookFailure: Int, CaseIterable, Sendable {
@@ -36,14 +36,13 @@ package struct HookStatistics: Sendable, Equatable {
     package init() {}
 }
 
-/// Counters that one VM writes and any thread reads. Only a scrape can contend for the lock.
+/// Counters that one VM writes and any thread reads.
 final class HookCounters: Sendable {
-    // One flat array, a row for each hook: calls, denies, warns, slow, skips, nanoseconds, differences, errors,
-    // durations.
+    // A row for each hook: calls, denies, warns, slow, skips, nanoseconds, differences, errors, durations.
     private static let errors = 7
     private static let durations = errors + HookFailure.allCases.count
     private static let row = durations + HookStatistics.bounds.count + 1
-    private let cells = Mutex([UInt64](repeating: 0, count: row * PluginHook.allCases.count))
+    private let cells = CounterArray(count: row * PluginHook.allCases.count)
 
     private static func start(_ hook: PluginHook) -> Int { (Int(hook.rawValue) - 1) * row }
 
@@ -56,38 +55,33 @@ final class HookCounters: Sendable {
 
     func called(_ hook: PluginHook, nanoseconds: UInt64, slow: Bool, failure: HookFailure?) {
         let start = Self.start(hook)
-        let duration = start + Self.durations + Self.bucket(nanoseconds)
-        cells.withLock { cells in
-            cells[start] &+= 1
-            cells[start + 5] &+= nanoseconds
-            cells[duration] &+= 1
-            if slow { cells[start + 3] &+= 1 }
-            if let failure { cells[start + Self.errors + failure.rawValue] &+= 1 }
-        }
+        cells.add(start)
+        cells.add(start + Self.durations + (nanoseconds == 0 ? 0 : Self.bucket(nanoseconds)))
+        if nanoseconds > 0 { cells.add(start + 5, nanoseconds) }
+        if slow { cells.add(start + 3) }
+        if let failure { cells.add(start + Self.errors + failure.rawValue) }
     }
 
     /// Counts calls whose time is not known.
-    func called(_ hook: PluginHook, times: UInt64) { cells.withLock { $0[Self.start(hook)] &+= times } }
+    func called(_ hook: PluginHook, times: UInt64) { cells.add(Self.start(hook), times) }
 
-    func denied(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 1] &+= 1 } }
-    func warned(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 2] &+= 1 } }
-    func skipped(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 4] &+= 1 } }
-    func differed(_ hook: PluginHook) { cells.withLock { $0[Self.start(hook) + 6] &+= 1 } }
+    func denied(_ hook: PluginHook) { cells.add(Self.start(hook) + 1) }
+    func warned(_ hook: PluginHook) { cells.add(Self.start(hook) + 2) }
+    func skipped(_ hook: PluginHook) { cells.add(Self.start(hook) + 4) }
+    func differed(_ hook: PluginHook) { cells.add(Self.start(hook) + 6) }
 
     func add(to total: inout [HookStatistics]) {
-        let cells = cells.withLock { $0 }
         for (hook, i) in zip(PluginHook.allCases, total.indices) {
-            let row = cells[Self.start(hook)..<Self.start(hook) + Self.row]
-            let first = row.startIndex
-            total[i].calls &+= row[first]
-            total[i].denies &+= row[first + 1]
-            total[i].warns &+= row[first + 2]
-            total[i].slow &+= row[first + 3]
-            total[i].skips &+= row[first + 4]
-            total[i].nanoseconds &+= row[first + 5]
-            total[i].differences &+= row[first + 6]
-            for j in total[i].errors.indices { total[i].errors[j] &+= row[first + Self.errors + j] }
-            for j in total[i].durations.indices { total[i].durations[j] &+= row[first + Self.durations + j] }
+            let first = Self.start(hook)
+            total[i].calls &+= cells[first]
+            total[i].denies &+= cells[first + 1]
+            total[i].warns &+= cells[first + 2]
+            total[i].slow &+= cells[first + 3]
+            total[i].skips &+= cells[first + 4]
+            total[i].nanoseconds &+= cells[first + 5]
+            total[i].differences &+= cells[first + 6]
+            for j in total[i].errors.indices { total[i].errors[j] &+= cells[first + Self.errors + j] }
+            for j in total[i].durations.indices { total[i].durations[j] &+= cells[first + Self.durations + j] }
         }
     }
 }

@@ -19,6 +19,8 @@ package struct PluginOp: Sendable, Equatable {
             case .leaseKey: "lease_key"
             }
         }
+
+        func hasValue(_ target: Target) -> Bool { self == .put || (self == .compare && target == .value) }
     }
     package enum Target: UInt8, CaseIterable, Sendable {
         case version, create, mod, value, lease
@@ -82,11 +84,9 @@ package struct PluginOp: Sendable, Equatable {
     package mutating func become(_ kind: Kind, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
         self.kind = kind
         if !path.isEmpty { path = "" }
-        self.key.removeAll(keepingCapacity: true)
-        self.key.append(contentsOf: key)
+        self.key.become(key)
         if !rangeEnd.isEmpty { rangeEnd = [] }
-        self.value.removeAll(keepingCapacity: true)
-        self.value.append(contentsOf: value)
+        self.value.become(value)
         (lease, limit, revision, number) = (0, 0, 0, 0)
         (previousKV, ignoreValue, ignoreLease) = (false, false, false)
         (keysOnly, countOnly, serializable) = (false, false, false)
@@ -94,7 +94,17 @@ package struct PluginOp: Sendable, Equatable {
     }
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
-    var hasValue: Bool { kind == .put || (kind == .compare && target == .value) }
+    var hasValue: Bool { kind.hasValue(target) }
+}
+
+extension [UInt8] {
+    /// Replaces the bytes, and keeps the memory.
+    @inline(__always)
+    fileprivate mutating func become(_ bytes: UnsafeRawBufferPointer) {
+        if count == bytes.count { return withUnsafeMutableBytes { $0.copyMemory(from: bytes) } }
+        removeAll(keepingCapacity: true)
+        append(contentsOf: bytes)
+    }
 }
 
 /// A request as hooks see it.

@@ -171,7 +171,7 @@ package final class PluginPackage: Sendable {
             let parts = path.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
             var prefix = ""
             for part in parts {
-                guard parts.count <= PluginPackage.maximumDepth, Self.isValid(part, prefix: prefix) else {
+                guard parts.count <= PluginPackage.maximumDepth + 1, Self.isValid(part, prefix: prefix) else {
                     throw error(path, "this file name is not allowed")
                 }
                 prefix += part + "/"
