@@ -1,0 +1,169 @@
+// What the console is told: figures of the member, and the activity of its clients and plugins.
+
+import Foundation
+import Node
+import StateMachine
+import Testing
+import Wire
+
+@testable import API
+@testable import Peering
+@testable import Plugins
+@testable import RPC
+@testable import Replica
+
+@Suite struct ConsoleTests {
+    private let idle = LoopStatistics(rpc: ServerStatistics(methodCount: API.Method.allCases.count))
+
+    @Test func theFiguresShowTheStateOfTheMemberAndTheSumsOfItsLoops() throws {
+        try withStillNode { still throws in
+            let status = still.node.status
+            status.term.store(2, ordering: .relaxed)
+            status.leader.store(3, ordering: .relaxed)
+            status.commitIndex.store(5, ordering: .relaxed)
+            status.appliedIndex.store(4, ordering: .relaxed)
+            status.backendBytes.store(7, ordering: .relaxed)
+            status.backendBytesInUse.store(6, ordering: .relaxed)
+            status.standingAlarms.withLock {
+                $0 = [Alarm(member: 8, type: .noSpace), Alarm(member: 9, type: .corrupt)]
+            }
+            status.followerLag.withLock { $0 = [FollowerLag(member: 9, entries: 11, since: nil)] }
+            let peers = [PeerCounters(id: 8), PeerCounters(id: 9)]
+            peers.first?.set(.isActive, 1)
+            var options = APIOptions()
+            options.quotaBytes = 12
+            var loop = idle
+            (loop.rpc.connectionsOpen, loop.watchStreams, loop.watchers) = (10, 20, 30)
+            (loop.slowWatchers, loop.pendingEvents) = (40, 50)
+            var figures = ConsoleFigures(node: still.node, options: options) { peers }
+            figures.update([loop, loop], now: 0)
+
+            var expected = Moonraftpb_ConsoleFiguresResponse()
+            (expected.header, expected.leader, expected.commitIndex, expected.appliedIndex) = (still.header(1), 3, 5, 4)
+            (expected.dbSize, expected.dbSizeInUse, expected.dbSizeQuota) = (7, 6, 12)
+            expected.compactRevision = still.node.store.compactRevision
+            expected.alarms = [
+                .with { ($0.memberID, $0.alarm) = (8, .nospace) }, .with { ($0.memberID, $0.alarm) = (9, .corrupt) },
+            ]
+            expected.peers = [.with { ($0.id, $0.connected) = (8, true) }, .with { ($0.id, $0.lag) = (9, 11) }]
+            (expected.connections, expected.watchStreams, expected.watchers) = (20, 40, 60)
+            (expected.slowWatchers, expected.waitingRevisions) = (80, 100)
+            #expect(try Moonraftpb_ConsoleFiguresResponse(serializedBytes: figures.latest) == expected)
+        }
+    }
+
+    @Test func theFiguresShowTheCallsSinceTheLastSample() throws {
+        try withStillNode { still in
+            var figures = ConsoleFigures(node: still.node, options: APIOptions()) { [] }
+            var (one, other) = (idle, idle)
+            for method in [API.Method.put, .status] {
+                one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 2_000_000_000)
+            }
+            figures.update([one, other], now: 1_000_000_000)
+            // One slow call in a hundred does not show in the 99th percentile, but two do.
+            for (method, slow) in [(API.Method.range, 1), (.put, 2), (.watch, 1)] {
+                for _ in slow..<100 { one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 3_000_000) }
+                for _ in 0..<slow { other.rpc.durations.observe(method.id, isOK: false, nanoseconds: 103_000_000) }
+            }
+            figures.update([one, other], now: 3_000_000_000)
+            let shown = try Moonraftpb_ConsoleFiguresResponse(serializedBytes: figures.latest)
+            #expect(shown.milliseconds == 2000)
+            let rows = shown.calls.map { "\($0.method) \($0.count) \($0.failed) \($0.p99Milliseconds)" }
+            #expect(rows == ["Range 100 1 4", "Put 100 2 128"])
+            #expect(shown.calls.map { ($0.meanMicroseconds + 5) / 10 } == [400, 500])
+        }
+    }
+
+    @Test func theActivityShowsTheTenSlowestWatchersAndIsSentOnlyWhenItChanges() throws {
+        try withStillNode { still in
+            let activity = ConsoleActivity(node: still.node, policy: nil)
+            let watchers = (Int64(1)...12).map { SlowWatcher(peer: "p", key: [1], rangeEnd: [2], behind: $0) }
+            activity.update(watchers)
+            #expect(activity.changes == nil)
+            activity.begin()
+            activity.update(watchers)
+            let changes = try Moonraftpb_ConsoleActivityResponse(serializedBytes: try #require(activity.changes))
+            #expect(changes.watchers.map(\.behind) == Array((3...12).reversed()) && changes.plugins.isEmpty)
+            let slowest = Moonraftpb_ConsoleWatcher.with {
+                ($0.peer, $0.key, $0.rangeEnd, $0.behind) = ("p", Data([1]), Data([2]), 12)
+            }
+            #expect(changes.watchers.first == slowest)
+            activity.update(watchers)
+            #expect(activity.changes == nil)
+            let all = try Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything)
+            #expect(all.watchers == changes.watchers && all.plugins == "[]")
+        }
+    }
+
+    @Test func theActivityShowsLeasesAndDecisionsWhileSomebodyWatches() throws {
+        try withNode(plugin: (["authz"], "return { authz = function(req) return req.key ~= 'bad' end }")) { served in
+            #expect(served.grantLease(7) == .ok && served.call(.put, Encoded.put("k", lease: 7)) == .ok)
+            let activity = ConsoleActivity(node: served.node, policy: try served.engine())
+            func shown() -> Moonraftpb_ConsoleActivityResponse? {
+                activity.update([])
+                return try? Moonraftpb_ConsoleActivityResponse(serializedBytes: activity.everything)
+            }
+            activity.begin()
+            #expect(served.write("bad") == .permissionDenied)
+            #expect(eventually { shown()?.leases.isEmpty == false })
+            let lease = try #require(shown()?.leases.first)
+            #expect(lease.id == 7 && lease.grantedTtl == 600 && lease.keys == 1 && (500...600).contains(lease.ttl))
+            #expect(shown()?.decisions.map { "\($0.key.asText) \($0.verdict)" } == ["bad deny"])
+            activity.end()
+            #expect(served.write("bad") == .permissionDenied)
+            activity.begin()
+            #expect(shown()?.decisions.isEmpty == true)
+        }
+    }
+
+    @Test func refusalsHavePlacesOfTheirOwnAmongTheDecisions() throws {
+        let recent = RecentDecisions()
+        let long = String(repeating: "x", count: 600)
+        func note(_ verdict: DecisionRecord.Verdict, times: Int) {
+            let record = DecisionRecord(
+                plugin: PluginLabel(id: "p", version: "1"), hook: .admitValidate, verdict: verdict, microseconds: 9,
+                detail: DecisionRecord.Detail(text: long, annotations: []))
+            recent.note(
+                Array(repeating: record, count: times),
+                PluginRequest(rpc: .deleteRange, ops: [PluginOp(kind: .deleteRange, key: Array(long.utf8))]),
+                PluginIdentity(user: "ann", peer: "10.0.0.7:1"))
+        }
+        note(.deny, times: 1)
+        recent.watch(true)
+        for _ in 0..<2 {
+            note(.allow, times: 30)
+            note(.deny, times: 77)
+            let batch = recent.take()
+            #expect(batch.decisions.count == 100 && batch.decisions.count { $0.verdict == "allow" } == 25)
+            #expect(batch.more == 7)
+            let row = try #require(batch.decisions.last)
+            let texts = [row.plugin, row.hook, row.verdict, row.call, row.user, row.peer]
+            #expect(texts == ["p", "admit_validate", "deny", "delete_range", "ann", "10.0.0.7:1"])
+            #expect(row.text.count == 512 && row.key.count == 512 && row.microseconds == 9)
+            #expect(abs(Double(row.time) / 1000 - Date().timeIntervalSince1970) < 600)
+        }
+        note(.deny, times: 1)
+        recent.watch(false)
+        #expect(recent.take().decisions.isEmpty)
+    }
+
+    @Test func twoHundredConsolesMayBeOpenAndAClosedOneMakesRoom() throws {
+        try withStillNode(options: { $0.http.hasConsole = true }) { still in
+            let calls = try (0..<200).map { _ in try CarriedCall(still, .consoleFigures) }
+            _ = try #require(calls.last).take(Moonraftpb_ConsoleFiguresResponse.self)
+            #expect(try still.outcome(.consoleFigures).code == .resourceExhausted)
+            for call in calls { try call.cancel() }
+            #expect(try still.open(.consoleActivity).take(Moonraftpb_ConsoleActivityResponse.self).plugins == "[]")
+        }
+    }
+
+    @Test func aConsoleThatWasOpenedWithoutAUserEndsWhenUsersAreNeeded() throws {
+        try withStillNode(options: { $0.http.hasConsole = true }) { still in
+            let node = still.node
+            let call = try CarriedCall(still, .consoleActivity) {
+                node.status.authRevision.store(1, ordering: .releasing)
+            }
+            #expect(call.end() == .invalidToken)
+        }
+    }
+}

@@ -1,0 +1,228 @@
+// What a member serves while it has no leader, is a learner, takes data in, or is overloaded.
+
+import Foundation
+import Node
+import RPC
+import StateMachine
+import Testing
+import Wire
+
+@testable import API
+
+@Suite struct MemberStateTests {
+    private let needsLeader = [("hasleader", "true")]
+    private let noLeader = RPCStatus(.unavailable, "etcdserver: no leader")
+    private let tooMany = RPCStatus(.unknown, "etcdserver: too many requests")
+
+    /// The methods that do not end with `refusal`. Their message is broken, so that none of them waits.
+    private func methods(of still: StillNode, notRefusedWith refusal: RPCStatus) throws -> Set<API.Method> {
+        let all = API.Method.allCases.filter { $0 != .snapshot }
+        return Set(try all.filter { try still.outcome($0, [0xFF]) != refusal })
+    }
+
+    @Test func onlySerializableReadsAreAnsweredWithoutAskingTheLeader() throws {
+        try withStillNode { still throws in
+            let serializable = Encoded.range("k") { $0.serializable = true }
+            #expect(try still.outcome(.range, serializable) == .ok)
+            #expect(try still.outcome(.rangeStream, serializable) == .ok)
+            #expect(try still.outcome(.txn, Encoded.txn(reading: "k", serializable: true)) == .ok)
+            let reads: [(API.Method, [UInt8])] = [
+                (.range, Encoded.range("k")), (.rangeStream, Encoded.range("k")), (.txn, Encoded.txn(reading: "k")),
+                (.authStatus, []), (.authenticate, []), (.userList, []), (.roleList, []), (.userGet, []),
+                (.roleGet, []), (.leader, Encoded.name("e")), (.pluginList, []), (.pluginGetPiece, []),
+            ]
+            for (method, message) in reads { #expect(still.isWaiting(try still.open(method, message)), "\(method)") }
+        }
+    }
+
+    @Test func aCallThatRequiresALeaderIsRefusedWithoutOne() throws {
+        try withStillNode { still in
+            let range = Encoded.range("k") { $0.serializable = true }
+            #expect(try still.outcome(.range, range, as: needsLeader) == noLeader)
+            #expect(try still.outcome(.lock, Encoded.campaign("l", lease: 1), as: needsLeader) == noLeader)
+            #expect(try still.outcome(.range, range, as: [("hasleader", "false")]) == .ok)
+            let watch = try still.open(.watch, Encoded.watch("k"), as: needsLeader).end()
+            #expect(watch.status == noLeader && watch.messages.isEmpty)
+            still.lead()
+            #expect(try still.outcome(.range, range, as: needsLeader) == .ok)
+        }
+    }
+
+    @Test func onlyStreamsThatRequireALeaderEndWhenItIsLost() throws {
+        try withStillNode { still in
+            still.lead()
+            let bound = try still.open(.watch, Encoded.watch("k"), as: needsLeader)
+            let free = try still.open(.watch, Encoded.watch("k"))
+            let lock = try still.open(.lock, Encoded.campaign("l", lease: 1), as: needsLeader)
+            for stream in [bound, free] { #expect(try stream.take(Etcdserverpb_WatchResponse.self).created) }
+            #expect(still.isWaiting(lock))
+            still.lead(false)
+            #expect(try bound.end().status == noLeader)
+            #expect(still.isWaiting(free) && still.isWaiting(lock))
+            #expect(try still.statistics().watchers == 1)
+        }
+    }
+
+    @Test func aStreamThatWaitsForALeaderIsServedWhenOneAppearsAndEndsWhenItGoes() throws {
+        try withStillNode { still in
+            let node = still.node
+            let call = try CarriedCall(still, .watch, Encoded.watch("k"), as: needsLeader) {
+                node.status.leader.store(1, ordering: .releasing)
+            }
+            #expect(try call.take(Etcdserverpb_WatchResponse.self).created)
+            still.lead(false)
+            #expect(call.end() == noLeader)
+        }
+    }
+
+    @Test func aLearnerServesOnlyStatusAndSerializableRanges() throws {
+        try withStillNode { still in
+            still.node.status.isLearner.store(true, ordering: .relaxed)
+            let refusal = RPCStatus(.failedPrecondition, "etcdserver: rpc not supported for learner")
+            let served = try methods(of: still, notRefusedWith: refusal)
+            #expect(served == [.status, .range, .consoleFigures, .consoleActivity])
+            #expect(still.isWaiting(try still.open(.snapshot)))
+            #expect(try still.outcome(.range, Encoded.range("k")) == refusal)
+            #expect(try still.outcome(.range, Encoded.range("k") { $0.serializable = true }) == .ok)
+        }
+    }
+
+    @Test func nobodySeesDataOrUsersWhileTheyMoveIn() throws {
+        try withStillNode { still throws in
+            still.node.store.seal(true)
+            defer { still.node.store.seal(false) }
+            let refusal = RPCStatus(ApplyError.importing)
+            let expected: Set<API.Method> = [
+                .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,
+                .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
+                .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
+                .consoleFigures,
+            ]
+            #expect(try methods(of: still, notRefusedWith: refusal) == expected)
+            #expect(try still.outcome(.snapshot) == refusal)
+        }
+    }
+
+    @Test func writesAreRefusedWhileTooManyEntriesWaitToBeApplied() throws {
+        try withStillNode(options: { $0.maxApplyLag = 10 }) { still throws in
+            still.node.status.appliedIndex.store(100, ordering: .relaxed)
+            still.node.status.commitIndex.store(110, ordering: .relaxed)
+            #expect(still.isWaiting(try still.open(.put, Encoded.put("k"))))
+            still.node.status.commitIndex.store(111, ordering: .relaxed)
+            #expect(try still.outcome(.put, Encoded.put("k")) == tooMany)
+        }
+    }
+
+    /// A log entry is a header of four bytes and the request.
+    @Test func waitingWritesMayFillTheirMemoryButNotExceedIt() throws {
+        let put = Encoded.put("k")
+        try withStillNode(options: { $0.maxWaitingWriteBytes = 3 * (4 + put.count) }) { still throws in
+            for _ in 0..<2 { #expect(still.isWaiting(try still.open(.put, put))) }
+            #expect(try still.outcome(.put, Encoded.put("kk")) == tooMany)
+            #expect(still.isWaiting(try still.open(.put, put)))
+            #expect(try still.outcome(.put, put) == tooMany)
+        }
+    }
+
+    @Test func aSingleWriteMayBeLongerThanAllWaitingOnesTogether() throws {
+        try withNode(options: { $0.maxWaitingWriteBytes = 10 }) { served in
+            for _ in 0..<2 { #expect(served.write("k", String(repeating: "x", count: 100)) == .ok) }
+        }
+    }
+
+    @Test func theQuotaCountsWhatIsInUseAndWhatIsNotSavedYet() throws {
+        try withStillNode(options: { $0.quotaBytes = 1000 }) { still throws in
+            let status = still.node.status
+            status.backendBytes.store(5000, ordering: .relaxed)
+            status.backendBytesInUse.store(600, ordering: .relaxed)
+            status.pendingBytes.add(300, ordering: .relaxed)
+            defer { status.pendingBytes.subtract(300, ordering: .relaxed) }
+            #expect(try still.onLoop { $0.context.hasSpace(cost: 100) })
+            #expect(status.queuedBytes.load(ordering: .relaxed) == 0)
+            #expect(try still.onLoop { !$0.context.hasSpace(cost: 101) })
+            #expect(status.queuedBytes.load(ordering: .relaxed) > 0, "the alarm is proposed")
+            status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
+            #expect(try still.onLoop { !$0.context.hasSpace(cost: 1) })
+        }
+    }
+
+    @Test func aFullMemberRefusesWhatAddsDataAndServesTheRest() throws {
+        try withNode(options: { $0.quotaBytes = 1 }) { served in
+            let text = "etcdserver: mvcc: database space exceeded"
+            #expect(try served.outcome(.leaseGrant) == RPCStatus(.resourceExhausted, text))
+            #expect(eventually { served.node.status.hasNoSpaceAlarm })
+            let alarms: Etcdserverpb_AlarmResponse = try served.ask(.alarm)
+            #expect(alarms.alarms == [.with { ($0.memberID, $0.alarm) = (served.node.memberID, .nospace) }])
+            #expect(served.write("k") == RPCStatus(.resourceExhausted, text))
+            // As in etcd, locks keep the text of an error but not its code.
+            for lease in [Int64(0), 1] {
+                #expect(try served.outcome(.lock, Encoded.campaign("l", lease: lease)) == RPCStatus(.unknown, text))
+            }
+            #expect(served.delete("k") == .ok)
+            #expect(served.call(.unlock, Encoded.name("l/1")) == .ok)
+            #expect(served.call(.txn, Encoded.txn(reading: "k")) == .ok)
+        }
+    }
+
+    @Test func messagesThatWaitForTheLeaderAreCountedAndLimited() throws {
+        try withStillNode { still in
+            let steps = try still.onLoop { loop -> [String] in
+                var steps: [String] = []
+                loop.context.heldBytes = LoopContext.maximumHeldBytes - 3
+                for size in [4, 3, 1] {
+                    [UInt8](repeating: 0, count: size).withUnsafeBytes { message in
+                        loop.context.hold(message) { error, _ in
+                            if error == .tooManyRequests { steps.append("refused \(size)") }
+                        }
+                    }
+                    steps.append("room \(LoopContext.maximumHeldBytes - loop.context.heldBytes)")
+                }
+                return steps
+            }
+            #expect(steps == ["refused 4", "room 3", "room 0", "refused 1", "room 0"])
+        }
+    }
+
+    @Test func aMessageThatHasWaitedLongEnoughGivesItsRoomBack() throws {
+        try withStillNode { still in
+            try still.onLoop { loop in
+                [UInt8](repeating: 0, count: 5).withUnsafeBytes {
+                    loop.context.hold($0, limit: .milliseconds(1)) { _, _ in }
+                }
+            }
+            #expect(eventually { (try? still.onLoop { $0.context.heldBytes }) == 0 })
+        }
+    }
+
+    @Test func streamsAreToldWhenTheServerStops() throws {
+        try withStillNode(options: { $0.http.hasConsole = true }) { still throws in
+            let calls: [(API.Method, [UInt8])] = [
+                (.watch, Encoded.watch("k")), (.leaseKeepAlive, Encoded.id(1)), (.observe, Encoded.name("e")),
+                (.lock, Encoded.campaign("l", lease: 1)), (.consoleFigures, []), (.healthWatch, []),
+            ]
+            for (method, message) in calls {
+                let call = try CarriedCall(still, method, message)
+                try call.drain()
+                #expect(call.end() == RPCStatus(.unavailable, "etcdserver: server stopped"), "\(method)")
+                guard method == .healthWatch else { continue }
+                #expect(try call.take(Grpc_Health_V1_HealthCheckResponse.self).status == .serving)
+                #expect(try call.take(Grpc_Health_V1_HealthCheckResponse.self).status == .notServing)
+            }
+        }
+    }
+
+    @Test func onlyTheWholeServerHasAHealth() throws {
+        try withStillNode { still in
+            let whole: Grpc_Health_V1_HealthCheckResponse = try still.ask(.healthCheck)
+            #expect(whole.status == .serving)
+            #expect(try still.outcome(.healthCheck, Encoded.name("kv")) == RPCStatus(.notFound, "unknown service"))
+            let watch = try still.open(.healthWatch, Encoded.name("kv"))
+            #expect(try watch.take(Grpc_Health_V1_HealthCheckResponse.self).status == .serviceUnknown)
+        }
+    }
+
+    @Test func aMemberHasNotCaughtUpWithoutALeader() throws {
+        try withStillNode { #expect(!$0.server.waitUntilCaughtUp(seconds: 0)) }
+        try withNode { #expect($0.server.waitUntilCaughtUp(seconds: 30)) }
+    }
+}

@@ -1,0 +1,65 @@
+// Lines for the operator that must come when something changes, and must not flood the log.
+
+import Logging
+import Plugins
+import Synchronization
+import Testing
+
+@testable import API
+@testable import RPC
+
+/// Keeps each line as its level and its fields.
+private struct KeptLines: LogHandler {
+    final class Lines: Sendable {
+        let all = Mutex([String]())
+    }
+
+    let lines = Lines()
+    var metadata: Logger.Metadata = [:]
+    var logLevel = Logger.Level.info
+
+    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+        get { metadata[key] }
+        set { metadata[key] = newValue }
+    }
+
+    func log(event: LogEvent) {
+        let fields = (event.metadata ?? [:]).map { "\($0.key)=\($0.value)" }.sorted()
+        lines.all.withLock { $0.append((["\(event.level)"] + fields).joined(separator: " ")) }
+    }
+
+    var logger: Logger { Logger(label: "test") { _ in self } }
+    var written: [String] { lines.all.withLock { $0 } }
+}
+
+@Suite struct OperatorLogTests {
+    private let none = PluginSet(environment: PluginEnvironment(configurationDirectory: "/", sinkDirectory: "/"))
+
+    @Test func eachReasonForRefusingConnectionsHasOneLineAtATime() {
+        let log = KeptLines()
+        let refusals = ConnectionRefusals(log.logger)
+        for (reason, text) in [(ConnectionRefusal.limit, ""), (.limit, ""), (.tls, "old"), (.tls, ""), (.limit, "")] {
+            refusals.note(RefusedConnection(reason: reason, peer: PeerAddress(nil), text: text))
+        }
+        #expect(log.written == ["warning reason=limit remote=unknown", "warning detail=old reason=tls remote=unknown"])
+    }
+
+    @Test func otherPluginsOnAnotherMemberAreLoggedWhenTheyChange() {
+        let log = KeptLines()
+        let agreement = PluginAgreement(none, logger: log.logger)
+        for plugins in [[], ["a mode=enforce"], ["a mode=enforce"], [], []] {
+            agreement.told(by: 0xab, name: "m2", plugins)
+            agreement.changed(none)
+        }
+        #expect(log.written == ["warning differences=a: only there member=ab name=m2", "info member=ab name=m2"])
+        #expect(agreement.summary == nil)
+    }
+
+    @Test func aSummaryNamesEightPluginsOfEachMemberAndCountsTheRest() {
+        let agreement = PluginAgreement(none, logger: KeptLines().logger)
+        agreement.told(by: 2, name: "m2", (0..<9).map { "p\($0) mode=enforce" })
+        agreement.told(by: 1, name: "m1", (0..<8).map { "p\($0) mode=enforce" })
+        let eight = (0..<8).map { "p\($0): only there" }.joined(separator: "; ")
+        #expect(agreement.summary == "member m1 (1): \(eight) | member m2 (2): \(eight); and 1 more")
+    }
+}

@@ -1,0 +1,201 @@
+// Requests as plugins see them (docs/plugin-api.md 5.1 and 5.2), and the messages that their changes lead to.
+
+import Foundation
+import Testing
+import Wire
+
+@testable import API
+@testable import Plugins
+@testable import StateMachine
+
+@Suite struct PluginViewTests {
+    private func seen(_ method: API.Method, _ message: [UInt8]) throws -> PluginRequest {
+        let kind = try #require(method.pluginKind)
+        return try message.withUnsafeBytes { try RequestOps.request(method, kind, $0) }
+    }
+
+    private func op(
+        _ kind: PluginOp.Kind, _ key: String, to end: String = "", _ fields: (inout PluginOp) -> Void = { _ in }
+    ) -> PluginOp {
+        var op = PluginOp(kind: kind, key: Array(key.utf8), rangeEnd: Array(end.utf8))
+        fields(&op)
+        return op
+    }
+
+    @Test func everyCallHasItsOwnNameOrIsNotSeen() {
+        let others: [API.Method: String] = [
+            .rangeStream: "range", .consoleFigures: "status", .consoleActivity: "status",
+        ]
+        for method in API.Method.allCases {
+            let isSeen = method.service.hasPrefix("etcdserverpb.") && method != .downgrade
+            let name = method.pluginKind.map { "\($0.name)".filter { $0 != "_" } }
+            #expect(name == others[method] ?? (isSeen ? method.name.lowercased() : nil), "\(method)")
+        }
+    }
+
+    @Test func eachOptionOfARequestHasItsField() throws {
+        let ranges: [([UInt8], (inout PluginOp) -> Void)] = [
+            (Encoded.range("a", to: "b") { ($0.limit, $0.revision) = (3, 4) }, { ($0.limit, $0.revision) = (3, 4) }),
+            (Encoded.range("a", to: "b") { $0.keysOnly = true }, { $0.keysOnly = true }),
+            (Encoded.range("a", to: "b") { $0.countOnly = true }, { $0.countOnly = true }),
+            (Encoded.range("a", to: "b") { $0.serializable = true }, { $0.serializable = true }),
+        ]
+        for (message, fields) in ranges {
+            for method in [API.Method.range, .rangeStream] {
+                #expect(try seen(method, message).ops == [op(.range, "a", to: "b", fields)])
+            }
+        }
+        let puts: [(Etcdserverpb_PutRequest, (inout PluginOp) -> Void)] = [
+            (.with { ($0.value, $0.lease) = (Data([1]), 7) }, { ($0.value, $0.lease) = ([1], 7) }),
+            (.with { $0.prevKv = true }, { $0.previousKV = true }),
+            (.with { $0.ignoreValue = true }, { $0.ignoreValue = true }),
+            (.with { $0.ignoreLease = true }, { $0.ignoreLease = true }),
+        ]
+        // The memory of one request serves the next, and nothing of the first may stay.
+        var reused = try seen(.range, Encoded.range("a", to: "b") { $0.limit = 1 })
+        for (put, fields) in puts {
+            let message = Encoded.name("k") + put.encoded
+            _ = try message.withUnsafeBytes { try RequestOps.fill(&reused, .put, .put, $0) }
+            #expect(reused == PluginRequest(rpc: .put, ops: [op(.put, "k", fields)]))
+            #expect(try seen(.put, message) == reused)
+        }
+        let watch = Etcdserverpb_WatchCreateRequest.with {
+            ($0.rangeEnd, $0.startRevision, $0.prevKv) = (Data("z".utf8), 5, true)
+        }
+        let watched = op(.watch, "\0", to: "z") { ($0.revision, $0.previousKV) = (5, true) }
+        #expect(try seen(.watch, watch.encoded).ops == [watched])
+    }
+
+    @Test func callsWithoutKeysShowWhatTheyAreAbout() throws {
+        let urls = ["http://a:1", "http://b:1"]
+        var names: [(API.Method, [UInt8], String)] = [
+            (.memberAdd, Etcdserverpb_MemberAddRequest.with { $0.peerUrls = urls }.encoded, "http://a:1,http://b:1"),
+            (
+                .memberUpdate, Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (1, urls) }.encoded,
+                "http://a:1,http://b:1"
+            ),
+            (.userGrantRole, Encoded.names("ann", "dev"), "ann dev"),
+            (.userRevokeRole, Encoded.names("ann", "dev"), "ann dev"),
+            (.roleGrantPermission, Encoded.permission("reader", .read, "a/", to: "a0"), "reader read a/ a0"),
+            (.roleRevokePermission, Encoded.names("reader", "a/") + [0x1A, 1, 0x62], "reader a/ b"),
+            (.userDelete, Encoded.name("decoy") + Encoded.name("ann"), "ann"), (.status, [], ""),
+            (.consoleFigures, [], "console figures"), (.consoleActivity, [], "console activity"),
+        ]
+        for method in [API.Method.memberRemove, .memberPromote, .moveLeader] {
+            names.append((method, Encoded.id(-2), "fffffffffffffffe"))
+        }
+        let named: [API.Method] = [
+            .authenticate, .userAdd, .userGet, .userDelete, .userChangePassword, .roleAdd, .roleGet, .roleDelete,
+        ]
+        for method in named { names.append((method, Encoded.names("ann", "password"), "ann")) }
+        for (method, message, name) in names { #expect(try seen(method, message).name == name, "\(method)") }
+        let grant = try seen(.leaseGrant, Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 60) }.encoded)
+        #expect(grant.lease == 7 && grant.ttl == 60)
+        for method in [API.Method.leaseRevoke, .leaseKeepAlive, .leaseTimeToLive] {
+            #expect(try seen(method, Encoded.id(7)).lease == 7)
+        }
+        #expect(try seen(.compact, Encoded.compaction(9)).revision == 9)
+    }
+
+    private var transaction: Etcdserverpb_TxnRequest {
+        var inner = Etcdserverpb_TxnRequest()
+        inner.compare = [.with { ($0.key, $0.target, $0.value) = (Data("f".utf8), .value, Data([1])) }]
+        inner.success = [.with { $0.requestPut.key = Data("g".utf8) }]
+        var txn = Etcdserverpb_TxnRequest()
+        txn.compare = [
+            .with { ($0.key, $0.rangeEnd) = (Data("a".utf8), Data("z".utf8)) },
+            .with { ($0.key, $0.target, $0.result, $0.modRevision) = (Data("b".utf8), .mod, .greater, 6) },
+        ]
+        txn.success = [
+            .with { $0.requestRange.key = Data("c".utf8) },
+            .with { ($0.requestDeleteRange.key, $0.requestDeleteRange.prevKv) = (Data("d".utf8), true) },
+        ]
+        txn.failure = [.with { $0.requestPut.key = Data("e".utf8) }, .with { $0.requestTxn = inner }]
+        return txn
+    }
+
+    @Test func aTransactionIsAFlatListWithPaths() throws {
+        let expected = [
+            op(.compare, "a", to: "z") { $0.path = "compare.0" },
+            op(.compare, "b") { ($0.path, $0.target, $0.result, $0.number) = ("compare.1", .mod, .greater, 6) },
+            op(.range, "c") { $0.path = "success.0" },
+            op(.deleteRange, "d") { ($0.path, $0.previousKV) = ("success.1", true) },
+            op(.put, "e") { $0.path = "failure.0" },
+            op(.compare, "f") { ($0.path, $0.target, $0.value) = ("failure.1.compare.0", .value, [1]) },
+            op(.put, "g") { $0.path = "failure.1.success.0" },
+        ]
+        #expect(try seen(.txn, transaction.encoded).ops == expected)
+    }
+
+    @Test func changesOfATransactionReturnToTheirPlaces() throws {
+        var request = try seen(.txn, transaction.encoded)
+        for index in request.ops.indices where request.ops[index].kind != .compare { request.ops[index].key += [0x21] }
+        var expected = transaction
+        expected.success[0].requestRange.key = Data("c!".utf8)
+        expected.success[1].requestDeleteRange.key = Data("d!".utf8)
+        expected.failure[0].requestPut.key = Data("e!".utf8)
+        expected.failure[1].requestTxn.success[0].requestPut.key = Data("g!".utf8)
+        let changed = try RequestOps.message(.txn, request, original: transaction.encoded)
+        #expect(try Etcdserverpb_TxnRequest(serializedBytes: changed) == expected)
+    }
+
+    @Test func aChangedRequestKeepsWhatPluginsCannotChange() throws {
+        func changed(_ method: API.Method, _ message: [UInt8], _ change: (inout PluginOp) -> Void) throws -> [UInt8] {
+            var request = try seen(method, message)
+            for index in request.ops.indices { change(&request.ops[index]) }
+            return try RequestOps.message(method, request, original: message)
+        }
+        for flag in 0..<3 {
+            var range = Etcdserverpb_RangeRequest()
+            (range.key, range.limit, range.revision, range.sortOrder, range.sortTarget) = (
+                Data([1]), 3, 4, .ascend, .mod
+            )
+            (range.serializable, range.keysOnly, range.countOnly) = (flag == 0, flag == 1, flag == 2)
+            (range.minModRevision, range.maxModRevision, range.minCreateRevision, range.maxCreateRevision) = (
+                5, 6, 7, 8
+            )
+            let narrowed = try changed(.rangeStream, range.encoded) { ($0.key, $0.rangeEnd, $0.limit) = ([2], [3], 9) }
+            (range.key, range.rangeEnd, range.limit) = (Data([2]), Data([3]), 9)
+            #expect(try Etcdserverpb_RangeRequest(serializedBytes: narrowed) == range)
+            var put = Etcdserverpb_PutRequest()
+            (put.key, put.prevKv, put.ignoreValue, put.ignoreLease) = (Data([1]), flag == 0, flag == 1, flag == 2)
+            let moved = try changed(.put, put.encoded) { ($0.key, $0.value, $0.lease) = ([2], [3], 9) }
+            (put.key, put.value, put.lease) = (Data([2]), Data([3]), 9)
+            #expect(try Etcdserverpb_PutRequest(serializedBytes: moved) == put)
+        }
+        let widened = try changed(.deleteRange, Encoded.range("a")) { $0.rangeEnd = Array("b".utf8) }
+        #expect(widened == Encoded.range("a", to: "b"))
+    }
+
+    @Test func theLeasesOfARequestAreLookedUpOnceEach() throws {
+        func question(_ method: API.Method, _ request: PluginRequest) -> LeaseQuestion {
+            LeaseQuestion(method, request, PluginIdentity(), outlivesCall: false)
+        }
+        let ops = [Int64(7), 0, 8, 7].map { lease in op(.put, "k") { $0.lease = lease } }
+        let txn = question(.txn, PluginRequest(rpc: .txn, ops: ops))
+        #expect(txn.leases == [7, 8] && txn.needsRound)
+        let renewal = question(.leaseKeepAlive, try seen(.leaseKeepAlive, Encoded.id(5)))
+        #expect(renewal.leases == [5] && !renewal.needsRound)
+        #expect(question(.leaseRevoke, try seen(.leaseRevoke, [])).leases == [0])
+    }
+
+    /// The lease could be granted, with keys that no plugin has seen, before the request is applied.
+    @Test func aLeaseThatPluginsDidNotFindCannotBeUsed() throws {
+        var answer = LeaseAnswer(.put)
+        answer.add(1, LeaseKeys(count: 1, keys: [[1]]))
+        answer.add(2, LeaseKeys(count: 2, keys: [[2], [3]]))
+        answer.add(3, nil)
+        #expect(answer.count == 3 && answer.keys == [[1], [2], [3]] && answer.refusal == nil)
+        for (lease, used) in [(Int64(2), Int64(2)), (3, Command.neverGrantedLease)] {
+            let message = Encoded.put("k", lease: lease)
+            let request = try seen(.put, message)
+            let sealed = try message.withUnsafeBytes { try answer.withoutUnknown(request, $0) }
+            #expect(sealed == Encoded.put("k", lease: used))
+        }
+        var revocation = LeaseAnswer(.leaseRevoke)
+        revocation.add(3, nil)
+        var request = try seen(.leaseRevoke, Encoded.id(3))
+        revocation.attach(to: &request)
+        #expect(request.leaseKeys == nil && revocation.refusal?.code == .notFound)
+    }
+}

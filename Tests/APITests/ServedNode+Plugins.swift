@@ -1,0 +1,25 @@
+// What tests do with the plugin of a served node.
+
+import Configuration
+import Plugins
+import Testing
+
+@testable import API
+
+extension ServedNode {
+    func engine() throws -> PolicyEngine { try #require(try onLoop { $0.path.gate?.engine }) }
+
+    /// Loads the plugin again, with these lines in its binding.
+    func rebind(_ lines: String) throws {
+        let table = try TOMLDocument.parse(text: "[[plugin]]\nname = \"test\"\n\(lines)\n", file: "node.toml")
+        try engine().reload(try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table)))
+        // The plugin thread answers a scrape only after it has started the new feeds.
+        _ = try engine().metricsText(on: try #require(server.rpc.loops.first).eventLoop).wait()
+    }
+
+    /// The lines of a file of the plugin, as soon as there are so many.
+    func lines(_ file: String, count: Int) -> [String] {
+        _ = eventually { lines(file).count >= count }
+        return lines(file)
+    }
+}

@@ -1,0 +1,177 @@
+// What tests ask of the API of a node, whether the node runs or stands still.
+
+import Foundation
+import NIOCore
+import Node
+import RPC
+import SwiftProtobuf
+import Testing
+import Wire
+
+@testable import API
+
+protocol Serving {
+    var node: Node { get }
+    var server: APIServer { get }
+    var client: RPCClient { get }
+}
+
+extension ServedNode: Serving {}
+
+typealias CallHeaders = [(String, String)]
+
+extension Serving {
+    func ask<Reply: SwiftProtobuf.Message>(
+        _ method: API.Method, _ message: [UInt8] = [], as token: CallHeaders = []
+    ) throws -> Reply {
+        let reply = try client.unary(method.path, message, metadata: token, timeout: .seconds(30)).get()
+        return try Reply(serializedBytes: reply.message)
+    }
+
+    /// Begins a call. Only a stream with many requests stays open for more.
+    func open(_ method: API.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws -> BlockingStream {
+        let stream = try client.openStream(method.path, metadata: token)
+        stream.send(message)
+        if method.flow != .bidirectional { stream.closeSend() }
+        return stream
+    }
+
+    /// The status of a call that ends by itself.
+    func outcome(_ method: API.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws -> RPCStatus {
+        try open(method, message, as: token).end().status
+    }
+
+    /// Whether a call has no answer, although the server has answered later ones.
+    func isWaiting(_ stream: BlockingStream) -> Bool {
+        for _ in 0..<3 { _ = client.unary(API.Method.healthCheck.path, []) }
+        if case .timedOut = stream.receive(timeout: .nanoseconds(0)) { return true }
+        return false
+    }
+
+    /// The header that a reply at this revision must have.
+    func header(_ revision: Int64) -> Etcdserverpb_ResponseHeader {
+        var header = Etcdserverpb_ResponseHeader()
+        (header.clusterID, header.memberID, header.revision) = (node.clusterID, node.memberID, revision)
+        header.raftTerm = node.status.term.load(ordering: .relaxed)
+        return header
+    }
+
+    func onLoop<Value: Sendable>(_ body: @escaping @Sendable (APILoop) -> Value) throws -> Value {
+        let loop = try #require(server.rpc.loops.first)
+        let value = try loop.eventLoop.submit { (loop.userState as? APILoop).map(body) }.wait()
+        return try #require(value)
+    }
+
+    /// The counters of the watchers.
+    func statistics() throws -> LoopStatistics {
+        try onLoop { loop in
+            var statistics = LoopStatistics(rpc: loop.context.loop.statistics)
+            loop.report(into: &statistics)
+            return statistics
+        }
+    }
+}
+
+extension BlockingStream {
+    /// The next message, which must come.
+    func take<Reply: SwiftProtobuf.Message>(_ type: Reply.Type = Reply.self) throws -> Reply {
+        switch receive(timeout: .seconds(30)) {
+        case .message(let bytes): return try Reply(serializedBytes: bytes)
+        case .closed(let status, _): throw status
+        case .timedOut: throw RPCStatus(.deadlineExceeded, "no message came")
+        }
+    }
+
+    /// Everything until the end of the call.
+    func end() throws -> (status: RPCStatus, messages: [[UInt8]], trailers: [(name: String, value: String)]) {
+        var messages: [[UInt8]] = []
+        while true {
+            switch receive(timeout: .seconds(30)) {
+            case .message(let bytes): messages.append(bytes)
+            case .closed(let status, let trailers): return (status, messages, trailers)
+            case .timedOut: throw RPCStatus(.deadlineExceeded, "the call did not end")
+            }
+        }
+    }
+}
+
+extension Data {
+    var asText: String { String(decoding: self, as: UTF8.self) }
+}
+
+/// Requests that many tests make.
+enum Encoded {
+    static func put(_ key: String, _ value: String = "v", lease: Int64 = 0) -> [UInt8] {
+        Etcdserverpb_PutRequest.with { ($0.key, $0.value, $0.lease) = (Data(key.utf8), Data(value.utf8), lease) }
+            .encoded
+    }
+
+    static func range(
+        _ key: String, to end: String = "", _ options: (inout Etcdserverpb_RangeRequest) -> Void = { _ in }
+    ) -> [UInt8] {
+        var range = Etcdserverpb_RangeRequest()
+        (range.key, range.rangeEnd) = (Data(key.utf8), Data(end.utf8))
+        options(&range)
+        return range.encoded
+    }
+
+    /// A transaction that puts the same value under each key.
+    static func txn(putting keys: [String], _ value: String = "v") -> [UInt8] {
+        var txn = Etcdserverpb_TxnRequest()
+        txn.success = keys.map { key in
+            .with { ($0.requestPut.key, $0.requestPut.value) = (Data(key.utf8), Data(value.utf8)) }
+        }
+        return txn.encoded
+    }
+
+    static func txn(reading key: String, serializable: Bool = false) -> [UInt8] {
+        var txn = Etcdserverpb_TxnRequest()
+        txn.success = [.with { ($0.requestRange.key, $0.requestRange.serializable) = (Data(key.utf8), serializable) }]
+        return txn.encoded
+    }
+
+    static func watch(
+        _ key: String, to end: String = "", _ options: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }
+    ) -> [UInt8] {
+        var watch = Etcdserverpb_WatchRequest()
+        (watch.createRequest.key, watch.createRequest.rangeEnd) = (Data(key.utf8), Data(end.utf8))
+        options(&watch.createRequest)
+        return watch.encoded
+    }
+
+    /// Every request whose first field is the id of a lease or a member.
+    static func id(_ id: Int64) -> [UInt8] { Etcdserverpb_LeaseRevokeRequest.with { $0.id = id }.encoded }
+
+    /// Every request whose first field is a name or a key.
+    static func name(_ name: String) -> [UInt8] { Etcdserverpb_AuthUserGetRequest.with { $0.name = name }.encoded }
+
+    static func compaction(_ revision: Int64) -> [UInt8] {
+        Etcdserverpb_CompactionRequest.with { ($0.revision, $0.physical) = (revision, true) }.encoded
+    }
+
+    /// Without a value, this is the request of Lock too.
+    static func campaign(_ name: String, lease: Int64, _ value: String = "") -> [UInt8] {
+        V3electionpb_CampaignRequest.with { ($0.name, $0.lease, $0.value) = (Data(name.utf8), lease, Data(value.utf8)) }
+            .encoded
+    }
+
+    static func alarm(
+        _ action: Etcdserverpb_AlarmRequest.AlarmAction, _ type: Etcdserverpb_AlarmType, of member: UInt64
+    ) -> [UInt8] {
+        Etcdserverpb_AlarmRequest.with { ($0.action, $0.alarm, $0.memberID) = (action, type, member) }.encoded
+    }
+
+    static func permission(
+        _ role: String, _ kind: Authpb_Permission.TypeEnum, _ key: String, to end: String = ""
+    ) -> [UInt8] {
+        var grant = Etcdserverpb_AuthRoleGrantPermissionRequest()
+        (grant.name, grant.perm.permType) = (role, kind)
+        (grant.perm.key, grant.perm.rangeEnd) = (Data(key.utf8), Data(end.utf8))
+        return grant.encoded
+    }
+
+    /// Every request that consists of two texts: a user with a password or a role, or a role with a key.
+    static func names(_ first: String, _ second: String) -> [UInt8] {
+        Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (first, second) }.encoded
+    }
+}

@@ -1,0 +1,73 @@
+// A member whose replica does not run. It has no leader and answers no question, and its status says whatever a test
+// stores there. So tests can hold states that last only for a moment in a real cluster.
+
+import Foundation
+import Logging
+import Node
+import Plugins
+import RPC
+
+@testable import API
+
+final class StillNode: Serving {
+    let node: Node
+    let server: APIServer
+    let client: RPCClient
+    let agreement: PluginAgreement
+    private let directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
+
+    init(admin: PluginAdministration?, options change: (inout APIOptions) -> Void) throws {
+        try FileManager.default.createDirectory(
+            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        var options = NodeOptions()
+        options.dataDirectory = directory + "/data"
+        options.initialMembers = [("default", ["http://localhost:2380"])]
+        options.backend.mapBytes = 1 << 30
+        options.wal.segmentBytes = 1 << 20
+        options.replica.tickMilliseconds = 2
+        node = try Node(options: options) { fatalError($0) }
+        let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+        let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory + "/sinks")
+        agreement = PluginAgreement(PluginSet(environment: environment), logger: logger)
+        var serving = APIOptions()
+        change(&serving)
+        server = try APIServer(
+            node: node, options: serving, configuration: RPCServerConfiguration(), loopCount: 1, policy: nil,
+            admin: admin, peers: { [] }, agreement: agreement, logger: logger, fatal: { fatalError($0) })
+        guard let port = try server.rpc.bind(host: "127.0.0.1", port: 0)?.port else {
+            throw RPCStatus(.unavailable, "the server has no port")
+        }
+        client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+    }
+
+    /// Makes the member believe that it leads a cluster of one, or that there is no leader.
+    func lead(_ leads: Bool = true) {
+        node.status.leader.store(leads ? node.memberID : 0, ordering: .releasing)
+        node.status.readsNeedNoRound.store(leads, ordering: .releasing)
+    }
+
+    func stop() throws {
+        client.close()
+        // Only a replica that runs lets go of the requests that wait for it.
+        node.start(sinks: server.sinks)
+        try server.drain()
+        node.stop()
+        try server.stop()
+        try FileManager.default.removeItem(atPath: directory)
+    }
+}
+
+/// Runs `body` with a member that stands still, and stops it.
+func withStillNode(
+    admin: PluginAdministration? = nil, options: (inout APIOptions) -> Void = { _ in },
+    _ body: (StillNode) throws -> Void
+) throws {
+    let still = try StillNode(admin: admin, options: options)
+    do {
+        try body(still)
+    } catch {
+        try? still.stop()
+        throw error
+    }
+    try still.stop()
+}
