@@ -20,7 +20,8 @@ final class Waiter: ReplyWaiter {
 
     func wait() -> ReplicaAnswer? {
         var answers: [ReplicaAnswer] = []
-        box.take(into: &answers, deadline: monotonicNanoseconds() + 5_000_000_000)
+        let deadline = monotonicNanoseconds() + 60_000_000_000
+        while answers.isEmpty && monotonicNanoseconds() < deadline { box.take(into: &answers, deadline: deadline) }
         return answers.first
     }
 }

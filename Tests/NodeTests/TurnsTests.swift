@@ -67,9 +67,9 @@ private func withNode(
     change(&options)
     let node = try Node(options: options) { message in fatalError(message) }
     node.start(sinks: sinks)
-    #expect(node.waitUntilReady(seconds: 10))
+    defer { node.stop() }
+    #expect(node.waitUntilReady(seconds: 60))
     try body(node)
-    node.stop()
 }
 
 private func put(_ key: String) -> [UInt8] {

@@ -263,7 +263,7 @@ import Testing
     @Test func aRemovedMemberIsToldToStop() throws {
         let (one, two) = try refusal({ _ in }, known: false, removed: [1])
         defer { one.close(); two.close() }
-        #expect(eventually { one.inbox.now.removal.count == 1 })
+        try #require(eventually { one.inbox.now.removal.count == 1 })
         #expect(
             one.inbox.now.removal[0].contains(
                 "member 1 (n1) at http://n1:2380 was removed from the cluster cdf818194e3a8c32; told by member 2 (n2)"))

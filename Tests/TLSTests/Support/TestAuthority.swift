@@ -1,4 +1,5 @@
 import Foundation
+import Synchronization
 
 @testable import TLS
 
@@ -16,6 +17,8 @@ final class TestAuthority: Sendable {
     let certificate: [UInt8]
     let server: Identity
     let client: Identity
+    /// `openssl ca` does not lock its files, and tests run in parallel.
+    private let files = Mutex(())
 
     init(_ name: String) {
         folder = NSTemporaryDirectory() + "moonraft-tls-\(UUID().uuidString)"
@@ -57,14 +60,16 @@ final class TestAuthority: Sendable {
         _ name: String, names: String? = nil, usage: String = "clientAuth", from start: String? = nil,
         until end: String? = nil
     ) -> Identity {
-        Self.issue(folder, name, names: names, usage: usage, from: start, until: end)
+        files.withLock { _ in Self.issue(folder, name, names: names, usage: usage, from: start, until: end) }
     }
 
     /// The list of revocations after `name` has been revoked, in PEM.
     func revoke(_ name: String) -> [UInt8] {
-        Self.openssl(folder, "ca", "-config", "conf", "-batch", "-revoke", "\(name).pem")
-        Self.openssl(folder, "ca", "-config", "conf", "-gencrl", "-out", "crl.pem")
-        return Self.read(folder + "/crl.pem")
+        files.withLock { _ in
+            Self.openssl(folder, "ca", "-config", "conf", "-batch", "-revoke", "\(name).pem")
+            Self.openssl(folder, "ca", "-config", "conf", "-gencrl", "-out", "crl.pem")
+            return Self.read(folder + "/crl.pem")
+        }
     }
 
     private static func issue(
