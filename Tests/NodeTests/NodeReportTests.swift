@@ -1,0 +1,275 @@
+// What a running node tells the rest of the server: counters, events on the bus, and calls to the transport.
+import Events
+import Foundation
+import KVCodec
+import MVCC
+import RaftCore
+import StateMachine
+import Storage
+import Testing
+
+@testable import Node
+@testable import Replica
+
+@Suite struct NodeReportTests {
+    private let folder: TemporaryFolder
+
+    init() throws { folder = try TemporaryFolder() }
+
+    // MARK: Counters
+
+    @Test func everyCounterOfTheReplicaIsPublishedUnderItsOwnName() throws {
+        let opened = try OpenedData(options: folder.options) { fatalError($0) }
+        defer { try? opened.directory.close() }
+        let replica = opened.recovered.replica
+        replica.statistics = ReplicaStatistics(
+            leaderChanges: 1, failedProposals: 2, proposedBytes: 99, failedReads: 3, slowReads: 4, lateHeartbeats: 5,
+            leasesGranted: 6, leasesRevoked: 7, leasesExpired: 8, leasesRenewed: 9, refusedMessages: 10,
+            snapshotsInstalled: 11, stallResignations: 12)
+        let status = NodeStatus()
+        status.publish(replica)
+        let published: [UInt64] = [
+            status.leaderChanges.load(ordering: .relaxed), status.failedProposals.load(ordering: .relaxed),
+            status.failedReadRounds.load(ordering: .relaxed), status.slowReadRounds.load(ordering: .relaxed),
+            status.lateHeartbeats.load(ordering: .relaxed), status.leasesGranted.load(ordering: .relaxed),
+            status.leasesRevoked.load(ordering: .relaxed), status.leasesExpired.load(ordering: .relaxed),
+            status.leasesRenewed.load(ordering: .relaxed), status.refusedMessages.load(ordering: .relaxed),
+            status.snapshotsInstalled.load(ordering: .relaxed), status.stallResignations.load(ordering: .relaxed),
+        ]
+        #expect(published == Array(1...12))
+        let isPublished = status.isPublished.load(ordering: .relaxed)
+        #expect(!status.hasLeader && !isPublished)
+    }
+
+    @Test func operationsOnKeysAreCounted() throws {
+        try ObservedNode.run(in: folder) { observed in
+            for key in ["a", "b", "c", "d", "e"] { try observed.put(key, "123") }
+            try observed.delete("a")
+            try observed.delete("b")
+            var txn = ByteWriter()
+            for _ in 0..<3 { txn.nested(2) { $0.nested(1) { $0.string(1, "c") } } }
+            #expect(try observed.apply(Command.encode(kind: .txn, body: txn.bytes)) == nil)
+
+            let status = observed.node.status
+            let counted: [UInt64] = [
+                status.puts.load(ordering: .relaxed), status.bytesPut.load(ordering: .relaxed),
+                status.deletes.load(ordering: .relaxed), status.rangesInTransactions.load(ordering: .relaxed),
+                status.transactions.load(ordering: .relaxed), status.pendingProposals.load(ordering: .relaxed),
+                status.queuedBytes.load(ordering: .relaxed),
+            ]
+            #expect(counted == [5, 20, 2, 3, 1, 0, 0])
+            let answer = try observed.ask { observed.node.propose(Command.compact(revision: 99), waiter: $0) }
+            guard case .applied(_, let index, let term) = answer else { throw NodeStartError(description: "\(answer)") }
+            let position: [UInt64] = [
+                status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed),
+                status.term.load(ordering: .relaxed), status.leader.load(ordering: .relaxed),
+            ]
+            #expect(position == [index, index, term, observed.node.memberID])
+            #expect(status.applyDurations[.put, succeeded: true].snapshot.counts.reduce(0, +) == 5)
+            #expect(status.applyDurations[.compact, succeeded: false].snapshot.counts.reduce(0, +) == 1)
+            let written = status.walBytesWritten.load(ordering: .relaxed)
+            #expect(written > 0)
+        }
+    }
+
+    @Test func entriesOfABatchShareItsTimeByKindAndSuccess() {
+        func entry(_ kind: Command.Kind?, _ error: ApplyError? = nil) -> AppliedEntry {
+            AppliedEntry(index: 1, term: 1, kind: kind, result: ApplyResult(error: error, revision: 1))
+        }
+        let durations = ApplyDurations()
+        durations.observe(
+            [entry(.put), entry(nil), entry(.put), entry(.put, .noSpace), entry(.importData)],
+            nanoseconds: 5_000_000_000)
+        var seconds: [String: Double] = [:]
+        for kind in Command.Kind.allCases {
+            for succeeded in [true, false] where durations[kind, succeeded: succeeded].snapshot.sumSeconds > 0 {
+                seconds["\(kind) \(succeeded)"] = durations[kind, succeeded: succeeded].snapshot.sumSeconds
+            }
+        }
+        #expect(seconds == ["put true": 2, "put false": 1, "importData true": 1])
+    }
+
+    // MARK: Events
+
+    @Test func leasesCompactionsAndTheLeaderReachTheBus() throws {
+        try ObservedNode.run(in: folder) { observed in
+            for id in [7, 8] as [Int64] { try observed.apply(Command.leaseGrant(id: id, ttlSeconds: 100 * id)) }
+            try observed.apply(Command.leaseRevoke(id: 7))
+            try observed.apply(Command.leaseRevoke(id: 8, origin: .core))
+            for key in ["a", "b"] { try observed.put(key) }
+            try observed.apply(Command.compact(revision: 2))
+
+            var leases: [LeaseEvent] = []
+            var compactions: [Int64] = []
+            var leader: [UInt64] = []
+            for event in observed.events {
+                if case .lease(let lease) = event { leases.append(lease) }
+                if case .compaction(let revision) = event { compactions.append(revision) }
+                if case .leader(let member, let term) = event { leader = [member, term] }
+            }
+            #expect(leases.map(\.kind) == [.granted, .granted, .revoked, .expired])
+            #expect(leases.map(\.id) == [7, 8, 7, 8] && leases.map(\.timeToLiveSeconds) == [700, 800, 0, 0])
+            #expect(compactions == [2])
+            #expect(leader == [observed.node.memberID, 2])
+        }
+    }
+
+    @Test func alarmsArePublishedWhenTheyChangeAndAfterARestart() throws {
+        let (full, corrupt) = (Alarm(member: 5, type: .noSpace), Alarm(member: 6, type: .corrupt))
+        func expect(_ alarms: [Alarm], _ node: Node) {
+            let standing = node.status.standingAlarms.withLock { $0 }
+            #expect(standing == alarms)
+            #expect(node.status.hasNoSpaceAlarm == alarms.contains(full))
+            #expect(node.status.hasCorruptAlarm == alarms.contains(corrupt))
+        }
+        try ObservedNode.run(in: folder) { observed in
+            try observed.apply(Command.alarm(.activate, member: 5, type: .noSpace))
+            expect([full], observed.node)
+            try observed.apply(Command.alarm(.activate, member: 6, type: .corrupt))
+            expect([full, corrupt], observed.node)
+            try observed.apply(Command.alarm(.deactivate, member: 5, type: .noSpace))
+            expect([corrupt], observed.node)
+            let events = observed.events.compactMap { if case .alarm(let alarm) = $0 { alarm } else { nil } }
+            #expect(events.map(\.raised) == [true, true, false])
+            #expect(events.map(\.memberID) == [5, 6, 5] && events.map(\.type) == [1, 2, 1])
+        }
+        try ObservedNode.run(in: folder) { expect([corrupt], $0.node) }
+    }
+
+    @Test func changesOfMembersReachTheBusAndTheTransport() throws {
+        try ObservedNode.run(in: folder) { observed in
+            let node = observed.node
+            let learner = Member(id: 9, name: "", peerURLs: ["http://m9"], clientURLs: [], isLearner: true)
+            try observed.ask { node.changeMembership(.add(learner), $0) }
+            #expect(observed.links.members.all.last?.ids == [9, node.memberID])
+            try waitFor { node.status.followerLag.withLock { $0.map(\.member) } == [9] }
+            try observed.apply(Command.memberURLs(id: 9, ["http://new"]))
+            try observed.ask { node.changeMembership(.remove(9), $0) }
+
+            let events = observed.events.compactMap { if case .membership(let change) = $0 { change } else { nil } }
+            #expect(events.filter { $0.memberID == 9 }.map(\.kind) == [.added, .updated, .removed])
+            let last = try #require(observed.links.members.all.last)
+            #expect(last.ids == [node.memberID] && last.removed == [9])
+            #expect(observed.links.standings.all.count == 2)
+        }
+    }
+
+    @Test func slowWorkIsReportedInNanosecondsAndPublishedInMicroseconds() throws {
+        var options = folder.options
+        options.slowDiskNanoseconds = 1
+        options.slowApplyNanoseconds = 2
+        var stopped: ObservedNode?
+        try ObservedNode.run(in: folder, options) { observed in
+            try observed.put("a")
+            try observed.ask { observed.node.commitToBackend($0) }
+            stopped = observed
+        }
+        let observed = try #require(stopped)
+        var reported: [String: [UInt64]] = [:]
+        for fact in observed.facts.all {
+            switch fact {
+            case .slowSync(let took, limit: 1): reported["wal_sync", default: []].append(took / 1000)
+            case .slowCommit(let took, limit: 1): reported["backend_commit", default: []].append(took / 1000)
+            case .slowApply(_, _, let took, limit: 2): reported["apply", default: []].append(took / 1000)
+            default: break
+            }
+        }
+        var published: [String: [UInt64]] = [:]
+        for event in observed.events {
+            if case .slowDisk(let kind, let time) = event { published[kind.rawValue, default: []].append(time) }
+            if case .slowApply(_, let time) = event { published["apply", default: []].append(time) }
+        }
+        #expect(reported.count == 3 && reported == published)
+        let applies = observed.node.status.slowApplies.load(ordering: .relaxed)
+        #expect(Int(applies) == reported["apply"]?.count)
+    }
+
+    // MARK: Sessions
+
+    @Test func sessionsEndWithTheirUserAndWithAuthentication() throws {
+        try ObservedNode.run(in: folder) { observed in
+            let node = observed.node
+            for user in ["root", "ann", "bob"] { try observed.apply(Command.userAdd(user, passwordHash: "h")) }
+            try observed.apply(Command.userGrantRole("root", to: "root"))
+            try observed.apply(Command.authEnable())
+            for user in ["root", "ann", "bob"] {
+                try observed.apply(Command.authenticate(user, token: user, revision: node.auth.revision))
+            }
+            func root() -> Caller { Caller(user: "root", revision: node.auth.revision) }
+            try observed.apply(Command.userGrantRole("root", to: "bob", caller: root()))
+            try observed.apply(Command.userDelete("ann", caller: root()))
+            #expect(["root", "ann", "bob"].map { node.tokens.user(of: Array($0.utf8)) } == ["root", nil, "bob"])
+            try observed.apply(Command.authDisable(caller: root()))
+            #expect(node.tokens.count == 0)
+        }
+    }
+
+    // MARK: Limits
+
+    @Test func proposalsAreRefusedBeyondTheirBytesAndGiveThemBack() throws {
+        var options = folder.options
+        let entry = Command.leaseRevoke(id: 7)
+        options.replica.maxPendingBytes = 3 * entry.count
+        func fill(_ node: Node) {
+            #expect((0..<4).map { _ in node.propose(entry, waiter: nil) } == [true, true, true, false])
+            let queued = node.status.queuedBytes.load(ordering: .relaxed)
+            #expect(queued == UInt64(3 * entry.count))
+        }
+        try ObservedNode.run(in: folder, options, beforeStart: fill) { observed in
+            try waitFor { observed.node.status.queuedBytes.load(ordering: .relaxed) == 0 }
+        }
+    }
+
+    @Test func messagesOfPeersMayFillTheMailboxTwiceAndTheRestIsCounted() throws {
+        var options = folder.options
+        options.mailboxCapacity = 4
+        func fill(_ node: Node) {
+            #expect((0..<5).count { _ in node.propose(Command.leaseRevoke(id: 7), waiter: nil) } == 4)
+            let report = PeerMessage.report(CompactionReport(from: 9, to: node.memberID, compactRevision: 1, hash: 1))
+            let dropped = [3, 3, 5].map { count in
+                node.received(Array(repeating: report, count: count))
+                return node.status.droppedMessages.load(ordering: .relaxed)
+            }
+            #expect(dropped == [0, 2, 7])
+        }
+        try ObservedNode.run(in: folder, options, beforeStart: fill) { _ in }
+    }
+
+    @Test func theQuotaCountsTheSizeOfTheDatabase() throws {
+        var options = folder.options
+        options.machine.quotaBytes = 1 << 20
+        try ObservedNode.run(in: folder, options) { observed in
+            // Each write is committed before the next, so only the size of the database can reach the quota.
+            let errors = try (0..<14).map { number in
+                defer { _ = try? observed.ask { observed.node.commitToBackend($0) } }
+                return try observed.put("k\(number)", String(repeating: "v", count: 100_000))
+            }
+            #expect(errors.prefix(8).allSatisfy { $0 == nil } && errors.last == .noSpace)
+        }
+    }
+
+    @Test func aDefragmentationReturnsWhatACompactionHasFreed() throws {
+        try ObservedNode.run(in: folder) { observed in
+            let node = observed.node
+            for _ in 0..<10 { try observed.put("k", String(repeating: "v", count: 100_000)) }
+            try observed.ask { node.commitToBackend($0) }
+            try observed.apply(Command.compact(revision: 11, physical: true))
+            let compacted = node.status.compactedRecords.load(ordering: .relaxed)
+            #expect(compacted == 9)
+            let before = node.status.backendBytes.load(ordering: .relaxed)
+            let used = node.status.measuredBytesInUse.load(ordering: .relaxed)
+            #expect(before > 1_000_000 && used < 500_000)
+
+            #expect("\(try observed.ask { node.defragment($0) })" == "defragmented(failure: nil)")
+            let after = node.status.backendBytes.load(ordering: .relaxed)
+            let sizes = observed.facts.all.compactMap {
+                if case .defragmented(let a, let b, _) = $0 { [a, b] } else { nil }
+            }
+            #expect(sizes == [[before, after]] && after < 500_000)
+            let isDefragmenting = node.status.isDefragmenting.load(ordering: .relaxed)
+            let copied = node.status.defragmentedBytes.load(ordering: .relaxed)
+            #expect(!isDefragmenting && (100_000..<101_000).contains(copied))
+            #expect(node.status.defragmentations.snapshot.counts.reduce(0, +) == 1)
+        }
+    }
+}

@@ -1,0 +1,197 @@
+// How a node finds its place in a cluster, and the starts that it refuses.
+import Foundation
+import RaftCore
+import StateMachine
+import Storage
+import Testing
+
+@testable import Node
+@testable import Replica
+
+@Suite struct NodeStartTests {
+    private let folder: TemporaryFolder
+
+    init() throws { folder = try TemporaryFolder() }
+
+    private static let members = [
+        Member(id: 0xA, name: "a", peerURLs: ["http://a"], clientURLs: []),
+        Member(id: 0xB, name: "", peerURLs: ["http://b2", "http://b1"], clientURLs: [], isLearner: true),
+    ]
+
+    /// Member b, which was added to cluster 0xC1.
+    private func joining(cluster: UInt64 = 0xC1, roster: Roster = Roster()) -> NodeOptions {
+        var options = folder.options
+        options.name = "b"
+        options.joinsExisting = true
+        options.ownPeerURLs = ["http://b1", "http://b2"]
+        options.initialMembers = [("a", ["http://a"]), ("b", ["http://b1"])]
+        options.lookup = { (cluster, Self.members, roster) }
+        return options
+    }
+
+    private func refusal(_ options: NodeOptions) -> String {
+        do {
+            try ObservedNode.run(in: folder, options) { _ in }
+            return ""
+        } catch {
+            return "\(error)"
+        }
+    }
+
+    @Test func idsDependOnNoOrderButOnTheTokenAndTheTimeOfJoining() {
+        let id = Identity.memberID(peerURLs: ["http://a", "http://b"], token: "7")
+        #expect(Identity.memberID(peerURLs: ["http://b", "http://a"], token: "7") == id)
+        #expect(Identity.memberID(peerURLs: ["http://a", "http://b"], joinedAt: 7) == id)
+        #expect(Identity.memberID(peerURLs: ["http://a", "http://b"], joinedAt: 8) != id)
+        // The ids in etcd's guide to a local cluster of three.
+        let ids = ["12380", "22380", "32380"].map {
+            Identity.memberID(peerURLs: ["http://127.0.0.1:\($0)"], token: "etcd-cluster-1")
+        }
+        #expect(ids == [0x8211_f1d0_f64f_3269, 0x91bc_3c39_8fb3_c146, 0xfd42_2379_fda5_0e48])
+        #expect(Identity.clusterID(memberIDs: ids.reversed()) == 0xef37_ad9d_c622_a7c4)
+    }
+
+    @Test func theSettingsOfRaftComeFromTheOptions() throws {
+        var options = folder.options
+        options.preVote = false
+        options.replica.electionTicks = 17
+        options.replica.catchUpEntries = 123
+        options.maxEntryBytes = 4321
+        let opened = try OpenedData(options: options) { fatalError($0) }
+        defer { try? opened.directory.close() }
+        let raft = opened.recovered.replica.raft.configuration
+        #expect(!raft.preVote && [raft.electionTicks, raft.maxRetainedEntries, raft.maxEntryBytes] == [17, 123, 4321])
+    }
+
+    @Test func aFoundingMemberMustBeInTheInitialCluster() {
+        var options = folder.options
+        options.name = "other"
+        #expect(refusal(options) == "couldn't find local name \"other\" in the initial cluster")
+    }
+
+    @Test func aJoiningMemberTakesItsIdsFromTheClusterAndAsksAgainAfterARestart() throws {
+        for _ in 0..<2 {
+            try ObservedNode.run(in: folder, joining()) { observed in
+                let node = observed.node
+                #expect(node.clusterID == 0xC1 && node.memberID == 0xB && node.members == Self.members)
+                // After this answer the first turn is over.
+                try observed.ask { node.members($0) }
+                #expect(observed.links.members.all.map(\.ids) == [[0xA, 0xB]])
+            }
+        }
+        #expect(
+            refusal(joining(cluster: 0xC2))
+                == "the initial cluster is cluster c2, but \"\(folder.path)/data\" belongs to cluster c1")
+    }
+
+    enum Mistake: CaseIterable { case nobodyToAsk, notAdded, ranBefore, tooFewMembers, tooManyMembers, otherMember }
+
+    @Test(arguments: Mistake.allCases) func aJoinThatDoesNotFitTheClusterIsRefused(mistake: Mistake) {
+        var options = joining()
+        var expected = "but the members of cluster c1 are http://a http://b2,http://b1"
+        switch mistake {
+        case .nobodyToAsk:
+            options.lookup = nil
+            expected = "there is no other member to ask"
+        case .notAdded:
+            options.ownPeerURLs = ["http://b1"]
+            expected = "cluster c1 has no member with the peer URLs http://b1; add it first"
+        case .ranBefore:
+            var roster = Roster()
+            roster.add(0xB, 77)
+            options = joining(roster: roster)
+            expected = "moonctl member replace b b --peer-urls=http://b1,http://b2 --yes"
+        case .tooFewMembers: options.initialMembers = [("b", ["http://a", "http://b1"])]
+        case .tooManyMembers: options.initialMembers.append(("c", ["http://c"]))
+        case .otherMember: options.initialMembers = [("c", ["http://c"]), ("b", ["http://b1"])]
+        }
+        let text = refusal(options)
+        #expect(text.contains(expected), "\(text)")
+    }
+
+    @Test func aRemovedMemberDoesNotStart() throws {
+        var id: NodeID = 0
+        try ObservedNode.run(in: folder) { id = $0.node.memberID }
+        do {
+            let backend = try Backend(path: folder.path + "/data/member/db", configuration: folder.options.backend)
+            let reader = try backend.makeReader()
+            try reader.renew()
+            var meta = try #require(try reader.storedMeta())
+            reader.reset()
+            meta.confState = ConfState(voters: [0xA]).encoded()
+            let changes = meta.changes + [StoredState.noMember(id), StoredState.removedMember(id, isRemoved: true)]
+            try backend.update { transaction throws(BackendError) in
+                for change in changes { try transaction.write(change) }
+            }
+        }
+        #expect(refusal(folder.options).hasPrefix("member \(String(id, radix: 16)) has been removed from the cluster"))
+    }
+
+    @Test func aStartRemovesSnapshotsThatACrashLeftBehind() throws {
+        try ObservedNode.run(in: folder) { _ in }
+        let files = ReceivedSnapshots(directory: folder.path + "/data/member/snap")
+        try folder.write("data/member/snap/0000000000000003-00000000000000ff.snapshot")
+        #expect(files.exists(index: 255, term: 3) && !files.exists(index: 3, term: 255))
+        try ObservedNode.run(in: folder) { _ in }
+        #expect(try folder.list("data/member/snap").isEmpty)
+    }
+
+    @Test func aSnapshotThatIsNotNeededIsRemoved() throws {
+        try ObservedNode.run(in: folder) { observed in
+            let name = "data/member/snap/0000000000000001-0000000000000001.snapshot"
+            try folder.write(name)
+            let own = observed.node.memberID
+            let metadata = SnapshotMetadata(index: 1, term: 1, confState: ConfState(voters: [own]))
+            observed.node.snapshotArrived(
+                Message(from: 9, to: own, term: 1, body: .snapshot(metadata)), file: folder.path + "/" + name)
+            try waitFor { try folder.list("data/member/snap").isEmpty }
+        }
+    }
+
+    // MARK: Greetings
+
+    private var pair: (options: NodeOptions, other: NodeID) {
+        var options = folder.options
+        options.initialMembers.append(("other", ["http://other"]))
+        return (options, Identity.memberID(peerURLs: ["http://other"], token: options.clusterToken))
+    }
+
+    @Test func aPeerThatWasLetInIsRememberedAfterARestart() throws {
+        var standing = Standing()
+        standing.instance = 77
+        try ObservedNode.run(in: folder, pair.options) { observed in
+            observed.node.greeted(PeerGreeting(peer: pair.other, standing: standing, handshake: 5))
+            try observed.ask { observed.node.members($0) }
+            let answer = try #require(observed.links.answers.all.first)
+            #expect(answer.handshake == 5 && answer.refusal == nil)
+            #expect(observed.links.standings.all.last?.roster[pair.other] == 77)
+        }
+        try ObservedNode.run(in: folder, pair.options) { #expect($0.node.standing.roster[pair.other] == 77) }
+    }
+
+    @Test func aMemberThatLostItsDiskIsExpelledOnce() throws {
+        try ObservedNode.run(in: folder, pair.options) { observed in
+            var standing = Standing()
+            standing.roster.add(observed.node.memberID, observed.node.standing.instance ^ 2)
+            for _ in 0..<2 { observed.node.greeted(PeerGreeting(peer: pair.other, standing: standing, handshake: 5)) }
+            try observed.ask { observed.node.members($0) }
+            #expect(observed.links.answers.all.map(\.refusal?.reason) == [.otherFolder, .otherFolder])
+            #expect(observed.expulsions.all.map { $0.contains("knows another data folder") } == [true])
+        }
+    }
+
+    @Test func aStopRefusesWhatStillWaits() throws {
+        var options = pair.options
+        options.replica.tickMilliseconds = 600_000
+        let answers = Noted<ReplicaAnswer>()
+        try ObservedNode.run(in: folder, options) { observed in
+            #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: answers))
+            #expect(observed.node.confirmRead(answers))
+            try observed.ask { observed.node.members($0) }
+            let pending = observed.node.status.pendingProposals.load(ordering: .relaxed)
+            #expect(pending == 2 && answers.all.isEmpty)
+            #expect(!observed.node.waitUntilPublished(seconds: 600, unless: { true }))
+        }
+        #expect(answers.all.map { if case .refused(.stopped) = $0 { true } else { false } } == [true, true])
+    }
+}

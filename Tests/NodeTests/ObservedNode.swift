@@ -1,0 +1,150 @@
+// A node in a folder of its own, with everything that it reports: facts, events and calls to the transport.
+import Events
+import Foundation
+import KVCodec
+import RaftCore
+import Replica
+import StateMachine
+import Storage
+import Synchronization
+import Testing
+
+@testable import Node
+
+/// A folder that is removed with this object.
+final class TemporaryFolder: Sendable {
+    let path = FileManager.default.temporaryDirectory.appendingPathComponent("moonraft-\(UUID().uuidString)").path
+
+    init() throws { try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true) }
+    deinit { try? FileManager.default.removeItem(atPath: path) }
+
+    /// The settings of a small sole member in `data`.
+    var options: NodeOptions {
+        var options = NodeOptions()
+        options.dataDirectory = path + "/data"
+        options.initialMembers = [("default", ["http://default"])]
+        options.ownPeerURLs = ["http://default"]
+        options.backend.mapBytes = 64 << 20
+        options.wal.segmentBytes = 256 << 10
+        options.replica.requestTimeoutMilliseconds = 600_000
+        return options
+    }
+
+    /// Writes a file, and the folders above it.
+    func write(_ name: String, _ bytes: [UInt8] = []) throws {
+        let url = URL(fileURLWithPath: path + "/" + name)
+        try FileManager.default.createDirectory(at: url.deletingLastPathComponent(), withIntermediateDirectories: true)
+        try Data(bytes).write(to: url)
+    }
+
+    func list(_ name: String) throws -> [String] { try PosixDisk().list(path + "/" + name) }
+}
+
+/// Waits for work of another thread. The limit is only there to end a test that fails.
+func waitFor(sourceLocation: SourceLocation = #_sourceLocation, _ isDone: () throws -> Bool) throws {
+    let deadline = monotonicNanoseconds() + 60_000_000_000
+    while try !isDone() {
+        try #require(monotonicNanoseconds() < deadline, "it never happened", sourceLocation: sourceLocation)
+        usleep(1_000)
+    }
+}
+
+/// Values that other threads hand over.
+final class Noted<Value: Sendable>: Sendable {
+    private let values = Mutex<[Value]>([])
+
+    func add(_ value: Value) { values.withLock { $0.append(value) } }
+    var all: [Value] { values.withLock { $0 } }
+}
+
+extension Noted: ReplyWaiter where Value == ReplicaAnswer {
+    var loopIndex: Int { 0 }
+    func replicaAnswered(_ answer: ReplicaAnswer) { add(answer) }
+}
+
+/// A transport that sends nothing.
+final class NotedLinks: PeerLinks {
+    let members = Noted<(ids: [NodeID], removed: [NodeID])>()
+    let answers = Noted<(handshake: UInt64, refusal: HandshakeRefusal?)>()
+    let standings = Noted<Standing>()
+
+    func send(_ messages: [PeerMessage]) {}
+    func greet(as standing: Standing) { standings.add(standing) }
+    func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) { answers.add((handshake, refusal)) }
+    func setMembers(_ members: [Member], removed: [NodeID]) { self.members.add((members.map(\.id), removed)) }
+    func sendSnapshot(_ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void) {
+        completion(false)
+    }
+    func hurrySnapshot(to peer: NodeID) {}
+    func close() {}
+}
+
+final class ObservedNode {
+    let node: Node
+    let facts = Noted<NodeFact>()
+    let links = NotedLinks()
+    let expulsions = Noted<String>()
+    private let subscriber = EventSubscriber(
+        maxEvents: 10_000, maxBytes: 64 << 20, startRevision: 1, isActive: true, notify: {})
+    private var taken: [NodeEvent] = []
+
+    private init(_ options: NodeOptions) throws {
+        node = try Node(options: options, report: { [facts] in facts.add($0) }, fatal: { fatalError($0) })
+        node.bus.add(subscriber)
+    }
+
+    /// Runs a node during `body`. It has stopped before its folder can go.
+    ///
+    /// - Parameter beforeStart: gets the node while it takes no input yet.
+    static func run(
+        in folder: TemporaryFolder, _ options: NodeOptions? = nil, beforeStart: (Node) -> Void = { _ in },
+        _ body: (ObservedNode) throws -> Void
+    ) throws {
+        let observed = try ObservedNode(options ?? folder.options)
+        let node = observed.node
+        beforeStart(node)
+        node.start(
+            sinks: [CollectingSink()], peers: observed.links, expelled: { [e = observed.expulsions] in e.add($0) })
+        defer { withExtendedLifetime(folder) { node.stop() } }
+        if node.isSoleVoter { try #require(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60)) }
+        try body(observed)
+    }
+
+    /// All events so far. Those of a request are there before its answer.
+    var events: [NodeEvent] {
+        taken += subscriber.take().events
+        return taken
+    }
+
+    @discardableResult
+    func ask(_ request: (Noted<ReplicaAnswer>) -> Bool) throws -> ReplicaAnswer {
+        let answers = Noted<ReplicaAnswer>()
+        try #require(request(answers))
+        try waitFor { !answers.all.isEmpty }
+        return try #require(answers.all.first)
+    }
+
+    /// Applies a command and returns its error.
+    @discardableResult
+    func apply(_ entry: [UInt8]) throws -> ApplyError? {
+        let answer = try ask { node.propose(entry, waiter: $0) }
+        guard case .applied(let result, _, _) = answer else { throw NodeStartError(description: "\(answer)") }
+        return result.error
+    }
+
+    @discardableResult
+    func put(_ key: String, _ value: String = "v", lease: Int64 = 0) throws -> ApplyError? {
+        var writer = ByteWriter()
+        writer.string(1, key)
+        writer.string(2, value)
+        writer.int64(3, lease)
+        return try apply(Command.encode(kind: .put, body: writer.bytes))
+    }
+
+    func delete(_ key: String, to end: String = "") throws {
+        var writer = ByteWriter()
+        writer.string(1, key)
+        writer.string(2, end)
+        #expect(try apply(Command.encode(kind: .deleteRange, body: writer.bytes)) == nil)
+    }
+}

@@ -1,0 +1,165 @@
+// The thread that makes scheduled backups, on a running node, and the exact limits of its plan.
+import Foundation
+import MVCC
+import RaftCore
+import Replica
+import Storage
+import Testing
+
+@testable import Node
+
+@Suite struct ScheduledBackupTests {
+    private let folder: TemporaryFolder
+
+    init() throws { folder = try TemporaryFolder() }
+
+    private func view(of node: Node) -> BackupView {
+        BackupView(
+            member: node.memberID, leader: node.memberID, voters: [node.memberID], reachable: [],
+            standing: node.standing)
+    }
+
+    private func thread(_ node: Node, into name: String, shared: SharedBackups = SharedBackups()) -> BackupThread {
+        var options = BackupOptions()
+        options.folder = folder.path + "/" + name
+        options.keep = 2
+        let view = self.view(of: node)
+        return BackupThread(options, node: node, shared: shared) { view }
+    }
+
+    @Test func aBackupHasEveryWriteAndRemovesOnlyWhatIsItsOwn() throws {
+        var options = folder.options
+        options.replica.backendIntervalMilliseconds = 3_600_000
+        try ObservedNode.run(in: folder, options) { observed in
+            let node = observed.node
+            for key in ["a", "b", "c", "d"] { try observed.put(key) }
+            let own = view(of: node).writer
+            func name(_ revision: Int64, time: Int64 = 1000, by writer: UInt32, cluster: UInt64? = nil) -> String {
+                BackupName(
+                    cluster: cluster ?? node.clusterID, time: time, revision: revision, history: writer, writer: writer
+                ).text
+            }
+            let other = own ^ 0x100
+            let going = [name(1, by: own), name(2, by: own), name(4, by: own) + ".part"]
+            let staying = [
+                name(3, by: own), name(90, by: other), name(80, time: 2000, by: other), name(4, by: other) + ".part",
+                name(4, by: own, cluster: 1) + ".part", "notes.part",
+            ]
+            for file in going + staying { try folder.write("backups/" + file) }
+
+            let (shared, told) = (SharedBackups(), Noted<[String]>())
+            shared.send { told.add($0) }
+            let thread = self.thread(node, into: "backups", shared: shared)
+            thread.start()
+            defer { thread.stop() }
+            // It tells the others what is in the folder before the backup, and again after it.
+            try waitFor { told.all.count == 2 || thread.statistics.failures > 0 }
+
+            let files = try folder.list("backups")
+            let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
+            #expect(Set(files) == Set(staying + [name(5, time: made.time, by: own)]))
+            #expect(told.all == [1000, made.time].map { ["\($0) \(String(own, radix: 16))"] })
+
+            let path = folder.path + "/backups/" + made.text
+            let file = try BackupFile(path)
+            try file.checkDigest()
+            let report = try file.inspect()
+            #expect(report.revision == 5 && report.totalKeys == 4)
+            let counted = thread.statistics
+            #expect(counted.lastTime == made.time && counted.lastBytes == report.totalBytes)
+            #expect(counted.successes == 1 && counted.failures == 0 && counted.lastNanoseconds > 0)
+            let saved = NodeFact.backupSaved(
+                file: path, revision: 5, bytes: report.totalBytes, took: counted.lastNanoseconds, removed: 2)
+            let others = NodeFact.backupsOfOtherData(
+                folder: folder.path + "/backups", count: 2, newest: name(90, by: other))
+            #expect(observed.facts.all.filter { $0.topic.kind == .backup } == [saved, others])
+        }
+    }
+
+    /// A missing parent is probably a disk that is not mounted.
+    @Test func aFolderWithoutItsParentIsNotMadeAndTheFailureIsCounted() throws {
+        try ObservedNode.run(in: folder) { observed in
+            let thread = self.thread(observed.node, into: "disk/backups")
+            thread.start()
+            defer { thread.stop() }
+            try waitFor { observed.facts.all.contains { $0.topic.kind == .backup } }
+            let failed = observed.facts.all.compactMap { if case .backupFailed(let path, _) = $0 { path } else { nil } }
+            #expect(failed == [folder.path + "/disk/backups"])
+            #expect(thread.statistics.failures == 1 && thread.statistics.successes == 0)
+            #expect(try folder.list("") == ["data"])
+        }
+    }
+
+    @Test func aCopyNeedsItsOwnSizeAndAReserve() throws {
+        let error = #expect(throws: DiskSpace.Missing.self) { try DiskSpace.check(folder.path, for: 1 << 60) }
+        let missing = try #require(error)
+        #expect(missing.needed == 1 << 60 + 128 << 20)
+        #expect(
+            missing.description.hasPrefix("a copy needs \(missing.needed) free bytes on the disk of \(folder.path)"))
+    }
+
+    // MARK: The plan
+
+    /// The plan of the second member in line, whose data folder is 0xA1.
+    private func plan(_ names: [BackupName], interval: Int64 = 3600, keep: Int = 24) -> BackupPlan {
+        var standing = Standing()
+        standing.instance = 0x7777_7777_0000_00A1
+        var options = BackupOptions()
+        options.intervalSeconds = interval
+        options.keep = keep
+        let view = BackupView(member: 3, leader: 1, voters: [3, 1, 2], reachable: [1, 2], standing: standing)
+        return BackupPlan(names.map(\.text), cluster: 7, view: view, options: options)
+    }
+
+    private func backup(at time: Int64, revision: Int64 = 5, history: UInt32 = 0xA1) -> BackupName {
+        BackupName(cluster: 7, time: time, revision: revision, history: history, writer: 0xA1)
+    }
+
+    @Test func aMemberWaitsOneIntervalForAnotherButTenSecondsToTenMinutes() {
+        let waits = [9, 10, 11, 599, 600, 601].map { plan([], interval: $0).secondsLeft(at: 5000, since: 5000) }
+        #expect(waits == [10, 10, 11, 599, 600, 600])
+        #expect(plan([]).secondsLeft(at: 5000, since: 9000) == 600, "the clock was set back")
+    }
+
+    @Test func clocksMayDifferByAMinute() {
+        let (near, far) = (backup(at: 5060), backup(at: 5061))
+        #expect(plan([backup(at: 10), near, far]).newest(at: 5000) == near)
+        let (old, made) = (backup(at: 10), backup(at: 5000))
+        #expect(plan([old, made, near, far], keep: 1).surplus(after: made) == [far, old, near])
+    }
+
+    @Test func theNewBackupStaysWhateverIsToBeKept() {
+        let names = (1...3).map { backup(at: $0, revision: $0) }
+        let made = backup(at: 4, revision: 4)
+        #expect((0...5).map { plan(names + [made], keep: $0).surplus(after: made).count } == [3, 3, 2, 1, 0, 0])
+    }
+
+    @Test func membersWithSeveralHistoriesAgreeOnTheLowest() {
+        #expect(plan([]).name(cluster: 7, at: 9, revision: 5) == backup(at: 9))
+        let names = [backup(at: 1, history: 0x50), backup(at: 2, history: 0x30), backup(at: 3, history: 0x70)]
+        #expect(plan(names).name(cluster: 7, at: 9, revision: 5) == backup(at: 9, history: 0x30))
+    }
+
+    // MARK: News
+
+    @Test func othersAreToldOnlyWhenTheNewestBackupChanges() {
+        let (shared, told) = (SharedBackups(), Noted<[String]>())
+        shared.send { told.add($0) }
+        let (first, second) = (BackupNews(time: 10, history: 0xAB), BackupNews(time: 20, history: 0xAB))
+        for news in [nil, first, first, second, nil, nil] { shared.tell(news) }
+        #expect(told.all == [["10 ab"], ["20 ab"], []])
+    }
+
+    @Test func newsLastsUntilItsMemberReplacesItOrLeaves() {
+        let shared = SharedBackups()
+        for member in 1...3 as ClosedRange<UInt64> { shared.received(["\(member) f"], from: member, at: 100) }
+        shared.received(["50 f"], from: 1, at: 100)
+        shared.keep([1, 2])
+        #expect(shared.news.map(\.time).sorted() == [2, 50] && shared.news.map(\.history) == [15, 15])
+        for lines in [[], ["0 f"], ["5"], ["5 f f"], ["5 g"]] {
+            shared.received(["2 f"], from: 2, at: 100)
+            shared.received(lines, from: 2, at: 100)
+            #expect(shared.news.map(\.time) == [50], "\(lines)")
+        }
+    }
+}

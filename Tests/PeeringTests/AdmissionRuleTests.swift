@@ -1,0 +1,121 @@
+// Who is let in and with which code the others are refused, and the exact limits of queues and retries.
+import NIOCore
+import NIOPosix
+import RaftCore
+import StateMachine
+import Testing
+
+@testable import Peering
+@testable import Replica
+
+@Suite struct AdmissionRuleTests {
+    /// What member 2, of release 0.2.0, says to member 1; nil if it lets it in. Member 7 was removed.
+    private func code(_ purpose: PeerPurpose = .messages, target: NodeID = 2, _ change: (inout PeerIdentity) -> Void)
+        -> RefusalCode?
+    {
+        var (sender, own) = (identity(1), identity(2))
+        own.standing.membershipIndex = 5
+        change(&sender)
+        let directory = PeerDirectory([identity(1).asMember], removed: [7])
+        do throws(Refusal) {
+            try Admission.acceptor(
+                Greeting(purpose: purpose, sender: sender, targetID: target), own: own, directory: directory)
+            return nil
+        } catch {
+            return error.code
+        }
+    }
+
+    @Test func eachDifferenceHasItsCode() {
+        #expect(code { $0.productVersion = "0.1.0" } == nil && code { $0.productVersion = "0.0.9" } == .productVersion)
+        #expect(code { $0.lowestVersion = "0.2.0" } == nil && code { $0.lowestVersion = "0.2.1" } == .productVersion)
+        #expect(code { $0.clusterToken = "" } == nil && code { $0.clusterToken = "x" } == .tokenMismatch)
+        #expect(
+            code { $0.clusterID = 9 } == .clusterMismatch && code(.snapshot) { $0.clusterID = 9 } == .clusterMismatch)
+        #expect(code(target: 3) { _ in } == .targetMismatch)
+        #expect(code { ($0.memberID, $0.standing.membershipIndex) = (4, 5) } == .unknownMember)
+        #expect(code { ($0.memberID, $0.standing.membershipIndex) = (4, 6) } == nil)
+        #expect(code { ($0.memberID, $0.standing.membershipIndex) = (7, 6) } == .removed)
+    }
+
+    @Test func aLookupNeedsNoIdsButAFittingReleaseAndToken() {
+        #expect(code(.lookup, target: 0) { ($0.clusterID, $0.memberID) = (0, 0) } == nil)
+        #expect(code(.lookup) { $0.productVersion = "0.0.9" } == .productVersion)
+        #expect(code(.lookup) { $0.clusterToken = "x" } == .tokenMismatch)
+    }
+
+    @Test func theDiallerChecksTheWelcomeAsWell() {
+        func code(ownToken: String = "token", _ change: (inout PeerIdentity) -> Void) -> RefusalCode? {
+            var (sender, own) = (identity(2), identity(1))
+            own.clusterToken = ownToken
+            change(&sender)
+            do throws(Refusal) {
+                try Admission.dialler(Greeting(purpose: .messages, sender: sender, targetID: 1), target: 2, own: own)
+                return nil
+            } catch {
+                return error.code
+            }
+        }
+        #expect(code { _ in } == nil && code(ownToken: "") { _ in } == nil)
+        #expect(code { $0.memberID = 3 } == .targetMismatch && code { $0.clusterID = 9 } == .clusterMismatch)
+        #expect(
+            code { $0.clusterToken = "x" } == .tokenMismatch && code { $0.lowestVersion = "1.0.0" } == .productVersion)
+    }
+
+    @Test func membersContradictEachOtherByTheFolderOfOneOfThemOrOfAThird() {
+        var own = identity(1)
+        own.standing.instance = 11
+        own.standing.roster.add(3, 33)
+        let rosters: [[NodeID: UInt64]] = [[:], [1: 11, 3: 33, 4: 44], [1: 12], [1: 11, 3: 34]]
+        let found = rosters.map { roster in
+            var other = identity(2)
+            for (id, instance) in roster { other.standing.roster.add(id, instance) }
+            return own.contradicts(other)
+        }
+        #expect(found == [false, false, true, true])
+    }
+
+    @Test func whatAStrangerSaysCannotBreakOrFillTheLog() {
+        #expect(printable("\u{1F} ~\u{7F}\u{9F}\u{A0}é\n") == "? ~??\u{A0}é?")
+        #expect(printable(String(repeating: "x", count: 201)).count == 200)
+        var stranger = identity(0x1F)
+        (stranger.name, stranger.peerURLs) = ("a\nb", ["1", "2\r", "3", "4", "5"])
+        #expect(stranger.description == "member 1f (a?b) at 1,2?,3,4")
+        #expect(stranger.asMember.name == "a?b" && stranger.asMember.peerURLs == ["1", "2?", "3", "4", "5"])
+        stranger.peerURLs = []
+        #expect(stranger.description == "member 1f (a?b)")
+    }
+
+    // MARK: Queues
+
+    private func accepted(_ count: UInt64, _ adjust: (inout PeerConfiguration) -> Void) -> Int {
+        var configuration = PeerConfiguration()
+        adjust(&configuration)
+        let queues = PeerQueues(configuration)
+        queues.add(PeerCounters(id: 2))
+        queues.open(2)
+        _ = queues.push((0..<count).map { heartbeat(1, 2, $0) })
+        let first = queues.take(2)
+        // What has been encoded makes room for as much again.
+        queues.encoded(2, messages: first.count, bytes: first.reduce(0) { $0 + $1.size })
+        _ = queues.push((0..<count).map { heartbeat(1, 2, $0) })
+        #expect(queues.take(2).count == first.count)
+        return first.count
+    }
+
+    @Test func aQueueHoldsExactlyItsBytesAndAlwaysOneMessageThatFitsAFrame() {
+        let size = heartbeat(1, 2, 0).encodedSizeBound
+        #expect([3 * size, 3 * size - 1, 1].map { bytes in accepted(5) { $0.maxQueuedBytes = bytes } } == [3, 2, 1])
+        // The kind of a frame takes a byte.
+        #expect([size + 1, size].map { bytes in accepted(5) { $0.maxFrameBytes = bytes } } == [5, 0])
+    }
+
+    @Test func theWaitBetweenAttemptsDoublesUpToItsLimit() {
+        let context = PeerContext(
+            loop: MultiThreadedEventLoopGroup.singleton.next(), identity: identity(1), configuration: .init(),
+            inbox: RecordingInbox(cluster: ClusterDescription(clusterID: 1, members: [], version: "")),
+            queues: PeerQueues(.init()), disk: .singleton, snapshotDirectory: "")
+        let waits = [0, 1, 2, 5, 6, 1000].map { context.retryDelay(failures: $0).nanoseconds / 1_000_000 }
+        #expect(waits == [50, 100, 200, 1600, 2000, 2000])
+    }
+}

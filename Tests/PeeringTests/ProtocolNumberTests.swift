@@ -1,0 +1,132 @@
+// The numbers of docs/peer-protocol.md. Both ends of a test share the code, so only fixed bytes show that a member
+// still understands those of other releases.
+import RaftCore
+import Replica
+import StateMachine
+import Testing
+
+@testable import Peering
+
+@Suite struct ProtocolNumberTests {
+    private func expect(_ message: PeerMessage, _ kind: UInt8, _ fields: [UInt8]) throws {
+        let bytes = [kind, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0] + fields
+        #expect(message.encoded() == bytes)
+        #expect(try bytes.withUnsafeBytes { try PeerMessage(decoding: $0) } == message)
+    }
+
+    @Test func messagesOfRaftKeepTheirBytes() throws {
+        let known = Message.CommitPoint(index: 7, term: 8)
+        func id(_ number: UInt8) -> [UInt8] { [number, 0, 0, 0, 0, 0, 0, 0] }
+        let state = ConfState(voters: [1], votersOutgoing: [2], learners: [3], autoLeave: true)
+        let lists: [[UInt8]] = [[5, 6, 1], id(1), [1], id(2), [1], id(3), [0, 1]]
+        let cases: [(Message.Body, UInt8, [UInt8])] = [
+            (
+                .voteRequest(.init(isPreVote: true, isTransfer: false, lastIndex: 5, lastTerm: 6, known: known)), 1,
+                [1, 0, 5, 6, 7, 8]
+            ),
+            (.voteResponse(.init(isPreVote: false, isGranted: true, known: known)), 2, [0, 1, 7, 8]),
+            (.appendResponse(.accepted(match: 5)), 4, [5]),
+            (.appendResponse(.rejected(previous: 5, hintIndex: 6, hintTerm: 7)), 5, [5, 6, 7]),
+            (.heartbeatResponse(round: 5), 7, [5]),
+            (.snapshot(.init(index: 5, term: 6, confState: state)), 8, lists.flatMap { $0 }),
+            (.newerTerm, 9, []), (.timeoutNow, 10, []), (.readRequest(id: 5), 11, [5]),
+            (.readResponse(id: 5, index: 6), 12, [5, 6]),
+        ]
+        for (body, kind, fields) in cases {
+            try expect(.raft(Message(from: 1, to: 2, term: 4, body: body)), kind, [4] + fields)
+        }
+    }
+
+    @Test func requestsAndRepliesKeepTheirBytes() throws {
+        let requests: [(PeerRequest.Body, UInt8, [UInt8])] = [
+            (.propose([[9], []]), 16, [2, 1, 9, 0]), (.changeMembership([9]), 17, [1, 9]), (.renewLease(9), 18, [9]),
+            (.leaseTimeToLive(9, withKeys: true), 19, [9, 1]),
+        ]
+        for (body, kind, fields) in requests {
+            try expect(
+                .request(PeerRequest(from: 1, to: 2, term: 4, run: 5, number: 6, body: body)), kind, [4, 5, 6] + fields)
+        }
+        let status = LeaseStatus(grantedTTLSeconds: 9, remainingSeconds: 8, keys: [[7]])
+        let replies: [(PeerReply.Body, UInt8, [UInt8])] = [
+            (.refused(.timedOut), 24, [3]), (.leaseRenewed(timeToLiveSeconds: 9), 25, [1, 9]),
+            (.leaseTimeToLive(status), 26, [1, 9, 1, 8, 1, 1, 7]),
+        ]
+        for (body, kind, fields) in replies {
+            try expect(
+                .reply(PeerReply(from: 1, to: 2, run: 4, number: 5, count: 6, body: body)), kind, [4, 5, 6] + fields)
+        }
+        try expect(.report(CompactionReport(from: 1, to: 2, compactRevision: 4, hash: 5)), 32, [4, 5])
+    }
+
+    @Test func errorsAndRefusalsKeepTheirNumbers() {
+        let errors = """
+            noLeader leaderChanged timedOut stopped tooManyRequests requestTooLarge timedOutByLeaderFailure notLeader \
+            badTransferTarget transferTimedOut unhealthyCluster notEnoughStartedMembers learnerNotReady memberNotFound \
+            memberExists peerURLExists notLearner tooManyLearners notCapable
+            """
+        #expect((1...19).compactMap { NodeError(rawValue: $0).map { "\($0)" } }.joined(separator: " ") == errors)
+        let refusals = """
+            malformed protocolVersion productVersion clusterMismatch tokenMismatch targetMismatch pluginMismatch \
+            unknownMember removed busy otherFolder otherHistory waiting runsTwice otherCertificate
+            """
+        let codes = (1...15).compactMap { RefusalCode(rawValue: $0) }
+        #expect(codes.map { "\($0)" }.joined(separator: " ") == refusals)
+        #expect(codes.filter(\.concernsData) == [.otherFolder, .otherHistory, .runsTwice])
+        let reasons: [HandshakeRefusal.Reason] = [.otherFolder, .otherHistory, .oldRelease, .waiting]
+        #expect(reasons.map { RefusalCode($0) } == [.otherFolder, .otherHistory, .productVersion, .waiting])
+    }
+
+    @Test func everyFieldOfAGreetingHasItsNumber() throws {
+        var sender = PeerIdentity(
+            clusterID: 2, memberID: 3, name: "e", peerURLs: ["f"], productVersion: "g", lowestVersion: "h",
+            clusterToken: "i", pluginDigest: "j", plugins: ["t"])
+        (sender.feeds, sender.rates, sender.backups, sender.run) = (["u"], ["v"], ["w"], 15)
+        (sender.standing.instance, sender.standing.isWaiting) = (14, true)
+        (sender.standing.newestCommand, sender.standing.membershipIndex) = (18, 19)
+        let entry: [UInt8] = [8, 1, 16, 5, 24, 30]
+        #expect(try entry.withUnsafeBytes { try sender.standing.roster.take($0) })
+        let greeting = Greeting(
+            purpose: .snapshot, sender: sender, targetID: 4, refusal: Refusal(code: .busy, text: "m"))
+
+        func tag(_ field: UInt8, _ type: UInt8) -> [UInt8] {
+            field < 16 ? [field << 3 | type] : [field << 3 | type, 1]
+        }
+        func number(_ field: UInt8, _ value: UInt8) -> [UInt8] { tag(field, 0) + [value] }
+        // The text of field 1 would be "a".
+        func text(_ field: UInt8) -> [UInt8] { tag(field, 2) + [1, 0x60 + field] }
+        let fields: [[UInt8]] = [
+            Array("MRPEER".utf8), [1, 0], number(1, 2), number(2, 2), number(3, 3), number(4, 4), text(5), text(6),
+            text(7), text(8), text(9), text(10), number(14, 14), number(15, 15), number(16, 1), tag(17, 2), [6], entry,
+            number(18, 18), number(19, 19), text(20), text(21), text(22), text(23), number(12, 10), text(13),
+        ]
+        let bytes = fields.flatMap { $0 }
+        #expect(greeting.encoded() == bytes)
+        #expect(try bytes.withUnsafeBytes { try Greeting(decoding: $0, isRefusal: true) } == greeting)
+    }
+
+    @Test func theListsOfAGreetingHaveExactLimits() {
+        let lists: [(WritableKeyPath<PeerIdentity, [String]>, Int)] = [
+            (\.peerURLs, 64), (\.plugins, 1024), (\.feeds, 1024), (\.rates, 1024), (\.backups, 1024),
+        ]
+        for (list, limit) in lists {
+            for count in [limit, limit + 1] {
+                var sender = identity(1)
+                sender[keyPath: list] = Array(repeating: "x", count: count)
+                let bytes = Greeting(purpose: .messages, sender: sender, targetID: 2).encoded()
+                let read = bytes.withUnsafeBytes { try? Greeting(decoding: $0, isRefusal: false) }
+                #expect((read != nil) == (count == limit), "\(count) of \(list)")
+            }
+        }
+    }
+
+    @Test func aRosterTakesEachMemberOnceInOrderAndAtMost256() throws {
+        var roster = Roster()
+        func take(_ id: UInt64, instance: UInt8 = 1) throws -> Bool {
+            let entry: [UInt8] = [8, UInt8(id & 0x7F) | 0x80, UInt8(id >> 7), 16, instance]
+            return try entry.withUnsafeBytes { try roster.take($0) }
+        }
+        #expect(try [take(0), take(9, instance: 0), take(9), take(9), take(3)] == [false, false, true, false, true])
+        #expect(roster.entries.map(\.id) == [3, 9])
+        #expect(try (10...300).count { try take($0) } == 254)
+    }
+}

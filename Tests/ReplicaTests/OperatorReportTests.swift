@@ -1,0 +1,237 @@
+// What the replica tells operators and clients about leaders, members, users and leases, with all its numbers.
+@testable import RaftCore
+import StateMachine
+import Testing
+
+@testable import Replica
+@testable import Simulation
+
+@Suite struct OperatorReportTests {
+    private func name(_ id: NodeID) -> MemberName { MemberName(id: id, name: "m\(id)") }
+
+    // MARK: Leaders
+
+    /// The facts of member 1, whose election timeout is 1000.
+    private func facts(
+        _ leadership: inout Leadership, leader: NodeID?, term: Term, at now: UInt64, heard: UInt64? = nil,
+        isMember: Bool = true
+    ) -> [NodeFact] {
+        leadership.changed(
+            to: SoftState(role: leader == 1 ? .leader : .follower, term: term, leader: leader), own: 1,
+            isMember: isMember, now: now, electionNanoseconds: 1000, heard: { _ in heard }, name: name)
+    }
+
+    private func following(_ leader: NodeID) -> Leadership {
+        var leadership = Leadership(now: 0)
+        _ = facts(&leadership, leader: leader, term: 2, at: 0)
+        return leadership
+    }
+
+    @Test func anElectionSaysHowLongThereWasNoLeader() {
+        var state = Leadership(now: 100)
+        #expect(facts(&state, leader: nil, term: 1, at: 150).isEmpty)
+        #expect(
+            facts(&state, leader: 2, term: 2, at: 400) == [
+                .leaderElected(name(2), term: 2, previous: nil, withoutLeader: 300)
+            ])
+        #expect(facts(&state, leader: 2, term: 2, at: 450).isEmpty)
+        #expect(
+            facts(&state, leader: 3, term: 3, at: 500) == [
+                .leaderElected(name(3), term: 3, previous: name(2), withoutLeader: 0)
+            ])
+        #expect(facts(&state, leader: nil, term: 4, at: 2000) == [.leaderLost(name(3), term: 3, .silent(nil))])
+        #expect(facts(&state, leader: nil, term: 5, at: 2100).isEmpty)
+        #expect(
+            facts(&state, leader: 1, term: 5, at: 2250) == [
+                .leaderElected(name(1), term: 5, previous: nil, withoutLeader: 250)
+            ])
+    }
+
+    @Test func aLeaderThatWasHeardWithinHalfATimeoutWasReplacedAndNotSilent() {
+        for (now, loss) in [(1499, .laterTerm(from: name(3))), (1500, .silent(500))] as [(UInt64, LeaderLoss)] {
+            var state = following(2)
+            state.termRaised(by: 3, handingOverTo: nil)
+            #expect(facts(&state, leader: nil, term: 3, at: now, heard: 1000) == [.leaderLost(name(2), term: 2, loss)])
+        }
+    }
+
+    @Test func aLeaderKnowsWhyItNoLongerLeads() {
+        var removed = following(1)
+        #expect(
+            facts(&removed, leader: nil, term: 2, at: 9, isMember: false) == [.leaderLost(name(1), term: 2, .removed)])
+        var replaced = following(1)
+        replaced.termRaised(by: 3, handingOverTo: nil)
+        #expect(
+            facts(&replaced, leader: 3, term: 3, at: 9) == [
+                .leaderLost(name(1), term: 2, .laterTerm(from: name(3))),
+                .leaderElected(name(3), term: 3, previous: name(1), withoutLeader: 0),
+            ])
+    }
+
+    @Test func theReasonOfOneLossIsNotGivenForTheNext() {
+        var state = following(1)
+        state.stalled = 7
+        state.termRaised(by: 3, handingOverTo: 3)
+        _ = facts(&state, leader: nil, term: 3, at: 9)
+        _ = facts(&state, leader: 1, term: 4, at: 10)
+        #expect(
+            facts(&state, leader: nil, term: 4, at: 11) == [
+                .leaderLost(name(1), term: 4, .noMajority(electionTimeout: 1000))
+            ])
+    }
+
+    @Test func theSilenceOfALeaderIsKnownAfterItsConnectionBroke() throws {
+        let cluster = try Cluster.led()
+        cluster.crash(1)
+        cluster.crash(3)
+        let heard = cluster.now
+        try cluster.give(.unreachable(1), to: 2)
+        _ = try cluster.ticks { cluster.facts[2]?.isEmpty == false }
+        let term = try cluster.replica(2).term
+        #expect(cluster.facts[2] == [.leaderLost(name(1), term: term, .silent(cluster.now - heard))])
+    }
+
+    @Test func pausesCountOnlyBeyondTheirLimits() throws {
+        let cluster = try Cluster.led()
+        var late: [UInt64] = []
+        for pause in [2, 3, 10, 11] {
+            try cluster.pass(ticks: pause - 1, for: [])
+            try cluster.pass(ticks: 1)
+            late.append(try cluster.replica(1).statistics.lateHeartbeats)
+        }
+        #expect(late == [0, 2, 4, 6], "two intervals are not late yet")
+        #expect(cluster.facts[1] == [.stoodStill(1100 * Cluster.millisecond)])
+    }
+
+    @Test func messagesThatRaftRefusesAreCountedAndThoseOfRemovedMembersAreNotLogged() throws {
+        let cluster = try Cluster.led()
+        try cluster.change(.remove(3))
+        cluster.crash(3)
+        let replica = try cluster.replica(1)
+        let before = replica.statistics.refusedMessages
+        let complaints = try ([3, 0x1F] as [NodeID]).map { sender in
+            let message = Message(from: sender, to: 1, term: replica.term, body: .readRequest(id: 1))
+            return try cluster.effects(of: .received(.raft(message)), at: 1).complaint?.prefix(21)
+        }
+        #expect(complaints == [nil, "message of member 1f:"])
+        #expect(replica.statistics.refusedMessages == before + 2)
+    }
+
+    // MARK: Members and users
+
+    @Test func changedAddressesAreToldButNotTheFirstPublication() throws {
+        let cluster = try Cluster.led()
+        try cluster.change(.newLearner(9))
+        cluster.facts = [:]
+        var member = Member(id: 9, name: "m9", peerURLs: ["http://m9"], clientURLs: ["http://c9"], isLearner: true)
+        try cluster.propose(Command.memberUpdate(member), by: 1)
+        try cluster.propose(Command.memberUpdate(member), by: 1)
+        #expect(cluster.facts[1] == [])
+
+        let first = member
+        try cluster.propose(Command.memberURLs(id: 9, ["http://new"]), by: 1, asker: "c")
+        member.peerURLs = ["http://new"]
+        let second = member
+        member.clientURLs = ["http://other"]
+        try cluster.propose(Command.memberUpdate(member), by: 1)
+        #expect(
+            cluster.facts[1] == [
+                .memberUpdated(second, was: first, by: .client("c")),
+                .memberUpdated(member, was: second, by: .automatic),
+            ])
+    }
+
+    @Test func aMemberPublishesNewClientURLsAndRepeatsALostAttempt() throws {
+        let cluster = try Cluster.led()
+        cluster.crash(2)
+        cluster.configure = { $0.member.clientURLs = ["http://moved"] }
+        try cluster.start(2)
+        let replica = try cluster.replica(2)
+        cluster.loseRequests()
+        let before = cluster.requests.count
+        _ = try cluster.ticks { cluster.requests.count > before }
+        #expect(!replica.isPublished)
+        cluster.loseNothing()
+        #expect(try cluster.ticks { replica.isPublished } == 10)
+        let expected = Member(id: 2, name: "m2", peerURLs: ["http://m2"], clientURLs: ["http://moved"])
+        #expect(try cluster.replica(3).machine.member(2) == expected)
+    }
+
+    @Test func aPromotedLearnerIsToldAndVotes() throws {
+        let cluster = Cluster(3)
+        cluster.configure = { options in
+            guard case .found(let founders) = options.beginning else { return }
+            options.beginning = options.memberID == 3 ? .join : .found(Array(founders.prefix(2)))
+        }
+        try cluster.startAll()
+        try cluster.elect(1)
+        try cluster.change(.newLearner(3))
+        try cluster.pass(ticks: 5)
+        try cluster.sendSnapshots()
+        try cluster.pass(ticks: 5)
+        #expect(try cluster.replica(3).isLearner)
+
+        cluster.facts = [:]
+        try cluster.give(.changeMembership([.promote(3)], Asked(asker: "c")), to: 2)
+        let member = Member(id: 3, name: "m3", peerURLs: ["http://m3"], clientURLs: ["http://c3"])
+        #expect(cluster.facts[2] == [.memberPromoted(member, by: .client("c"))])
+        #expect(cluster.facts[1] == [.memberPromoted(member, by: .remoteClient)])
+        #expect(try !cluster.replica(3).isLearner)
+    }
+
+    @Test func changesOfUsersAndAlarmsNameWhoAsked() throws {
+        let cluster = try Cluster.led(1)
+        try cluster.propose(Command.roleAdd("r"), by: 1, asker: "c")
+        try cluster.propose(Command.roleAdd("r"), by: 1, asker: "refused")
+        try cluster.propose(Command.alarm(.activate, member: 1, type: .corrupt, origin: .plugin), by: 1, asker: "c")
+        guard case .usersChanged(let change, by: .client("c"))? = cluster.facts[1]?.first else {
+            Issue.record("told \(cluster.facts)")
+            return
+        }
+        #expect(change.kind == .roleAdd && change.name == "r")
+        #expect(cluster.facts[1]?.dropFirst() == [.alarmRaised(.corrupt, name(1), by: .plugin, use: nil)])
+    }
+
+    @Test(arguments: [0, 3000] as [UInt64]) func aFoundingMemberSaysForWhomItWaits(limit: UInt64) throws {
+        let cluster = Cluster()
+        cluster.configure = { $0.replica.foundingWaitMilliseconds = limit }
+        try cluster.startAll()
+        let greeting = PeerGreeting(peer: 2, standing: try cluster.replica(2).standing, handshake: 1)
+        try cluster.give(.greeted(greeting), to: 1)
+        var complaints: [Int: String] = [:]
+        for tick in 1...60 { complaints[tick] = try cluster.effectsOfTick(at: 1).complaint }
+
+        let waits = "this member is new: it neither votes nor stands for election until it has heard from member 3 (m3)"
+        let limited = [
+            10: waits + ", or until 3000 ms have passed (cluster.founding-wait)",
+            30: "this member continues without member 3 (m3), which did not answer for 3000 ms (cluster.founding-wait)",
+        ]
+        #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait)"] : limited))
+        #expect(try cluster.replica(1).standing.isWaiting == (limit == 0))
+    }
+
+    @Test(arguments: [false, true]) func onlyAVoterThatJoinsWaitsAndOnlyForVoters(isLearner: Bool) throws {
+        let cluster = Cluster(1)
+        cluster.configure = { $0.beginning = .join }
+        try cluster.startAll()
+        let replica = try cluster.replica(1)
+        replica.join(
+            [(1, isLearner), (2, false), (3, true)].map {
+                Member(id: $0.0, name: "", peerURLs: [], clientURLs: [], isLearner: $0.1)
+            })
+        #expect(replica.standing.isWaiting == !isLearner)
+        try cluster.give(.greeted(PeerGreeting(peer: 2, standing: Standing(), handshake: 1)), to: 1)
+        #expect(!replica.standing.isWaiting)
+    }
+
+    @Test func aBackendWithoutItsLogDoesNotStart() throws {
+        let cluster = try Cluster.led(1)
+        let member = try #require(cluster.members[1]?.member)
+        let state = member.backend.state
+        cluster.crash(1)
+        member.emptyDisk()
+        member.backend.state = state
+        let error = #expect(throws: RecoveryError.self) { try cluster.start(1) }
+        #expect(error?.description.contains("applied entry \(state.appliedIndex), but there is no log") == true)
+    }
+}

@@ -1,0 +1,154 @@
+// Every queue of the replica has a limit. The last request that fits is served, and the next one is refused.
+import RaftCore
+import StateMachine
+import Testing
+
+@testable import Replica
+
+@Suite struct RequestLimitTests {
+    /// Gives all requests to a member in one turn.
+    private func together(_ count: Int, _ cluster: Cluster, at id: NodeID, _ request: (Int, Asked) -> ReplicaInput)
+        throws -> [Asked]
+    {
+        let asked = (0..<count).map { _ in Asked() }
+        for (number, waiter) in asked.enumerated() {
+            try cluster.replica(id).handle(request(number, waiter), now: cluster.now)
+        }
+        try cluster.settle()
+        return asked
+    }
+
+    private func proposeTogether(_ entries: [[UInt8]], _ cluster: Cluster, at id: NodeID) throws -> [Asked] {
+        try together(entries.count, cluster, at: id) { .propose(Proposal(entry: entries[$0], waiter: $1)) }
+    }
+
+    @Test(arguments: [1, 2] as [NodeID]) func onlySoManyProposalsWait(member: NodeID) throws {
+        let cluster = try Cluster.led { $0.replica.maxPendingProposals = 3 }
+        cluster.loseAppends()
+        let asked = try (0..<4).map { try cluster.put("k\($0)", by: member) }
+        #expect(asked.map(\.refusal) == [nil, nil, nil, .tooManyRequests])
+        #expect(try cluster.replica(member).pendingRequests == 3)
+        #expect(try cluster.replica(member).statistics.failedProposals == 0, "it never reached Raft")
+
+        cluster.loseNothing()
+        try cluster.pass(ticks: 15)
+        #expect(asked.map(\.wasApplied) == [true, true, true, false])
+        #expect(try cluster.replica(member).pendingRequests == 0)
+    }
+
+    @Test func questionsAndChangesShareTheLimitOfProposals() throws {
+        let cluster = try Cluster.led { $0.replica.maxPendingProposals = 2 }
+        cluster.loseRequests()
+        #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.answers.isEmpty)
+        #expect(try cluster.change(.newLearner(9), by: 2).answers.isEmpty)
+        #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.refusal == .tooManyRequests)
+        #expect(try cluster.change(.newLearner(9), by: 2).refusal == .tooManyRequests)
+        #expect(try cluster.put("a", by: 2).refusal == .tooManyRequests)
+    }
+
+    @Test func onlySoManyRequestsWaitForALeader() throws {
+        let cluster = Cluster()
+        cluster.configure = { $0.replica.maxPendingProposals = 2 }
+        try cluster.startAll()
+        let put = try cluster.put("a", by: 2)
+        let reads = try (0..<2).map { _ in try cluster.ask(2) { .read($0) } }
+        #expect(reads.map(\.refusal) == [nil, .tooManyRequests])
+        #expect(try cluster.replica(2).statistics.failedReads == 1)
+        try cluster.elect(1)
+        #expect(put.wasApplied && reads.map(\.mayRead) == [true, false])
+    }
+
+    @Test func writesStopWhileTheBackendIsTooFarBehind() throws {
+        let cluster = try Cluster.led { options in
+            options.replica.backendIntervalMilliseconds = 3_600_000
+            if options.memberID == 1 { options.replica.maxPendingBytes = 0 }
+        }
+        for member in [1, 2] as [NodeID] {
+            #expect(try cluster.put("a", by: member).wasApplied)
+            #expect(try cluster.put("a", by: 1).refusal == .tooManyRequests)
+            #expect(try cluster.put("a", by: 2).refusal == .tooManyRequests)
+            try cluster.ask(1) { .commitToBackend($0) }
+            try cluster.pass(ticks: 1)
+        }
+        #expect(try cluster.version(of: "a", at: 3) == 2)
+    }
+
+    @Test func writesStopWhileTooMuchIsNotCommitted() throws {
+        let cluster = try Cluster.led { $0.raft.maxUncommittedBytes = 100 }
+        cluster.loseAppends()
+        #expect(try cluster.propose(putEntry(ofBytes: 90), by: 1).answers.isEmpty)
+        #expect(try cluster.propose(putEntry(ofBytes: 11), by: 1).refusal == .tooManyRequests)
+        #expect(try cluster.propose(putEntry(ofBytes: 11), by: 2).refusal == .tooManyRequests)
+        #expect(try cluster.propose(putEntry(ofBytes: 10), by: 1).answers.isEmpty)
+    }
+
+    @Test func onlySoManyReadsShareARound() throws {
+        let cluster = try Cluster.led { $0.replica.maxPendingReads = 2 }
+        let asked = try together(3, cluster, at: 2) { .read($1) }
+        #expect(asked.map(\.mayRead) == [true, true, false])
+        #expect(asked.last?.refusal == .tooManyRequests)
+    }
+
+    @Test func onlySoManyCallersWaitForTheBackend() throws {
+        let cluster = try Cluster.led(1) { $0.replica.maxCommitWaiters = 2 }
+        let commits = try together(3, cluster, at: 1) { .commitToBackend($1) }
+        #expect(commits.map(\.refusal) == [nil, nil, .tooManyRequests])
+        let rebuilds = try together(3, cluster, at: 1) { .defragment($1) }
+        #expect(rebuilds.map(\.refusal) == [nil, nil, .tooManyRequests])
+    }
+
+    @Test func changesOfMembersQueueUpToTheLimitAndAreMadeInOrder() throws {
+        let cluster = try Cluster.led { options in
+            options.replica.maxQueuedChanges = 2
+            options.replica.maximumLearners = 9
+        }
+        cluster.loseAppends()
+        let asked = try (11...14).map { try cluster.change(.newLearner($0)) }
+        #expect(asked.map(\.refusal) == [nil, nil, nil, .tooManyRequests])
+        cluster.loseNothing()
+        try cluster.pass(ticks: 15)
+        #expect(asked.map(\.memberIDs?.last) == [11, 12, 13, nil])
+    }
+
+    /// A follower adds a tag of 16 bytes to the entry.
+    @Test(arguments: [(member: 1, largest: 100), (member: 2, largest: 84)] as [(member: NodeID, largest: Int)])
+    func anEntryThatIsTooLargeFailsAlone(member: NodeID, largest: Int) throws {
+        let cluster = try Cluster.led { $0.raft.maxEntryBytes = 100 }
+        let asked = try proposeTogether([20, largest + 1, largest].map(putEntry), cluster, at: member)
+        #expect(asked.map(\.wasApplied) == [true, false, true])
+        #expect(asked.map(\.refusal) == [nil, .requestTooLarge, nil])
+        #expect(try cluster.replica(member).statistics.failedProposals == 0)
+        #expect(try cluster.replica(member).statistics.proposedBytes == UInt64(21 + 2 * largest))
+    }
+
+    @Test func forwardedCommandsAreCutIntoMessages() throws {
+        let cluster = try Cluster.led { $0.replica.maxForwardBytes = 100 }
+        let before = cluster.requests.count
+        let asked = try proposeTogether([30, 30, 30, 120, 30].map(putEntry), cluster, at: 2)
+        let counts = cluster.requests.dropFirst(before).map { request in
+            if case .propose(let entries) = request.body { entries.count } else { 0 }
+        }
+        #expect(counts == [2, 1, 1, 1])
+        #expect(asked.map(\.wasApplied) == [true, true, true, true, true])
+    }
+
+    @Test func aCommandThatAMemberMayNotKnowFailsAlone() throws {
+        let cluster = try Cluster.led()
+        let asked = try proposeTogether([putEntry(ofBytes: 10), Command.roleAdd("r")], cluster, at: 1)
+        #expect(asked.map(\.wasApplied) == [true, false])
+        #expect(asked.map(\.refusal) == [nil, .notCapable])
+        #expect(try cluster.replica(1).machine.auth.roles.isEmpty)
+    }
+
+    @Test func aListHasOneToSixteenChanges() throws {
+        func list(_ count: Int) -> ChangeList { ChangeList((0..<count).map { .remove(UInt64($0) + 1) }) }
+        #expect(list(0).encoded == nil && list(17).encoded == nil)
+        for count in [1, 16] { #expect(ChangeList(decoding: try #require(list(count).encoded)) == list(count)) }
+        let long = ChangeList([
+            .add(Member(id: 9, name: "", peerURLs: [String(repeating: "u", count: 700)], clientURLs: []))
+        ])
+        let bytes = try #require(long.encoded)
+        #expect(ChangeList(decoding: bytes) == long)
+        #expect(ChangeList(decoding: bytes.dropLast()) == nil && ChangeList(decoding: bytes + [0]) == nil)
+    }
+}
