@@ -1,52 +1,56 @@
 """Recipes of docs/policy-cookbook.md do what they say, as printed, on three members.
 
 Method: the recipes' files and bindings are taken from the page. Each is used through every member.
+Recipes that need users are in test_recipes_with_users.py.
 """
 
 import datetime
+import json
+import os
 import re
-import shutil
 import time
 import urllib.request
 import zoneinfo
+from pathlib import Path
 
+import grpc
 import pytest
 
-from cluster import Cluster
-from clusters import FLAGS, leader_and_followers
-from harness import ROOT, SERVER_BINARY, eventually, failure, prefix_end, run
+from clusters import leader_and_followers
+from cookbook import install, members_with, recipes
+from harness import (
+    ETCDCTL_35, HERE, SERVER_BINARY, eventually, failure, prefix_end, put_op, range_op, run, txn_op, without_id)
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
-RECIPES = ["No accidental mass delete", "Locks need a short lease", "Quiet hours", "The author inside the value",
-           "The age of the oldest job"]
+RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for each tenant", "No unbounded reads",
+           "Locks need a short lease", "Quiet hours", "The author inside the value", "The age of the oldest job",
+           "A number within limits"]
 
-
-def install(directory, titles):
-    """Writes the plugins of these recipes and a configuration that binds them; returns the configuration's path."""
-    page = (ROOT / "docs/policy-cookbook.md").read_text()
-    config = '[plugins]\nfolder = "%s"\n' % (directory / "plugins")
-    for title in titles:
-        recipe = re.search(r"^## \d+\. %s\n.*?(?=^## |\Z)" % re.escape(title), page, re.M | re.S).group()
-        for path, body in re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", recipe, re.M | re.S):
-            if path.startswith("plugins/"):
-                (directory / path).parent.mkdir(parents=True, exist_ok=True)
-                (directory / path).write_text(body)
-            else:
-                config += body
-    (directory / "moonraft.toml").write_text(config)
-    return directory / "moonraft.toml"
+#: Recipes whose test is not named after them.
+TESTED_ELSEWHERE = {
+    "Writes only by who holds the lock": ("test_requirements.py", "test_only_the_holder_of_a_lock_writes"),
+    "Change feed with reasons": ("test_feeds.py", "test_every_member_has_the_whole_feed"),
+    "A webhook for every change": ("test_outward.py", "test_three_members_send_every_change_once"),
+}
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory, binary):
-    directory = tmp_path_factory.mktemp("recipes")
-    config = install(directory, RECIPES)
-    shutil.copytree(ROOT / "plugins/key-validation", directory / "plugins/key-validation")
-    for package in (directory / "plugins").iterdir():
-        run([SERVER_BINARY, "plugin", "check", str(package)])
-    with Cluster(directory / "members", 3, FLAGS + ["--config", str(config)], token="recipes") as made:
-        yield made.start()
+    with members_with(tmp_path_factory.mktemp("recipes"), RECIPES) as made:
+        yield made
+
+
+def test_every_recipe_has_a_test():
+    """The test of the recipe "Quiet hours" is `test_quiet_hours`, in a file test_recipes*.py that names the title."""
+    def is_tested(title):
+        name = "test_" + re.sub(r"\W+", "_", title.lower().replace("'", ""))
+        files, name = TESTED_ELSEWHERE.get(title, ("test_recipes*.py", name))
+        texts = [file.read_text() for file in HERE.glob(files)]
+        return any("\ndef %s(" % name in text and (title in TESTED_ELSEWHERE or '"%s"' % title in text) for text in texts)
+
+    assert set(TESTED_ELSEWHERE) <= set(recipes())
+    assert [title for title in recipes() if not is_tested(title)] == []
 
 
 def test_no_accidental_mass_delete(cluster):
@@ -63,6 +67,58 @@ def test_no_accidental_mass_delete(cluster):
         client.delete(b"/bulk/000")
         assert client.delete(*everything).deleted == 100
         client.delete(b"/allow-bulk-delete")
+
+
+def test_only_well_formed_values(cluster):
+    wrong = {
+        b"{}": "enabled",
+        b'{"enabled": "yes"}': "enabled",
+        b'{"enabled": true, "percent": 0.5}': "percent",
+        b'{"enabled": true, "users": ["ann", 7]}': "users",
+        b'{"enabled": true, "colour": "red"}': "colour",
+        b"enabled": "JSON",
+        json.dumps({"enabled": True, "users": ["x" * 4096]}).encode(): "4096",
+    }
+    for member in cluster.serving():
+        client = member.client
+        client.put(b"/flags/dark-mode", b'{"enabled": true, "percent": 5, "users": ["ann"]}')
+        client.put(b"/flags/dark-mode", b'{"enabled": false}')
+        for value, named in wrong.items():
+            text = failure(client.put, b"/flags/dark-mode", value)[1]
+            assert text.startswith("plugin flags: ") and named in text
+        assert failure(client.put, b"/flags/Dark Mode", b'{"enabled": true}')[1].startswith("plugin flags: ")
+        both = [put_op(b"/elsewhere"), put_op(b"/flags/a", b"{}")]
+        assert failure(client.txn, success=both)[1].startswith("plugin flags: ")
+        assert client.get(b"/flags/dark-mode").value == b'{"enabled": false}'
+
+
+def test_quota_for_each_tenant(cluster):
+    members = cluster.serving()
+    for member in members:
+        team = "/teams/%s/" % member.name
+        member.client.txn(success=[put_op(b"%s%d" % (team.encode(), number)) for number in range(100)])
+        for other in members:
+            assert failure(other.client.put, team.encode() + b"more") == (
+                "RESOURCE_EXHAUSTED", 'plugin quota: at most 100 keys below "%s"' % team)
+            other.client.put(team.encode() + b"0", b"changed")
+
+
+def test_no_unbounded_reads(cluster):
+    refusal = "plugin page-reads: more than 500 keys: set a limit and read page by page"
+    everything = (b"/pages/", prefix_end(b"/pages/"))
+    for start in range(0, 501, 100):
+        cluster.serving()[0].client.txn(success=[put_op(b"/pages/%03d" % n) for n in range(start, min(start + 100, 501))])
+    for member in cluster.serving():
+        client = member.client
+        # This read also waits until the member has all keys.
+        assert client.range(*everything, count_only=True).count == 501
+        assert failure(client.range, *everything)[1] == refusal
+        assert failure(client.range, *everything, limit=501)[1] == refusal
+        assert failure(client.range, b"/pages/", b"\0", serializable=True)[1] == refusal
+        assert failure(client.txn, success=[txn_op(success=[range_op(*everything)])])[1] == refusal
+        page = client.range(*everything, limit=500)
+        assert len(page.kvs) == 500 and page.more
+        assert len(client.range(b"/pages/001", everything[1]).kvs) == 500
 
 
 def test_the_longest_lease_may_have_a_fraction(tmp_path, binary):
@@ -128,3 +184,57 @@ def test_the_age_of_the_oldest_job(cluster):
     leader.client.delete(b"/jobs/", b"/jobs0")
     for member in cluster.serving():
         assert eventually(lambda: age(member) == 0 or None)
+
+
+def test_no_secret_value_in_any_file(tmp_path, binary):
+    """Runs the two commands of the recipe against each member."""
+    title = "No secret value in any file"
+    write, search = re.search(r"^```sh\n(.*?)^```", recipes()[title], re.M | re.S).group(1).splitlines()
+    environment = {"PATH": "%s:%s" % (Path(ETCDCTL_35).parent, os.environ["PATH"]), "ETCDCTL_DIAL_TIMEOUT": "10s",
+                   "ETCDCTL_COMMAND_TIMEOUT": "10s"}
+    with members_with(tmp_path, [title]) as cluster:
+        for member in cluster.list():
+            run(["sh", "-c", write], env=dict(environment, ETCDCTL_ENDPOINTS=member.address))
+            member.client.put(b"/open", b"battery staple")
+        for member in cluster.list():
+            audit = member.data / "sinks/audit/audit.jsonl"
+            # Other values are in the file, in both stages of their request.
+            eventually(lambda: [audit.read_text().count(text) for text in ("battery staple", "/secrets/db")] == [2, 2], 20)
+            found = run(["sh", "-c", search.replace("DATA-DIR", str(member.data))]).stdout.splitlines()
+            assert {Path(file).relative_to(member.data).parts[0] for file in found} == {"member"}
+            assert "correct horse" not in member.log_text()
+
+
+def test_a_number_within_limits(cluster):
+    for member in cluster.serving():
+        def put(**fields):
+            member.client.put(b"/services/db", json.dumps(fields).encode())
+
+        for port in (1, 65535):
+            put(host="db", port=port)
+        for port in (-1, 0, 65536):
+            assert failure(put, host="db", port=port)[1] == "plugin services: port must be from 1 to 65535"
+        assert re.match("plugin services: .*port", failure(put, host="db", port="80")[1])
+        assert re.match("plugin services: .*host", failure(put, port=80)[1])
+        assert re.match("plugin services: .*JSON", failure(member.client.put, b"/services/db", b"db:80")[1])
+        member.client.put(b"/services/db", ignore_value=True)
+        assert json.loads(member.client.get(b"/services/db").value) == {"host": "db", "port": 65535}
+        member.client.put(b"/elsewhere", b"db:80")
+
+
+def test_the_cache_of_the_quota_recipe_ends_at_64_mebibytes(cluster):
+    """It comes last, because so much data can cost a busy cluster its leader."""
+    def put(member, key, size):
+        """Writes `size` bytes, with those of the key. Returns "done", the refusal, or None if the outcome is unknown."""
+        try:
+            member.client.put(key, b"x" * (size - len(key)), timeout=30)
+            return "done"
+        except grpc.RpcError as error:
+            return without_id(error.details()) if error.code().name == "RESOURCE_EXHAUSTED" else None
+
+    members = cluster.serving()
+    leader = cluster.wait_leader()
+    for number in range(64):
+        assert eventually(lambda: put(leader, b"/cache/%02d" % number, 1 << 20), 60) == "done"
+    for member in members:
+        assert re.match('plugin quota: .*"/cache/"', eventually(lambda: put(member, b"/cache/more", 11), 60))
