@@ -204,6 +204,7 @@ struct Simulation {
             if random.chance(perMille: 50) { try restart(target) }
             return
         }
+        hosts[target].core.gathersEntries = (step / 70 + target) % 3 > 0
         switch random.below(100) {
         case 0..<25: hosts[target].core.tick()
         case 25..<60: try deliver()

@@ -33,6 +33,10 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// refused. One batch of any size is accepted when nothing is outstanding.
     package var maxUncommittedBytes: Int = 256 << 20
 
+    /// New entries that a leader gathers while earlier ones are not committed (``RaftCore/gathersEntries``). At this
+    /// limit it writes and sends them.
+    package var maxGatheredEntries: Int = 256
+
     /// Payload bytes of one proposal. Larger ones are refused.
     package var maxEntryBytes: Int = 16 << 20
 

@@ -60,6 +60,15 @@ extension RaftCore {
         outbox.isReplicationDue = true
     }
 
+    /// Whether new entries are neither written nor sent for now. The commit that they wait for needs only entries of
+    /// this term that have been handed out, so it does not wait for them in turn.
+    @inline(__always)
+    var isGathering: Bool {
+        gathersEntries && commitIndex < log.handedOutIndex && role == .leader && confState.voters.count > 1
+            && log.lastIndex - log.handedOutIndex < configuration.maxGatheredEntries
+            && !durability.isBatchOwed && transferTarget == nil && hasCommittedInTerm
+    }
+
     /// Updates this member's own progress from its durable entries.
     ///
     /// The leader sends entries while it writes them itself. It must not count itself before they are durable.

@@ -5,14 +5,14 @@ extension RaftCore {
     /// for each call, with a reference count for each array.
     package var hasReady: Bool {
         mutating get {
-            outbox.hasContent || durability.isBatchOwed || hasUnwrittenState
+            outbox.hasContent || isBatchDue
                 || hasDeliverableEntries || outbox.reportedSoftState != softState
         }
     }
 
     /// Returns everything outstanding, each thing once.
     package mutating func takeReady() -> Ready {
-        if role == .leader, outbox.isReplicationDue { replicate() }
+        if role == .leader, outbox.isReplicationDue || (log.hasNewEntries && !isGathering) { replicate() }
         outbox.isReplicationDue = false
         // The read request for the reads collected so far is sent now. Later reads need their own.
         reads.isForwardOpen = false
@@ -62,12 +62,15 @@ extension RaftCore {
     }
 
     @inline(__always)
+    private var isBatchDue: Bool { durability.isBatchOwed || (hasUnwrittenState && !isGathering) }
+
+    @inline(__always)
     private var hasDeliverableEntries: Bool {
         pendingInstall == nil && min(commitIndex, log.stableIndex) > deliveredIndex
     }
 
     private mutating func takeBatch() -> PersistBatch? {
-        guard hasUnwrittenState || durability.isBatchOwed else { return nil }
+        guard isBatchDue else { return nil }
         let entries = log.entries(from: log.handedOutIndex + 1, through: log.lastIndex)
         log.markHandedOut()
         let hardState = durability.noteWritten(hardState)

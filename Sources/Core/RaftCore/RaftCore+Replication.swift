@@ -61,9 +61,10 @@ extension RaftCore {
     private mutating func sendAppends(
         at position: Int, shared: inout SharedEntries
     ) {
+        let last = isGathering ? log.handedOutIndex : log.lastIndex
         while true {
             let next = progress[position].next
-            let hasEntries = next <= log.lastIndex && !progress[position].isPaused
+            let hasEntries = next <= last && !progress[position].isPaused
             guard hasEntries || progress[position].wantsEmptyAppend(commit: commitIndex) else {
                 return
             }
@@ -72,7 +73,7 @@ extension RaftCore {
             }
             if hasEntries, shared.from != next {
                 let entries = log.entries(
-                    from: next, through: log.lastIndex,
+                    from: next, through: last,
                     maxBytes: configuration.maxEntriesBytesPerMessage)
                 shared = SharedEntries(
                     from: next, entries: entries, bytes: entries.reduce(0) { $0 + $1.data.count })

@@ -86,6 +86,9 @@ package struct RaftCore: Sendable {
     package internal(set) var progress: [Progress] = []
     package internal(set) var transferTarget: NodeID?
     package internal(set) var uncommittedBytes = 0
+    /// Whether new entries wait until the earlier ones are committed. They then share one message to each member and
+    /// one sync there, but take up to one commit longer. The host may change it at any time.
+    package var gathersEntries = false
 
     var reads: ReadRequests
     var durability = Durability()

@@ -69,6 +69,7 @@ package final class Replica {
     package internal(set) var hasAppliedInTerm = false
     /// Batches that the host has not reported as durable, with the time when each was handed out.
     var persistStarted: [(sequence: UInt64, at: UInt64)] = []
+    private var pace = CommitPace()
     var publishAt: UInt64 = 0
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
@@ -246,6 +247,7 @@ package final class Replica {
         if !proposals.isEmpty { propose(now: now) }
         if hasReadsToConfirm { confirm(now: now) }
         if !changes.isEmpty { proposeChanges() }
+        raft.gathersEntries = pace.isQuick(commit: raft.commitIndex, limit: configuration.quickCommitNanoseconds, now: now)
         if raft.hasReady { takeReady(now: now) }
         if installing != nil { installWhenReady() }
         if !owedSnapshots.isEmpty { copyWhenReady(now: now) }
@@ -278,6 +280,7 @@ package final class Replica {
         }
         if let batch = ready.persist {
             persistStarted.append((batch.sequence, now))
+            if raft.role == .leader, let last = batch.entries.last { pace.handedOut(last.index, now: now) }
             if let snapshot = batch.snapshot { noteMarker(snapshot, batch.sequence) }
             effects.persist = batch
         }
@@ -303,6 +306,7 @@ package final class Replica {
         // Counted on every member, also when the same leader returns after a time without one.
         if let leader = soft.leader, leader != seenLeader { statistics.leaderChanges &+= 1 }
         seenLeader = soft.leader
+        pace = CommitPace()
         if soft.role == .leader {
             divergence.restart()
         } else {
