@@ -31,7 +31,7 @@ void ctls_error_text(char *message, const char *otherwise) {
 const char *ctls_cipher_name(const char *name, int *is_tls13) {
     *is_tls13 = strncmp(name, "TLS_", 4) == 0 && !strstr(name, "_WITH_");
     const char *found = OPENSSL_cipher_name(name);
-    if (strcmp(found, "(NONE)") != 0) return *is_tls13 ? name : found;
+    if (strcmp(found, "(NONE)") != 0) return found;
     // Perhaps it is already OpenSSL's own name. Words such as "ALL" select groups and are no names.
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     const char *own = NULL;
