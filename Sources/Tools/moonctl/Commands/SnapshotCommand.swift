@@ -73,7 +73,7 @@ enum SnapshotCommands {
                         stream.cancel()
                         throw RPCStatus(.unknown, "could not write snapshot: \(reason)")
                     }
-                    bar.move(to: file.byteCount, of: file.byteCount + reply.remainingBytes)
+                    bar.move(to: file.byteCount, of: file.byteCount &+ reply.remainingBytes)
                 case .closed(let status, _):
                     guard status.code == .ok else { throw status }
                     return version

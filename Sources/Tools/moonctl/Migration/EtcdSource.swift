@@ -83,9 +83,10 @@ final class EtcdSource {
         guard let page = try? await client.page("/metrics"), page.status == 200 else { return nil }
         let name = "\netcd_debugging_auth_revision "
         guard let text = String(validating: page.body, as: UTF8.self), let found = text.firstRange(of: name),
-            let number = Double(text[found.upperBound...].prefix { $0 != "\n" })
+            let number = Double(text[found.upperBound...].prefix { $0 != "\n" }),
+            let revision = UInt64(exactly: number)
         else { return nil }
-        return SourceAccounts.Version(revision: UInt64(number), isEnabled: try isAuthEnabled())
+        return SourceAccounts.Version(revision: revision, isEnabled: try isAuthEnabled())
     }
 
     /// A login without a name never succeeds, and the error tells whether users could log in.

@@ -57,6 +57,7 @@ enum MigrateCommand {
         source.set("endpoints", .list(invocation.list("from")))
         source.set("auth-jwt-token", .text([]))
         source.set("context", .text([]))
+        source.set("discovery-srv", .text([]))
         for name in ["user", "password"] { source.set(name, .text(Array(invocation.text("from-" + name).utf8))) }
         for name in ["cacert", "cert", "key"] where invocation.isSet("from-" + name) {
             source.set(name, .text(Array(invocation.text("from-" + name).utf8)))

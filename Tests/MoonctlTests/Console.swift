@@ -1,0 +1,92 @@
+import Foundation
+import Synchronization
+import Testing
+
+/// What a user sees of a command.
+struct Outcome: Equatable {
+    var out = ""
+    var err = ""
+    var code = 0
+
+    static func printed(_ lines: String...) -> Outcome { Outcome(out: lines.map { $0 + "\n" }.joined()) }
+
+    static func failed(_ code: Int, _ message: String) -> Outcome { Outcome(err: "Error: \(message)\n", code: code) }
+}
+
+/// Runs the program `moonctl` in a home folder of its own, against a server of its own.
+final class Console {
+    let server: ScriptedServer
+    let folder = NSTemporaryDirectory() + "moonctl-\(UUID().uuidString)"
+
+    /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks of
+    /// other tests for a moment.
+    private static let shell: Mutex<(process: Process, input: Pipe)?> = {
+        let (process, input) = (Process(), Pipe())
+        process.executableURL = URL(filePath: "/bin/sh")
+        process.environment = ProcessInfo.processInfo.environment.filter { name, _ in
+            !["MOONCTL_", "ETCDCTL_", "XDG_", "NO_COLOR"].contains(where: name.hasPrefix)
+        }
+        process.standardInput = input
+        process.standardOutput = FileHandle.nullDevice
+        process.standardError = FileHandle.nullDevice
+        return Mutex((try? process.run()).map { (process, input) })
+    }()
+
+    init() throws {
+        server = try ScriptedServer()
+        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    }
+
+    deinit { try? FileManager.default.removeItem(atPath: folder) }
+
+    /// - Parameters:
+    ///   - line: the arguments, as a shell reads them.
+    ///   - variables: assignments before the command.
+    ///   - namesServer: whether a variable names the server as the endpoint.
+    @discardableResult
+    func run(_ line: String, input: String = "", variables: String = "", namesServer: Bool = true) throws -> Outcome {
+        let tests = URL(filePath: try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe"))
+        let program = tests.deletingLastPathComponent().appending(path: "moonctl").path
+        try write(input, to: ".in")
+        try write("", to: ".code")
+        try write(
+            """
+            export HOME="$PWD" TMPDIR="$PWD" ETCDCTL_COMMAND_TIMEOUT=50s ETCDCTL_DIAL_TIMEOUT=50s
+            \(namesServer ? "export ETCDCTL_ENDPOINTS=\(server.endpoint)" : "")
+            \(variables) timeout -s KILL 60 '\(program)' <.in >.out 2>.err \(line)
+            echo $? >.code
+            """, to: ".script")
+        let command = Data("(cd '\(folder)' && . ./.script) &\n".utf8)
+        try #require(Self.shell.withLock { $0?.input.fileHandleForWriting }).write(contentsOf: command)
+        let deadline = ContinuousClock.now + .seconds(90)
+        while !read(".code").hasSuffix("\n"), ContinuousClock.now < deadline { usleep(2000) }
+        return Outcome(out: read(".out"), err: read(".err"), code: try #require(Int(read(".code").dropLast())))
+    }
+
+    /// Checks both what the user sees of a command and what the server sees.
+    func expect(
+        _ line: String, input: String = "", variables: String = "", sends calls: [String], _ outcome: Outcome,
+        sourceLocation: SourceLocation = #_sourceLocation
+    ) throws {
+        let found = try run(line, input: input, variables: variables)
+        #expect(found == outcome, "\(line)", sourceLocation: sourceLocation)
+        let sent = server.calls()
+        #expect(sent == calls, "\(line)", sourceLocation: sourceLocation)
+    }
+
+    func read(_ name: String) -> String {
+        String(decoding: FileManager.default.contents(atPath: "\(folder)/\(name)") ?? Data(), as: UTF8.self)
+    }
+
+    func write(_ text: String, to name: String) throws {
+        let file = URL(filePath: "\(folder)/\(name)")
+        try FileManager.default.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
+        try Data(text.utf8).write(to: file)
+    }
+
+    /// Nil if there is no such file.
+    func mode(of name: String) -> mode_t? {
+        var status = stat()
+        return stat("\(folder)/\(name)", &status) == 0 ? status.st_mode & 0o777 : nil
+    }
+}

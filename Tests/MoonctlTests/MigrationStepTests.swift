@@ -1,0 +1,189 @@
+// What a migration asks etcd, and what it sends to the new cluster.
+
+import KVCodec
+import RPC
+import Testing
+
+@testable import StateMachine
+@testable import moonctl
+
+@Suite struct MigrationStepTests {
+    private let server: ScriptedServer
+
+    init() throws { server = try ScriptedServer() }
+
+    private func session() async throws -> Session {
+        let words = ["migrate", "--endpoints", server.endpoint, "--dial-timeout", "50s"].map { Array($0.utf8) }
+        let session = try Session(
+            try Invocation(words, root: Moonctl.root, globals: GlobalOptions.flags), printing: nil)
+        _ = try await session.client.connection()
+        return session
+    }
+
+    private func source() async throws -> EtcdSource {
+        let source = EtcdSource(try await session().client)
+        source.timeout = .seconds(60)
+        return source
+    }
+
+    private func steps<Fact>(_ fact: (ImportStep) -> Fact) throws -> [Fact] {
+        try server.messages("Import").map { message in try message.withUnsafeBytes { fact(try ImportStep($0)) } }
+    }
+
+    @Test func eachStepBuildsOnTheLastAnswer() async throws {
+        server.on("Import", "7 2 5 9")
+        let target = ImportTarget(try await session().client, source: 5)
+        try target.begin()
+        #expect(target.last.main == 7 && target.last.sub == 2 && target.currentSource == 5 && target.keyCount == 9)
+        try target.add([], revision: 8)
+        try target.compact(to: 6)
+        try target.finish()
+        #expect(server.calls() == ["Import begin", "Import records", "Import compact", "Import finish"])
+        let numbers = try steps { [Int64($0.source), $0.previous.main, $0.previous.sub, $0.revision] }
+        #expect(numbers == [[5, 0, 0, 0], [5, 7, 2, 8], [5, 0, 0, 6], [5, 0, 0, 0]])
+    }
+
+    @Test func onlyTheFirstStepReplacesAndOnlyTheLastSwitchesAuthenticationOn() async throws {
+        var accounts = SourceAccounts()
+        func take(_ bucket: String, _ key: String, _ value: [UInt8]) {
+            Array(key.utf8).withUnsafeBytes { key in
+                value.withUnsafeBytes { accounts.take(Array(bucket.utf8), key, $0) }
+            }
+        }
+        take("auth", "authRevision", [0, 0, 0, 0, 0, 0, 0, 0])
+        #expect(accounts.records.isEmpty)
+        take("auth", "authEnabled", [1])
+        take("auth", "authRevision", [0, 0, 0, 0, 0, 0, 1, 2])
+        take("authUsers", "authRevision", [UInt8](repeating: 1, count: ImportTarget.batchBytes))
+        take("authUsers", "b", [1])
+        #expect(accounts.version == .init(revision: 258, isEnabled: true))
+        let target = ImportTarget(try await session().client, source: 5)
+        try target.replace(accounts)
+        try target.replace(leases: [])
+        let found = try steps { "\($0.action) \($0.accounts.count) \($0.isFirst) \($0.enablesAuth)" }
+        #expect(found == ["accounts 3 true false", "accounts 1 false true", "leases 0 true false"])
+    }
+
+    @Test func noStepIsLongerThanABatchUnlessItsOnlyRecordIs() throws {
+        var batch = RecordBatch()
+        for size in [300 << 10, 100 << 10, 100 << 10, 100 << 10] {
+            [UInt8](repeating: 1, count: size).withUnsafeBytes {
+                batch.add(UnsafeRawBufferPointer(rebasing: $0[..<17]), $0)
+            }
+        }
+        #expect(batch.isFull && batch.count == 4)
+        #expect(try batch.steps.map { try $0.withUnsafeBytes { try ImportStep($0).records.count } } == [1, 2, 1])
+        batch.removeAll()
+        #expect(!batch.isFull && batch.count == 0 && batch.steps == [[]])
+    }
+
+    @Test func onlyTheAlarmOfACutOverCounts() async throws {
+        let source = try await source()
+        let own = "memberID: \(0x6D6F_6F6E_7261_6674) alarm: CORRUPT"
+        server.on("Alarm", "alarms { memberID: 1 alarm: CORRUPT }", "alarms { \(own) }")
+        #expect(try [source.refusesWrites(), source.refusesWrites()] == [false, true])
+        try source.refuseWrites()
+        try source.acceptWrites()
+        #expect(
+            server.calls() == ["Alarm", "Alarm", "Alarm action: ACTIVATE \(own)", "Alarm action: DEACTIVATE \(own)"])
+    }
+
+    @Test func etcdsPlaceIsConfirmedByAMajority() async throws {
+        let source = try await source()
+        server.on(
+            "Range", "header { cluster_id: 1 member_id: 2 revision: 3 }", "count: 4", "",
+            .refusal("etcdserver: mvcc: required revision has been compacted"), .refusal("etcdserver: no"))
+        let place = try source.place()
+        #expect(try place.cluster == 1 && place.revision == 3 && source.keyCount() == 4)
+        #expect(
+            server.calls() == [
+                #"Range key: '\000' count_only: true"#, #"Range key: '\000' range_end: '\000' count_only: true"#,
+            ])
+        #expect(try [source.isCompacted(2), source.isCompacted(2)] == [false, true])
+        #expect(throws: RPCStatus.self) { try source.isCompacted(2) }
+    }
+
+    @Test func afterTheDeadlineKnownLeasesGetAllTheirTimeButNewOnesAreAskedFor() async throws {
+        let source = try await source()
+        let known: [Int64: moonctl.LeaseTime] = [1: .init(granted: 60, left: 5), 9: .init(granted: 60, left: 5)]
+        func leases() throws -> [Int64: [UInt8]] {
+            let found = try source.leases(known: known, deadline: .now - .seconds(1))
+            return Dictionary(uniqueKeysWithValues: found.map { ($0.key, $0.value.record($0.key)) })
+        }
+        server.on("LeaseLeases", "leases { ID: 1 }", "leases { ID: 1 } leases { ID: 2 }")
+        server.on("LeaseTimeToLive", "ID: 2 grantedTTL: 30", "ID: 1 TTL: -1")
+        #expect(try leases() == [1: [8, 1, 16, 60, 24, 60]])
+        #expect(try leases() == [2: [8, 2, 16, 30, 24, 1]])
+    }
+
+    /// The records that a watch from revision 5 on brings, as revision and stored bytes, and why it ends.
+    private func follow(_ answers: [String]) async throws -> (records: [String], end: SourceChanges.Ended?) {
+        server.on("Watch", .init(answers))
+        let changes = try await SourceChanges(try await session(), from: 5)
+        var batch = RecordBatch()
+        var end: SourceChanges.Ended?
+        do {
+            for _ in 0..<100 { try changes.collect(into: &batch, timeout: .seconds(1)) }
+        } catch {
+            end = error as? SourceChanges.Ended
+        }
+        let records = try Array(batch.steps.joined()).withUnsafeBytes { bytes in
+            try ImportStep(bytes).records.map { pair in
+                let record = try ImportRecord(pair)
+                let verb = record.isTombstone ? "deletes" : "puts"
+                return "\(record.revision.main).\(record.revision.sub) \(verb) \(record.bytes.count)"
+            }
+        }
+        return (records, end)
+    }
+
+    private func put(_ revision: Int) -> String {
+        "events { kv { key: 'k' create_revision: 2 mod_revision: \(revision) version: 1 } }"
+    }
+
+    @Test func changesAreNumberedWithinTheirRevision() async throws {
+        let deletion = "events { type: DELETE kv { key: 'k' mod_revision: 5 } }"
+        let (records, end) = try await follow([put(5), deletion + put(6), "canceled: true cancel_reason: 'no'"])
+        #expect(records == ["5.0 puts 9", "5.1 deletes 3", "6.0 puts 9"])
+        #expect(end?.reason == "etcd ended the watch: no" && end?.isTemporary == false)
+        #expect(
+            server.calls() == [
+                #"Watch create_request { key: '\000' range_end: '\000' start_revision: 5 fragment: true }"#
+            ])
+    }
+
+    @Test func aGapOrACompactionCallsForAnotherSnapshot() async throws {
+        let gap = try await follow([put(6), put(8)])
+        #expect(gap.records == ["6.0 puts 9"] && gap.end?.isTemporary == true)
+        #expect(try await follow([put(7)]).end?.isTemporary == true)
+        #expect(try await follow(["canceled: true compact_revision: 6"]).end?.isTemporary == true)
+    }
+
+    @Test func aDryRunChangesNothingAndTellsWhetherTheClusterIsEmpty() throws {
+        let console = try Console()
+        server.on("Range", "header { revision: 9 } count: 8")
+        server.on("LeaseLeases", "leases { ID: 1 }")
+        server.on("UserList", "users: ['a', '\(String(repeating: "b", count: 511))']")
+        server.on("RoleList", "roles: ['a', 'b', '\(String(repeating: "c", count: 512))']")
+        server.on("MemberList", "members {}")
+        console.server.on("Import", "", "", "7 0 5")
+        console.server.on("Range", "header { revision: 1 }", "header { revision: 3 }")
+        for state in ["empty", "not empty, so it would be refused", "has data up to revision 7, and waits for more"] {
+            let outcome = try console.run("migrate --dry-run --from \(server.endpoint)")
+            #expect(
+                outcome
+                    == .printed(
+                        "moves:     revision 9, 8 keys with their history", "           1 leases, 2 users, 3 roles",
+                        "stays:     1 members, 0 alarms, tokens of users",
+                        "refused:   the name \(String(repeating: "c", count: 32))... is longer than 511 bytes",
+                        "new cluster: \(state)"))
+        }
+        #expect(console.server.calls().allSatisfy { $0 == "Import ask" || $0.hasPrefix("Range") })
+    }
+
+    @Test func aRevisionThatIsNoNumberIsUnknown() async throws {
+        server.on("AuthStatus", .refusal("unknown method", .unimplemented))
+        server.serve("/metrics", "\netcd_debugging_auth_revision NaN\n")
+        #expect(try await source().accountsVersion() == nil)
+    }
+}

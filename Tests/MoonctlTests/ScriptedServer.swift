@@ -1,0 +1,120 @@
+import FoundationEssentials
+import NIOPosix
+import RPC
+import SwiftProtobuf
+import Synchronization
+import Testing
+import Wire
+
+/// A server that notes every request and answers as a test has told it. Messages are written in protobuf's text format,
+/// with single quotes.
+final class ScriptedServer {
+    struct Answer: Sendable, ExpressibleByStringInterpolation {
+        var texts: [String] = []
+        /// Messages that follow those of `texts`.
+        var encoded: [[UInt8]] = []
+        /// Nil leaves the stream open.
+        var status: RPCStatus? = .ok
+        var trailers: [(String, String)] = []
+
+        init(stringLiteral text: String) { texts = [text] }
+
+        init(
+            _ texts: [String] = [], encoded: [[UInt8]] = [], then status: RPCStatus? = .ok,
+            trailers: [(String, String)] = []
+        ) {
+            (self.texts, self.encoded, self.status, self.trailers) = (texts, encoded, status, trailers)
+        }
+
+        static func refusal(_ text: String, _ code: RPCCode = .failedPrecondition) -> Answer {
+            Answer(then: RPCStatus(code, text))
+        }
+    }
+
+    private struct State {
+        var answers: [String: [Answer]] = [:]
+        var pages: [String: (status: Int, body: String)] = [:]
+        var calls: [String] = []
+        var messages: [String: [[UInt8]]] = [:]
+    }
+
+    private final class Script: Sendable {
+        let state = Mutex(State())
+    }
+
+    let endpoint: String
+    private let server: RPCServer
+    private let script: Script
+
+    init() throws {
+        let script = Script()
+        self.script = script
+        server = try RPCServer(group: MultiThreadedEventLoopGroup.singleton) { _ in
+            let routes = ScriptedMethod.all.enumerated().map { number, method in
+                Route(method.path, MethodID(rawValue: number), .stream { _ in Handler(method, script) })
+            }
+            return LoopServices(routes: RouteTable(routes)) { request, _, responder in
+                let page = script.state.withLock { state in
+                    state.calls.append("\(request.method) \(request.uri)")
+                    return state.pages[request.uri] ?? (404, "no such page\n")
+                }
+                responder.respond(page.status, body: Array(page.body.utf8))
+            }
+        }
+        endpoint = "127.0.0.1:\(try server.bind(host: "127.0.0.1", port: 0)?.port ?? 0)"
+    }
+
+    deinit { try? server.close() }
+
+    /// The answers to the next requests of a method. The last one is repeated. Without any, the answer is empty.
+    func on(_ method: String, _ answers: Answer...) { script.state.withLock { $0.answers[method] = answers } }
+
+    func serve(_ path: String, _ body: String, status: Int = 200) {
+        script.state.withLock { $0.pages[path] = (status, body) }
+    }
+
+    /// The requests since the last look, each with its method, its fields and its metadata.
+    func calls() -> [String] {
+        script.state.withLock { state in
+            defer { state.calls = [] }
+            return state.calls
+        }
+    }
+
+    /// All requests of a method as they were sent.
+    func messages(_ method: String) -> [[UInt8]] { script.state.withLock { $0.messages[method] ?? [] } }
+
+    private final class Handler: CallHandler {
+        private let method: ScriptedMethod
+        private let script: Script
+
+        init(_ method: ScriptedMethod, _ script: Script) { (self.method, self.script) = (method, script) }
+
+        func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
+            let bytes = [UInt8](message)
+            let metadata = call.metadata.strings
+                .filter { ["token", "hasleader", "moonraft-snapshot-format"].contains($0.name) }
+                .map { "[\($0.name)=\($0.value)]" }
+            let fields = method.describe(bytes).replacing("\"", with: "'").split(whereSeparator: \.isWhitespace)
+            let line = ([method.name] + fields.map(String.init) + metadata).joined(separator: " ")
+            let answer: Answer = script.state.withLock { [name = method.name] state in
+                state.calls.append(line)
+                state.messages[name, default: []].append(bytes)
+                let answers = state.answers[name] ?? []
+                if answers.count > 1 { state.answers[name] = Array(answers.dropFirst()) }
+                return answers.first ?? ""
+            }
+            for text in answer.texts {
+                do {
+                    call.send(try method.encode(text))
+                } catch {
+                    return call.finish(RPCStatus(.internal, "\(text) is no answer to \(method.name)"))
+                }
+            }
+            for message in answer.encoded { call.send(message) }
+            if let status = answer.status { call.finish(status, trailers: answer.trailers) }
+        }
+
+        func closed(_ call: ServerCall) {}
+    }
+}
