@@ -3,8 +3,8 @@
 import Glibc
 
 /// Appends protobuf fields to a byte array. Omits zero values, as proto3 encoders do.
-package struct ByteWriter: Sendable {
-    package var bytes: [UInt8]
+@usableFromInline package struct ByteWriter: Sendable {
+    @usableFromInline package var bytes: [UInt8]
 
     @inlinable package init(capacity: Int = 64) {
         bytes = []

@@ -6,7 +6,7 @@ import Glibc
 ///
 /// If `range_end` is empty: the single key. If it is one zero byte: every key from `key` on. Otherwise: the
 /// half-open interval, which is empty when `range_end <= key`.
-package enum KeyRange {
+@usableFromInline package enum KeyRange {
     /// Compares keys as unsigned bytes. A prefix sorts before the longer key.
     @inlinable package static func compare(
         _ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer

@@ -5,13 +5,13 @@
 // tombstone is a KeyValue with only the key; its revision is in the backend key. Watch events add mod_revision.
 
 /// A decoded record. Its slices point into the record's bytes.
-package struct KeyValueView {
-    package var key = UnsafeRawBufferPointer(start: nil, count: 0)
-    package var createRevision: Int64 = 0
-    package var modRevision: Int64 = 0
-    package var version: Int64 = 0
-    package var value = UnsafeRawBufferPointer(start: nil, count: 0)
-    package var lease: Int64 = 0
+@usableFromInline package struct KeyValueView {
+    @usableFromInline package var key = UnsafeRawBufferPointer(start: nil, count: 0)
+    @usableFromInline package var createRevision: Int64 = 0
+    @usableFromInline package var modRevision: Int64 = 0
+    @usableFromInline package var version: Int64 = 0
+    @usableFromInline package var value = UnsafeRawBufferPointer(start: nil, count: 0)
+    @usableFromInline package var lease: Int64 = 0
 
     @inlinable package init() {}
 
@@ -62,8 +62,8 @@ package struct KeyValueView {
 }
 
 /// Writes fields with one-byte tags to a pointer. The caller must have reserved enough memory.
-package struct RawCursor {
-    package var pointer: UnsafeMutableRawPointer
+@usableFromInline package struct RawCursor {
+    @usableFromInline package var pointer: UnsafeMutableRawPointer
 
     @inlinable package init(_ pointer: UnsafeMutableRawPointer) { self.pointer = pointer }
 

@@ -5,7 +5,7 @@
 // rpc.proto and kv.proto.
 
 /// Why a message could not be decoded.
-package enum DecodeError: Error, Equatable, Sendable {
+@usableFromInline package enum DecodeError: Error, Equatable, Sendable {
     case truncated
     case varintTooLong
     case wrongWireType(field: UInt32, wireType: UInt8)
@@ -26,9 +26,9 @@ package enum DecodeError: Error, Equatable, Sendable {
 }
 
 /// A protobuf field key: number and wire type.
-package struct ProtoTag: Equatable, Sendable {
-    package var field: UInt32
-    package var wireType: UInt8
+@usableFromInline package struct ProtoTag: Equatable, Sendable {
+    @usableFromInline package var field: UInt32
+    @usableFromInline package var wireType: UInt8
     @inlinable package init(field: UInt32, wireType: UInt8) {
         self.field = field
         self.wireType = wireType
@@ -39,7 +39,7 @@ package struct ProtoTag: Equatable, Sendable {
 let maximumGroupNesting = 64
 
 /// Reads one encoded message. The returned slices point into the input and must not outlive it.
-package struct ProtoReader {
+@usableFromInline package struct ProtoReader {
     @usableFromInline var position: UnsafeRawPointer
     @usableFromInline var left: Int
 
@@ -62,7 +62,7 @@ package struct ProtoReader {
     }
 
     /// Reads one varint of at most ten bytes.
-    @inlinable package mutating func varint() throws(DecodeError) -> UInt64 {
+    @inlinable @inline(__always) package mutating func varint() throws(DecodeError) -> UInt64 {
         var result: UInt64 = 0
         var shift: UInt64 = 0
         while left > 0 {

@@ -42,12 +42,12 @@ package struct EventRecords: RandomAccessCollection, Equatable, Sendable {
 }
 
 /// All changes of one revision: immutable, encoded once, shared by reference.
-package final class EventBatch: Sendable {
+@usableFromInline package final class EventBatch: Sendable {
     package let revision: Int64
     package let reason: EventReason
     /// All events in order of their sub-revision. Each one is field 11 of WatchResponse: tag 0x5A, length,
     /// `mvccpb.Event` {1 type, 2 kv} without prev_kv.
-    package let bytes: [UInt8]
+    @usableFromInline package let bytes: [UInt8]
     package let events: EventRecords
 
     init(revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords) {

@@ -10,7 +10,7 @@ import Synchronization
 /// All keys with all their versions since the last compaction.
 ///
 /// Files: +Reads (any thread), +History, +Hash, +Transaction, +Compaction, +Restore (the replica).
-package final class MVCCStore: @unchecked Sendable {
+@usableFromInline package final class MVCCStore: @unchecked Sendable {
     package let configuration: MVCCConfiguration
     let lock = StoreLock()
     let pins: ReaderPins

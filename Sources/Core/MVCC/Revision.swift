@@ -2,9 +2,9 @@
 ///
 /// An empty store is at main revision 1, so the first write has revision 2 (etcd server/storage/mvcc/kvstore.go,
 /// NewStore).
-package struct Revision: Comparable, Hashable, Sendable {
-    package var main: Int64
-    package var sub: Int64
+@usableFromInline package struct Revision: Comparable, Hashable, Sendable {
+    @usableFromInline package var main: Int64
+    @usableFromInline package var sub: Int64
 
     @inlinable package init(main: Int64, sub: Int64) {
         self.main = main

@@ -3,10 +3,10 @@
 /// Outside a joint configuration `votersOutgoing` and `learnersNext` are empty. All arrays are sorted and have no
 /// duplicates. Invariant: a member is never in both `voters` and `learners`. `learnersNext` holds members of
 /// `votersOutgoing` that become learners when the joint configuration is left (etcd raft, confchange package).
-package struct ConfState: Sendable, Equatable {
+@usableFromInline package struct ConfState: Sendable, Equatable {
     package private(set) var voters: [NodeID]
     package private(set) var votersOutgoing: [NodeID]
-    package private(set) var learners: [NodeID]
+    @usableFromInline package private(set) var learners: [NodeID]
     package private(set) var learnersNext: [NodeID]
     /// Whether the leader leaves the joint configuration automatically once it is applied.
     package private(set) var autoLeave: Bool

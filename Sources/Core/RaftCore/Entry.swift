@@ -1,5 +1,5 @@
 /// Identifies a member for its whole life. 0 means "none" and is never a member.
-package typealias NodeID = UInt64
+@usableFromInline package typealias NodeID = UInt64
 
 /// An election term (Ongaro's thesis 3.3). It never decreases and is 0 before the first election.
 package typealias Term = UInt64

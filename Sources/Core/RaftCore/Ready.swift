@@ -6,7 +6,7 @@ package struct SoftState: Sendable, Equatable {
 }
 
 /// A member's role in its term.
-package enum Role: UInt8, Sendable, Equatable {
+@usableFromInline package enum Role: UInt8, Sendable, Equatable {
     case follower
     /// Asks whether it could win an election (thesis 9.6).
     case preCandidate

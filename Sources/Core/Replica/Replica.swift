@@ -247,7 +247,8 @@ package final class Replica {
         if !proposals.isEmpty { propose(now: now) }
         if hasReadsToConfirm { confirm(now: now) }
         if !changes.isEmpty { proposeChanges() }
-        raft.gathersEntries = pace.isQuick(commit: raft.commitIndex, limit: configuration.quickCommitNanoseconds, now: now)
+        raft.gathersEntries = pace.isQuick(
+            commit: raft.commitIndex, limit: configuration.quickCommitNanoseconds, now: now)
         if raft.hasReady { takeReady(now: now) }
         if installing != nil { installWhenReady() }
         if !owedSnapshots.isEmpty { copyWhenReady(now: now) }

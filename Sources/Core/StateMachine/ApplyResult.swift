@@ -14,20 +14,20 @@ package struct ApplyResult: Sendable {
     /// The store's revision after the command, for the header of the reply.
     package var revision: Int64
     /// The fields of the reply message after `header`; empty for a plain put and after an error.
-    @inlinable package var body: [UInt8] { details?.body ?? [] }
+    package var body: [UInt8] { details?.body ?? [] }
     /// The changes to keys; nil when the revision did not advance.
     package var events: EventBatch?
     /// Any other change, for the event bus and the log.
-    @inlinable package var effect: ApplyEffect { details?.effect ?? ApplyEffect.none }
+    package var effect: ApplyEffect { details?.effect ?? ApplyEffect.none }
 
     /// Nil for a plain put. A result is copied several times on its way to the client, and each copy counts every
     /// reference in it.
-    @usableFromInline var details: Details?
+    var details: Details?
 
-    @usableFromInline final class Details: Sendable {
+    final class Details: Sendable {
         let unmet: [Int]
-        @usableFromInline let body: [UInt8]
-        @usableFromInline let effect: ApplyEffect
+        let body: [UInt8]
+        let effect: ApplyEffect
 
         init(unmet: [Int], body: [UInt8], effect: ApplyEffect) {
             self.unmet = unmet

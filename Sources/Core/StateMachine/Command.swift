@@ -106,7 +106,7 @@ package enum Command {
         /// The number of the newest command that this version knows. Members tell it to each other.
         package static var newest: UInt8 { importData.rawValue }
         /// The newest command that all versions know with which this one works together.
-        @inlinable package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
+        package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
     }
 
     /// Who created a command.
@@ -156,7 +156,7 @@ package enum Command {
         package var requirements: UnsafeRawBufferPointer
         package var body: UnsafeRawBufferPointer
 
-        @usableFromInline init(
+        init(
             _ kind: Kind, _ origin: Origin, caller: UnsafeRawBufferPointer, requirements: UnsafeRawBufferPointer,
             body: UnsafeRawBufferPointer
         ) {
@@ -172,7 +172,7 @@ package enum Command {
     ///
     /// - Throws: `unknownCommand` for another format version, an unknown kind or origin, unknown flags, or an
     ///   incomplete part.
-    @inlinable package static func parse(_ entry: UnsafeRawBufferPointer) throws(ApplyError) -> Parts {
+    package static func parse(_ entry: UnsafeRawBufferPointer) throws(ApplyError) -> Parts {
         guard entry.count >= headerSize, entry[0] == formatVersion,
             let kind = Kind(rawValue: entry[1]), let origin = Origin(rawValue: entry[2])
         else { throw .unknownCommand }
@@ -207,7 +207,7 @@ package enum Command {
     /// The bytes that follow their length.
     ///
     /// - Throws: `unknownCommand` when they are incomplete.
-    @usableFromInline static func block(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> UnsafeRawBufferPointer {
+    static func block(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> UnsafeRawBufferPointer {
         var reader = ProtoReader(bytes)
         guard let block = try? reader.slice(ProtoTag(field: 0, wireType: 2)) else { throw .unknownCommand }
         return block
@@ -239,7 +239,7 @@ package enum Command {
     }
 
     /// The kind of an entry's command; nil when this version does not know it.
-    @inlinable package static func kind(of entry: [UInt8]) -> Kind? {
+    package static func kind(of entry: [UInt8]) -> Kind? {
         entry.count >= headerSize ? Kind(rawValue: entry[1]) : nil
     }
 
@@ -257,7 +257,7 @@ package enum Command {
     }
 
     /// What a member must know to apply an entry, as a number of `Kind.newest`.
-    @inlinable package static func knowledge(for entry: [UInt8]) -> UInt8 {
+    package static func knowledge(for entry: [UInt8]) -> UInt8 {
         guard entry.count >= headerSize else { return 0 }
         return entry[3] & requirementsFlag == 0 ? entry[1] : max(entry[1], Kind.requirements)
     }
@@ -279,7 +279,7 @@ package enum Command {
     }
 
     /// The tag of an entry; nil when it has none.
-    @inlinable package static func tagBytes(of entry: [UInt8]) -> ArraySlice<UInt8>? {
+    package static func tagBytes(of entry: [UInt8]) -> ArraySlice<UInt8>? {
         guard entry.count >= headerSize + tagSize, entry[3] & tagFlag != 0 else { return nil }
         return entry[headerSize..<(headerSize + tagSize)]
     }

@@ -3,12 +3,12 @@
 package struct LeaseTime: Comparable, Hashable, Sendable {
     package var milliseconds: Int64
 
-    @inlinable package init(milliseconds: Int64) { self.milliseconds = milliseconds }
+    package init(milliseconds: Int64) { self.milliseconds = milliseconds }
 
     /// Later than every other time: the expiry of a lease that nobody watches.
     package static let never = LeaseTime(milliseconds: .max)
 
-    @inlinable package static func < (left: LeaseTime, right: LeaseTime) -> Bool {
+    package static func < (left: LeaseTime, right: LeaseTime) -> Bool {
         left.milliseconds < right.milliseconds
     }
 

@@ -7,7 +7,7 @@ package enum QuotaCost {
     /// The assumed size of a lease.
     package static let lease: Int64 = 64
 
-    @inlinable package static func put(_ request: PutRequestView) -> Int64 {
+    package static func put(_ request: PutRequestView) -> Int64 {
         keyOverhead &+ Int64(request.key.count) &+ Int64(request.value.count)
     }
 

@@ -7,7 +7,7 @@ import KVCodec
 /// Static checks of KV requests, in etcd's order.
 package enum RequestCheck {
     /// - Throws: `keyEmpty`, `invalidSortOption`.
-    @inlinable package static func range(_ request: RangeRequestView) throws(ApplyError) {
+    package static func range(_ request: RangeRequestView) throws(ApplyError) {
         if request.key.isEmpty { throw .keyEmpty }
         switch request.sortOrder {
         case SortOrder.none, SortOrder.ascend, SortOrder.descend: break
@@ -22,14 +22,14 @@ package enum RequestCheck {
     }
 
     /// - Throws: `keyEmpty`, `valueProvided`, `leaseProvided`.
-    @inlinable package static func put(_ request: PutRequestView) throws(ApplyError) {
+    package static func put(_ request: PutRequestView) throws(ApplyError) {
         if request.key.isEmpty { throw .keyEmpty }
         if request.ignoreValue && !request.value.isEmpty { throw .valueProvided }
         if request.ignoreLease && request.lease != 0 { throw .leaseProvided }
     }
 
     /// - Throws: `keyEmpty`.
-    @inlinable package static func deleteRange(_ request: DeleteRangeRequestView)
+    package static func deleteRange(_ request: DeleteRangeRequestView)
         throws(ApplyError)
     {
         if request.key.isEmpty { throw .keyEmpty }

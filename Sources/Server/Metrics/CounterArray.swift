@@ -6,7 +6,7 @@
 import Synchronization
 
 /// A fixed number of 64-bit counters with one writing thread.
-package final class CounterArray: @unchecked Sendable {
+@usableFromInline package final class CounterArray: @unchecked Sendable {
     // Unchecked: the pointer is set once, and its memory is only accessed through atomics.
     @usableFromInline let cells: UnsafeMutablePointer<Atomic<UInt64>>
     @usableFromInline package let count: Int

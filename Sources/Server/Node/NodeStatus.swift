@@ -6,10 +6,10 @@ import StateMachine
 import Synchronization
 
 /// The node's state as other threads see it. The replica's turn and the backend thread write it.
-package final class NodeStatus: Sendable {
+@usableFromInline package final class NodeStatus: Sendable {
     package let term = Atomic<UInt64>(0)
     /// The leader's id; 0 when none is known.
-    package let leader = Atomic<UInt64>(0)
+    @usableFromInline package let leader = Atomic<UInt64>(0)
     /// True while this member is a learner. Learners serve only a few calls (etcd server/etcdserver/api/v3rpc/util.go).
     package let isLearner = Atomic<Bool>(false)
     package let commitIndex = Atomic<UInt64>(0)

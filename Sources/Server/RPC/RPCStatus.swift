@@ -1,5 +1,5 @@
 /// The canonical gRPC status codes, with their numbers on the wire.
-package enum RPCCode: UInt8, Sendable, CaseIterable {
+@usableFromInline package enum RPCCode: UInt8, Sendable, CaseIterable {
     case ok = 0
     case cancelled = 1
     case unknown = 2

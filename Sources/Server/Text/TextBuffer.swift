@@ -9,7 +9,7 @@
 ///
 /// It grows without a limit of its own. The owner limits what it adds, and calls ``clear(keeping:)`` between lines or
 /// batches.
-package final class TextBuffer {
+@usableFromInline package final class TextBuffer {
     // Other modules compile the short functions into their own code, which needs these three.
     @usableFromInline var start: UnsafeMutablePointer<UInt8>
     @usableFromInline var capacity: Int

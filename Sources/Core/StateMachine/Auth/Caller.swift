@@ -33,7 +33,7 @@ package struct Caller: Hashable, Sendable {
     /// The size of the caller at the start of `bytes`.
     ///
     /// - Throws: `unknownCommand` when it is incomplete.
-    @usableFromInline static func size(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> Int {
+    static func size(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> Int {
         var reader = ProtoReader(bytes)
         do throws(DecodeError) {
             _ = try reader.varint()

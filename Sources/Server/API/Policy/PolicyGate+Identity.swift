@@ -56,7 +56,7 @@ extension PolicyGate {
 
     /// The identity of a client without credentials. It is created once for each connection.
     private func anonymous(_ call: ServerCall) -> PluginIdentity {
-        if let known = call.connectionState(PluginIdentity.self), known.source == .none { return known }
+        if let known = call.connectionState(PluginIdentity.self), case .none = known.source { return known }
         guard call.peer.socketAddress != nil else { return Self.nobody }
         let identity = PluginIdentity(peer: "\(call.peer)")
         call.connectionState = identity

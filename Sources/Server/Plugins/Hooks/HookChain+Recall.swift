@@ -37,12 +37,12 @@ extension HookChain {
             if accepted == 0 { scope.show(identity, request) }
             guard link.vm.recall(hook) else { return position }
             let isSame =
-                accepted < recalled.count && recalled[accepted].plugin === link.plugin.label
+                accepted < recalled.count && recalled[accepted].plugin === link.label
                 && recalled[accepted].hook == hook
             if !isSame {
                 recalled.removeLast(recalled.count - accepted)
                 recalled.append(
-                    DecisionRecord(plugin: link.plugin.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil)
+                    DecisionRecord(plugin: link.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil)
                 )
             }
             accepted += 1

@@ -46,6 +46,9 @@ package final class HookChain {
         let vm: PluginVM
         let rpcs: RPCSet
         let isOpen: Bool
+        /// Copies of the plugin's, so that a remembered decision need not load the plugin.
+        let label: PluginLabel
+        let looksAtRequests: Bool
         /// Used when the hook's failure is open.
         var breaker = CircuitBreaker()
         /// Other versions that judge the same requests first, without effect.
@@ -58,6 +61,8 @@ package final class HookChain {
             // A plugin without the hook is only here because of its shadows.
             rpcs = plugin.hooks.contains(hook) ? plugin.rpcs(hook) : []
             isOpen = plugin.failurePolicy(hook) == .open
+            label = plugin.label
+            looksAtRequests = plugin.looksAtRequests
         }
     }
 
@@ -212,7 +217,7 @@ package final class HookChain {
     @inline(__always)
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
         link.rpcs.contains(request.rpc)
-            && (!link.plugin.looksAtRequests
+            && (!link.looksAtRequests
                 || link.plugin.matches(
                     isShown ? scope.request.ops : request.ops, identity, anyKey: request.touchesUnknownKeys))
     }

@@ -250,7 +250,7 @@ package final class PluginSet: Sendable {
     }
 
     /// Whether a plugin wants a record of this stage, and whether the request must wait for it.
-    package enum AuditNeed: Sendable { case none, bestEffort, required }
+    @usableFromInline package enum AuditNeed: Sendable { case none, bestEffort, required }
 
     /// The needs of both stages for every request of a call; nil if an audit hook depends on keys or callers.
     package func auditNeeds(of rpc: RPCKind) -> (decided: AuditNeed, completed: AuditNeed)? {
@@ -268,7 +268,7 @@ package final class PluginSet: Sendable {
 
     /// Whether every write needs a record (`plugins.audit-rule`).
     @inline(__always)
-    package var recordsEveryWrite: Bool { environment.auditRule == .any }
+    package var recordsEveryWrite: Bool { if case .any = environment.auditRule { true } else { false } }
 
     /// Whether it is a write that no required audit plugin records.
     package func isUnrecorded(_ request: PluginRequest, _ identity: PluginIdentity) -> Bool {

@@ -2,7 +2,7 @@ import Synchronization
 
 /// The current set, replaced atomically. Event loops compare `generation`, and create a new ``HookChain`` when it has
 /// changed.
-package final class PluginSetHolder: Sendable {
+@usableFromInline package final class PluginSetHolder: Sendable {
     private let held: Mutex<PluginSet>
     /// Counts the replacements. Every request reads it, so it is not locked. It changes after the set, so a reader that
     /// sees a new number also gets the new set.

@@ -45,9 +45,9 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
 }
 
 /// A set of hooks, or of phases in which a host function may be called.
-package struct HookSet: OptionSet, Sendable, Hashable {
-    package let rawValue: UInt32
-    package init(rawValue: UInt32) { self.rawValue = rawValue }
+@usableFromInline package struct HookSet: OptionSet, Sendable, Hashable {
+    @usableFromInline package let rawValue: UInt32
+    @inlinable package init(rawValue: UInt32) { self.rawValue = rawValue }
 
     package static let authn = PluginHook.authn.set
     package static let authz = PluginHook.authz.set

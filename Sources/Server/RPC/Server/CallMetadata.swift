@@ -4,7 +4,7 @@ import Text
 ///
 /// Read them on the call's loop and before the call closes, because then they are removed. Names are lower case. Values
 /// are arbitrary bytes.
-package struct CallMetadata: ~Copyable {
+@usableFromInline package struct CallMetadata: ~Copyable {
     /// Memory that is kept for the next call.
     private static var keptBytes: Int { 1024 }
 
@@ -21,7 +21,8 @@ package struct CallMetadata: ~Copyable {
     @inlinable @inline(__always) package func withValue<R>(
         _ name: StaticString, _ body: (UnsafeRawBufferPointer) throws -> R
     ) rethrows -> R? {
-        try value(name).map(body)
+        guard let value = value(name) else { return nil }
+        return try body(value)
     }
 
     @usableFromInline func value(_ wanted: StaticString) -> UnsafeRawBufferPointer? {
