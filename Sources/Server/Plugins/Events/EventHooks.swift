@@ -116,8 +116,10 @@ package final class EventHooks {
         do throws(PluginVM.Failure) {
             try vm.build()
             vm.counters.called(.onEvent, times: 1)
-            let problem = try vm.take(events) ?? flush(vm)
-            return problem.map { .refused($0) } ?? .taken(load: 0)
+            let refusal = try vm.take(events)
+            // Flush after a refusal, too. Otherwise the next batch would get the error about these lines.
+            let failure = flush(vm)
+            return (refusal ?? failure).map { .refused($0) } ?? .taken(load: 0)
         } catch {
             _ = flush(vm)
             return error.isBuild ? .refused(error.text) : .failed(error.text)

@@ -28,6 +28,8 @@ package final class FileSink: PluginSink {
     private let batch = TextBuffer(capacity: 16 << 10)
     /// Memory that the batch keeps when it is empty.
     private static let keptBatch = 1 << 20
+    /// Why an early write dropped lines that the sink had accepted. The next flush reports it.
+    private var lost: SinkError?
     private var chain: HashChain
     /// The chain as of the last batch that reached the file.
     private var written: HashChain
@@ -131,16 +133,30 @@ package final class FileSink: PluginSink {
     // MARK: - Writing
 
     package func write(_ line: UnsafeRawBufferPointer, now: Double) throws(SinkError) {
+        let hasEarlierLines = batch.count > 0
         if options.isChained {
             guard chain.append(line, to: batch) else { throw SinkError("a chained sink takes JSON objects") }
         } else {
             batch.add(line)
         }
         batch.add(byte: 0x0A)
-        if batch.count > Self.maximumBatch || options.sync == .always { try flush(now: now) }
+        guard batch.count > Self.maximumBatch || options.sync == .always else { return }
+        do {
+            try writeBatch(now: now)
+        } catch {
+            // The error reaches only the writer of this line. The writers of the others wait for the flush.
+            if hasEarlierLines { lost = error }
+            throw error
+        }
     }
 
     package func flush(now: Double) throws(SinkError) {
+        defer { lost = nil }
+        try writeBatch(now: now)
+        if let lost { throw lost }
+    }
+
+    private func writeBatch(now: Double) throws(SinkError) {
         latest = now
         guard batch.count > 0 else { return }
         do {
@@ -251,7 +267,7 @@ package final class FileSink: PluginSink {
         let line = signer.line(after: chain, now: now)
         guard line.withUnsafeBytes({ chain.append($0, to: batch) }) else { return }
         batch.add(byte: 0x0A)
-        try flush(now: now)
+        try writeBatch(now: now)
         signed.sequence = written.sequence
     }
 

@@ -35,7 +35,8 @@ package struct SinkError: Error, Equatable, Sendable {
 package protocol PluginSink: AnyObject {
     /// Adds one line, without its newline, to the batch.
     func write(_ line: UnsafeRawBufferPointer, now: Double) throws(SinkError)
-    /// Writes the batch, and syncs it if the options say so.
+    /// Writes the batch, and syncs it if the options say so. Throws if a line that `write` has accepted since the last
+    /// flush is lost.
     func flush(now: Double) throws(SinkError)
     /// Syncs what was flushed, unless the options say never.
     func makeDurable() throws(SinkError)

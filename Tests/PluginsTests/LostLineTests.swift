@@ -1,0 +1,42 @@
+// Property: a request passes only with its required record, and a line is lost neither to its size nor to its
+// neighbours. Method: sinks that fail on demand, and values at the limits.
+
+import Foundation
+import Testing
+
+@testable import Plugins
+
+@Suite struct LostLineTests {
+    private let fixture: PluginFixture
+
+    init() throws { fixture = try PluginFixture() }
+
+    /// The line that fills the batch comes from a waiting request, or from an event loop.
+    @Test(arguments: [true, false])
+    func aFailedEarlyFlushRefusesEveryRecordOfItsBatch(isWaiting: Bool) throws {
+        try fixture.package(
+            "p", manifest: "hooks = [\"init\", \"audit\"]\ncapabilities = [\"file.append\"]\n",
+            lua: """
+                local function init() sink.open{ path = 'a' }:records{ level = 'full' } end
+                return { init = init, audit = hook.records }
+                """)
+        let hooks = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\"\nfailure.audit = \"closed\""))
+        let path = fixture.root + "/sinks/a"
+        try FileManager.default.removeItem(atPath: path)
+        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
+        hooks.tick()
+        let large = AuditEntry.of(put("/a", String(repeating: "x", count: 3 << 20)))
+        let receipts = (0..<(isWaiting ? 3 : 2)).map { _ in hooks.audit(large) }
+        if !isWaiting {
+            var lines = AuditLines()
+            let bytes = [UInt8](repeating: 0x31, count: 3 << 20) + [0x0A]
+            lines.parts.append(AuditLines.Part(plugin: "p", sink: "a", count: 1, bytes: bytes))
+            hooks.write(lines)
+        }
+        // The file works again, so only the early flush has failed.
+        try FileManager.default.removeItem(atPath: path)
+        let flush = hooks.flushAudit()
+        #expect(receipts.allSatisfy { flush.outcome($0) != .written })
+        #expect(hooks.audit([.of(put("/b"))]) == [.written])
+    }
+}
