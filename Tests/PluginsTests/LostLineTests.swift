@@ -39,4 +39,14 @@ import Testing
         #expect(receipts.allSatisfy { flush.outcome($0) != .written })
         #expect(hooks.audit([.of(put("/b"))]) == [.written])
     }
+
+    @Test func aRecordOfTheLevelNoneIsNotRefusedWithItsNeighbours() throws {
+        let (hooks, sinks) = try fixture.events(
+            "sink.open{ path = 'a' }:records{ rules = { { level = 'none', prefixes = { '/quiet' } } } }",
+            ["audit": "hook.records"])
+        let receipts = [put("/a"), get("/quiet")].map { hooks.audit(.of($0)) }
+        sinks.lines.failure = "no space"
+        let flush = hooks.flushAudit()
+        #expect(receipts.map { flush.outcome($0) == .written } == [false, true])
+    }
 }

@@ -15,6 +15,8 @@ extension EventHooks {
         /// The required plugins that received it, one bit each, and those of them that did not write it.
         fileprivate var takers: UInt64 = 0
         fileprivate var refusers: UInt64 = 0
+        /// Those that made a line of it. A failed flush does not concern the others.
+        fileprivate var writers: UInt64 = 0
         fileprivate var problem: String?
         /// No plugin requires the record, so the outcome is always `written`.
         package var isOptional: Bool { takers == 0 }
@@ -28,9 +30,9 @@ extension EventHooks {
         fileprivate init(_ rule: NodeConfiguration.Plugins.AuditRule) { self.rule = rule }
 
         package func outcome(_ receipt: AuditReceipt) -> AuditOutcome {
-            let failed = failures.reduce(receipt.refusers) { $0 | $1.taker } & receipt.takers
+            let failed = failures.reduce(receipt.refusers) { $0 | ($1.taker & receipt.writers) }
             if failed == 0 || (rule == .any && failed != receipt.takers) { return .written }
-            let failure = failures.last { $0.taker & receipt.takers != 0 }
+            let failure = failures.last { $0.taker & (receipt.writers | receipt.refusers) != 0 }
             return .failed(text: failure?.text ?? receipt.problem ?? "the audit record cannot be written")
         }
     }
@@ -43,6 +45,7 @@ extension EventHooks {
         var isShown = false
         scope.record = entry
         for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].filter.wants(entry) {
+            let attempts = auditors[a].vm.functions.sinks.attempts
             let problem: String?
             if auditors[a].vm.leavesRecords {
                 problem = take(entry, auditors[a])
@@ -56,6 +59,7 @@ extension EventHooks {
             }
             guard auditors[a].isRequired else { continue }
             receipt.takers |= 1 << UInt64(a)
+            if auditors[a].vm.functions.sinks.attempts != attempts { receipt.writers |= 1 << UInt64(a) }
             if let problem {
                 receipt.refusers |= 1 << UInt64(a)
                 receipt.problem = "plugin \(auditors[a].plugin.id): \(problem)"

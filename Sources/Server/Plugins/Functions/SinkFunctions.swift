@@ -27,6 +27,8 @@ final class SinkFunctions {
     private let formed = TextBuffer()
     /// Sinks with lines that are not flushed yet, one bit each.
     private var unflushed: UInt64 = 0
+    /// Counts the lines that hooks have tried to write.
+    private(set) var attempts: UInt64 = 0
     /// The write error of a VM that has been destroyed. The next flush reports it.
     private var lost: SinkError?
 
@@ -203,6 +205,7 @@ final class SinkFunctions {
             }
             bytes = formed.bytes()
         }
+        attempts &+= 1
         guard let sink = sinks[place].sink else { return "the sink is not open here" }
         do {
             try sink.write(bytes, now: context.clock.now())
