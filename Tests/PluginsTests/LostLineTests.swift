@@ -3,6 +3,7 @@
 
 import Foundation
 import Testing
+import Text
 
 @testable import Plugins
 
@@ -48,5 +49,40 @@ import Testing
         sinks.lines.failure = "no space"
         let flush = hooks.flushAudit()
         #expect(receipts.map { flush.outcome($0) == .written } == [false, true])
+    }
+
+    @Test func aChangeFullOfControlCharactersIsNotSkipped() throws {
+        let (hooks, sinks) = try fixture.events("sink.open{ path = 'a' }:changes()", ["on_event": "hook.changes"])
+        let zeros = [UInt8](repeating: 0, count: 700 << 10)
+        #expect(hooks.deliver([.change("put", [0x6B], zeros), .change("put", [0x6B], [0, 0, 0])], to: 0).isTaken)
+        let lines = try sinks.lines.lines.map(object)
+        #expect(lines.map { $0["key"] as? String } == ["k", "k"])
+        #expect(lines.map { $0["value"] as? String } == [nil, "\0\0\0"])
+        let isWhole = lines.first?["value_b64"] as? String == Base64.encode(zeros)
+        #expect(isWhole)
+    }
+
+    /// Each of the values would fit alone.
+    @Test func aRecordFullOfControlCharactersFitsIntoALine() throws {
+        let (hooks, sinks) = try fixture.events(
+            "sink.open{ path = 'a' }:records{ level = 'full' }", ["audit": "hook.records"],
+            manifest: "failure.audit = \"open\"")
+        let zeros = [UInt8](repeating: 0, count: 400 << 10)
+        let ops = [zeros, [0x76], zeros].map { PluginOp(kind: .put, key: [0x6B], value: $0) }
+        let entry = AuditEntry.of(PluginRequest(rpc: .txn, ops: ops))
+        #expect(hooks.audit([entry]) == [.written])
+        let line = try #require(sinks.lines.lines.first)
+        let written = try #require(try object(line)["ops"] as? [[String: Any]])
+        #expect(written.map { $0["value"] as? String } == [nil, "v", nil])
+        #expect(written.map { $0["value_b64"] as? String == Base64.encode(zeros) } == [true, false, true])
+        // Event loops write the same line, so that the readers of audit files can take it.
+        let scribe = RecordScribe(hooks.set)
+        for _ in 0..<2 { scribe.take(entry) }
+        let isSame = scribe.finish()?.parts.first?.bytes == Array("\(line)\n\(line)\n".utf8)
+        #expect(isSame)
+    }
+
+    private func object(_ line: String) throws -> [String: Any] {
+        try #require(try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])
     }
 }

@@ -43,6 +43,12 @@
         start = .allocate(capacity: capacity)
     }
 
+    /// Removes the text from `offset` on.
+    package func remove(from offset: Int) {
+        precondition(offset >= 0 && offset <= count, "offset \(offset) of \(count) bytes")
+        length = offset
+    }
+
     /// Where the next byte goes, with room for `more` of them.
     @inlinable @inline(__always)
     func room(for more: Int) -> UnsafeMutablePointer<UInt8> {

@@ -45,6 +45,10 @@ package final class AuditRecordJSON {
     private static let keptBytes = 256 << 10
     /// The longest text that an entry keeps for its next stage.
     private static let keptCommonBytes = 4096
+    /// Room in a line for the id, the time and the outcome.
+    private static let frameBytes = 1024
+    /// Whether text becomes base64 where that is shorter. It does in a record that would not fit into a line otherwise.
+    private var isTight = false
     /// Tells the texts of writers apart.
     private let number: Int
     private static let writers = Atomic<Int>(0)
@@ -100,6 +104,12 @@ package final class AuditRecordJSON {
         } else {
             let start = out.count
             addCommon(entry, choice)
+            if out.count - start + extra.count + Self.frameBytes > LineLimit.bytes {
+                out.remove(from: start)
+                isTight = true
+                addCommon(entry, choice)
+                isTight = false
+            }
             if isPlain && isDecided && out.count - start <= Self.keptCommonBytes {
                 entry.common.writer = number
                 entry.common.decisions = entry.record.decisions.count
@@ -344,7 +354,7 @@ package final class AuditRecordJSON {
             out.add("\"")
             hash(value)
             out.add("\"")
-        } else if value.isUTF8 {
+        } else if value.isUTF8 && !(isTight && LineLimit.prefersBase64(value)) {
             out.add(name)
             value.withUnsafeBufferPointer { out.add(json: $0) }
         } else {

@@ -46,7 +46,8 @@ final class ChangeFunctions {
             attributes.source = "moonraft/\(event.source.prefix { $0 != "/" })"
             if let key = event.keyValue?.key, key.isUTF8 { attributes.subject = String(decoding: key, as: UTF8.self) }
             for writer in writers {
-                describe(event, hasValue: writer.hasValues)
+                describe(event, hasValue: writer.hasValues, isTight: false)
+                if text.count > LineLimit.bytes { describe(event, hasValue: writer.hasValues, isTight: true) }
                 if let problem = try sinks.append(text.bytes(), to: writer.sink, as: attributes) { return problem }
             }
         }
@@ -54,7 +55,9 @@ final class ChangeFunctions {
     }
 
     /// Writes an event as JSON, with the names in alphabetical order.
-    private func describe(_ event: HookEvent, hasValue: Bool) {
+    ///
+    /// - Parameter isTight: whether text becomes base64 where that is shorter.
+    private func describe(_ event: HookEvent, hasValue: Bool, isTight: Bool) {
         text.clear(keeping: 1 << 20)
         guard let pair = event.keyValue else {
             text.add("{\"from\":")
@@ -74,7 +77,7 @@ final class ChangeFunctions {
             text.add(decimal: pair.createRevision)
             text.add(",")
         }
-        add("\"key", pair.key)
+        add("\"key", pair.key, isTight)
         if isPut {
             text.add(",\"lease\":")
             text.add(decimal: pair.lease)
@@ -88,7 +91,7 @@ final class ChangeFunctions {
         text.add(isPut ? ",\"type\":\"put\"" : ",\"type\":\"delete\"")
         if isPut {
             // The values of secret prefixes stay here.
-            if hasValue && !context.hides(pair.key) { add(",\"value", pair.value) }
+            if hasValue && !context.hides(pair.key) { add(",\"value", pair.value, isTight) }
             text.add(",\"version\":")
             text.add(decimal: pair.version)
         }
@@ -100,9 +103,9 @@ final class ChangeFunctions {
     }
 
     /// JSON holds text only, so other bytes are written as base64 under another name.
-    private func add(_ name: StaticString, _ bytes: [UInt8]) {
+    private func add(_ name: StaticString, _ bytes: [UInt8], _ isTight: Bool) {
         text.add(name)
-        if bytes.isUTF8 {
+        if bytes.isUTF8 && !(isTight && LineLimit.prefersBase64(bytes)) {
             text.add("\":")
             bytes.withUnsafeBufferPointer { text.add(json: $0) }
         } else {

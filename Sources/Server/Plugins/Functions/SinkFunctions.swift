@@ -8,8 +8,6 @@ import Text
 /// `sink.open` and the lines that hooks write. Confined to the VM's thread.
 final class SinkFunctions {
     private static let maximumSinks = 8
-    /// Room for the largest value of a key, written as base64 in JSON.
-    private static let maximumLineBytes = 4 << 20
 
     private let context: VMContext
     private struct Opened {
@@ -196,7 +194,7 @@ final class SinkFunctions {
     func append(
         _ line: UnsafeRawBufferPointer, to place: Int, as attributes: LineAttributes?, isJSON: Bool = true
     ) throws(HostError) -> String? {
-        guard line.count <= Self.maximumLineBytes else { throw HostError("the line is larger than 4 MiB") }
+        guard line.count <= LineLimit.bytes else { throw HostError("the line is larger than 4 MiB") }
         var bytes = line
         if let attributes, !sinks[place].form.isPlain {
             formed.clear(keeping: 1 << 20)

@@ -1,0 +1,19 @@
+/// The size of the lines that sinks take.
+enum LineLimit {
+    /// Room for the largest value of a key, written as base64 in JSON.
+    static let bytes = 4 << 20
+
+    /// Whether text takes less room as base64 than as a JSON string, in which a control character has six bytes.
+    static func prefersBase64(_ text: [UInt8]) -> Bool {
+        var added = 0
+        for byte in text {
+            switch byte {
+            case 0x09, 0x0A, 0x0D, 0x22, 0x5C: added += 1
+            case 0..<0x20, 0x7F: added += 5
+            default: break
+            }
+        }
+        // Base64 adds a third, its padding, and `_b64` to the name.
+        return added > text.count / 3 + 8
+    }
+}
