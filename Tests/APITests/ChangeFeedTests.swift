@@ -95,7 +95,18 @@ import Testing
             )
             #expect(abs(event.time - Date().timeIntervalSince1970) < 600)
             let gap = source.gap(2...3, sub: 1, "skipped")
-            #expect(gap.id == "2.1" && described(gap) == "gap from=2 to=3 reason=skipped")
+            #expect(gap.id == "2.1.gap" && described(gap) == "gap from=2 to=3 reason=skipped")
+        }
+    }
+
+    @Test func aGapNeverHasTheIdOfAnEventOrOfAnotherGap() throws {
+        try withNode { served in
+            let source = FeedSource(node: served.node) { fatalError($0) }
+            let gaps = [
+                source.gap(2...2, "compacted"), source.gap(2...9, "compacted"), source.gap(2...2, sub: 0, "skipped"),
+                source.gap(2...2, sub: 1, "skipped"),
+            ]
+            #expect(gaps.map(\.id) == ["2.gap-2", "2.gap-9", "2.0.gap", "2.1.gap"])
         }
     }
 

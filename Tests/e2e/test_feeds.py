@@ -210,7 +210,7 @@ def test_an_event_that_breaks_the_budget_is_left_out_with_a_record(feed):
         eventually(holds(feed.data, [b"/shop/%03d" % n for n in range(100) if n != 50] + [b"/shop/a", b"/shop/c"]), 40)
     skipped = [r for r in lines(feed.data) if r["type"] == "gap"]
     assert [r["from"] for r in skipped][0] == revision and len(skipped) == 2
-    assert skipped[1]["id"].endswith(".1") and {r["reason"] for r in skipped} == {"skipped"}
+    assert skipped[1]["id"].endswith(".1.gap") and {r["reason"] for r in skipped} == {"skipped"}
     assert metric(feed, "moonraft_plugin_event_skipped_total") == 2
     assert "skipped an event because the plugin's hook fails on it" in feed.log_text()
 

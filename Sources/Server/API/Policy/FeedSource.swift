@@ -153,9 +153,14 @@ final class FeedSource {
     }
 
     /// A notice about events that a feed will not get, because they were compacted or its hook fails on them.
-    func gap(_ revisions: ClosedRange<Int64>, sub: Int64 = 0, _ reason: String) -> HookEvent {
+    ///
+    /// - Parameter sub: the place of a single event in its revision; nil for whole revisions.
+    func gap(_ revisions: ClosedRange<Int64>, sub: Int64? = nil, _ reason: String) -> HookEvent {
+        // Receivers drop ids that they know, and they may have some of these events, or a shorter gap.
+        let from = revisions.lowerBound
+        let id = sub.map { "\(from).\($0).gap" } ?? "\(from).gap-\(revisions.upperBound)"
         var gap = HookEvent(
-            type: "gap", id: "\(revisions.lowerBound).\(sub)", revision: revisions.lowerBound, sub: sub,
+            type: "gap", id: id, revision: from, sub: sub ?? 0,
             time: Double(wallClockNanoseconds()) / 1e9, source: source)
         gap.fields = [
             ("from", .integer(revisions.lowerBound)), ("to", .integer(revisions.upperBound)), ("reason", .text(reason)),
