@@ -109,6 +109,26 @@ import Testing
         #expect(state.waiting == 1 && state.deadLetters == 0 && state.problem != nil)
     }
 
+    @Test(arguments: [true, false])
+    func aLaterLineIsNotGivenUpAtItsFirstFailure(isCleared: Bool) async throws {
+        courier.start({ [receiver] in receiver }, most: 4, patience: 0.05)
+        try await loop.submit {}.get()
+        try write(["a"])
+        #expect(await nextParcel() == "a\n")
+        try await answer(.failed("away", after: isCleared ? 600 : nil))
+        if isCleared {
+            courier.delivery.clear()
+        } else {
+            #expect(await nextParcel() == "a\n")
+            try await answer(.failed("away", after: nil))
+        }
+        try await Task.sleep(for: .milliseconds(100))
+        try write(["b"])
+        #expect(await nextParcel() == "b\n")
+        try await answer(.failed("away", after: 600))
+        #expect(state.waiting == 1 && state.deadLetters == (isCleared ? 0 : 1))
+    }
+
     @Test func anOutageIsLoggedWhenItBeginsAndWhenItEnds() async throws {
         try write(["a"])
         for outcome: ParcelOutcome in [.busy(0.001), .failed("away", after: nil), .failed("gone", after: nil)] {

@@ -104,6 +104,7 @@ final class Courier: @unchecked Sendable {
         // What is underway may arrive or not.
         loop.execute { [self] in
             interrupt()
+            pace.forgetFailures()
             work()
         }
     }
@@ -131,6 +132,7 @@ final class Courier: @unchecked Sendable {
             return settle(Parcel(), .failed(error.message, after: nil))
         }
         guard let parcel else {
+            pace.forgetFailures()
             phase = .idle
             return
         }

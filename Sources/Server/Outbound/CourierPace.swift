@@ -33,6 +33,9 @@ struct CourierPace: Sendable, Equatable {
         lines = self.most
     }
 
+    /// No line waits any more. Later lines get the whole patience, and begin with short pauses.
+    mutating func forgetFailures() { (failingSince, wait) = (nil, Self.firstWait) }
+
     /// - Parameters:
     ///   - now: monotonic seconds.
     ///   - jitter: from 0 to 1, so that members do not retry at the same moment.
