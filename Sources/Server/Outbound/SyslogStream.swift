@@ -1,6 +1,10 @@
 import NIOCore
 import Plugins
 
+#if canImport(Glibc)
+    import Glibc
+#endif
+
 /// Sends messages to a syslog server over TCP, with octet counting (RFC 6587) and perhaps TLS (RFC 5425). Confined to
 /// its event loop.
 ///
@@ -64,14 +68,11 @@ final class SyslogStream: Carrier, @unchecked Sendable {
     /// Waits until the other side has acknowledged everything.
     private func confirm(_ number: Int) {
         guard work?.number == number, let connection else { return }
-        connection.countUnacknowledged { [self] count in
-            guard work?.number == number else { return }
-            guard count == 0 else {
-                dialer.loop.scheduleTask(in: Self.checkInterval) { [self] in confirm(number) }
-                return
-            }
-            finish(.received(work?.count ?? 0))
+        guard connection.isAcknowledged else {
+            dialer.loop.scheduleTask(in: Self.checkInterval) { [self] in confirm(number) }
+            return
         }
+        finish(.received(work?.count ?? 0))
     }
 
     private func fail(_ number: Int, _ reason: String) {
@@ -106,14 +107,14 @@ final class SyslogConnection: ChannelInboundHandler, @unchecked Sendable {
         context.writeAndFlush(wrapOutboundOut(bytes)).assumeIsolated().whenSuccess(done)
     }
 
-    func countUnacknowledged(_ done: @escaping (Int) -> Void) {
-        #if os(Linux)
-            if let provider = context?.channel as? any SocketOptionProvider {
-                provider.getTCPInfo().assumeIsolated().whenSuccess { done(Int($0.tcpi_unacked)) }
-                return
-            }
-        #endif
-        done(0)
+    /// Whether the other side has acknowledged every byte that was written. False if the system does not say.
+    var isAcknowledged: Bool {
+        // TIOCOUTQ is SIOCOUTQ of tcp(7). Unlike `tcpi_unacked`, it includes bytes that a closed window holds back.
+        let isEmpty = try? context?.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: CInt.self) { socket in
+            var count: CInt = 0
+            return ioctl(socket, UInt(TIOCOUTQ), &count) == 0 && count == 0
+        }
+        return isEmpty == true
     }
 
     func close() {

@@ -1,0 +1,38 @@
+// Property: a message counts as received only when the server's system has its bytes. Method: a server on this machine
+// with a small buffer, which reads or does not.
+
+import NIOCore
+import NIOPosix
+import Plugins
+import Testing
+
+@testable import Outbound
+
+@Suite(.timeLimit(.minutes(2))) struct SyslogStreamTests {
+    @Test(arguments: [true, false])
+    func bytesBehindAClosedWindowAreNotDelivered(isReading: Bool) async throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let accepted = loop.makePromise(of: (any Channel).self)
+        let server = try await ServerBootstrap(group: loop)
+            .serverChannelOption(.socketOption(.so_rcvbuf), value: 4096)
+            .childChannelOption(.autoRead, value: isReading)
+            .childChannelInitializer { channel in
+                accepted.succeed(channel)
+                return channel.eventLoop.makeSucceededVoidFuture()
+            }.bind(host: "127.0.0.1", port: 0).get()
+        defer { server.close(promise: nil) }
+        var options = DeliveryOptions()
+        options.timeout = isReading ? 60 : 1
+        let stream = SyslogStream(
+            "127.0.0.1", try #require(server.localAddress?.port), isSecure: false,
+            try Dialer(on: loop, options, threads: .init(count: 1)))
+        defer { loop.execute { stream.close() } }
+        // More than the server's buffer takes, and less than that of the sender.
+        let parcel = Parcel(bytes: [UInt8](repeating: 0x78, count: 20_000) + [0x0A], count: 1)
+        let outcome = loop.makePromise(of: ParcelOutcome.self)
+        loop.execute { stream.send(parcel) { outcome.succeed($0) } }
+        let expected: ParcelOutcome = isReading ? .received(1) : .failed("the server takes no messages", after: nil)
+        #expect(try await outcome.futureResult.get() == expected)
+        try await accepted.futureResult.get().close()
+    }
+}
