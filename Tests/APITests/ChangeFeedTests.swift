@@ -2,6 +2,7 @@
 
 import Events
 import Foundation
+import Logging
 import MVCC
 import Node
 import Synchronization
@@ -151,6 +152,23 @@ import Testing
             try served.rebind("id = \"new\"\n[plugin.match]\nprefixes = [\"m\"]")
             #expect(served.write("other") == .ok && served.write("mine") == .ok)
             #expect(Array(served.lines("events", count: 6).dropFirst(5)) == ["put mine 6.0 client"])
+        }
+    }
+
+    @Test func aPositionAheadOfTheStoreSkipsNoChanges() throws {
+        try withNode { served in
+            let directory = NSTemporaryDirectory() + "moonraft-positions-" + UUID().uuidString
+            try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+            defer { try? FileManager.default.removeItem(atPath: directory) }
+            #expect(served.write("a") == .ok)
+            let positions = FeedPositions(directory: directory, clusterID: served.node.clusterID)
+            try positions.write([("ahead", 22), ("behind", 2), ("level", 3)])
+            let deliveries = EventDeliveries(
+                node: served.node, shared: SharedFeeds(), sinkDirectory: directory,
+                logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, fatal: { fatalError($0) })
+            let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory)
+            deliveries.begin(try EventHooks(PluginSet(environment: environment)), after: 2)
+            #expect(try positions.read() == ["ahead": 3, "behind": 2, "level": 3])
         }
     }
 

@@ -54,6 +54,18 @@ final class EventDeliveries {
                 metadata: ["error": "\(error.message)"])
             isStoreBroken = true
         }
+        moveBack(to: node.store.currentRevision + 1)
+    }
+
+    /// A position ahead of the store may come from data that was removed, and the feed would miss the changes up to
+    /// there. If the member only has to catch up, the feed repeats some events, which does no harm.
+    private func moveBack(to next: Int64) {
+        for (id, saved) in parked where saved > next {
+            logger.warning(
+                "the position of a change feed is ahead of the store; it continues with the next change",
+                metadata: ["plugin": "\(id)", "position": "\(saved)", "revision": "\(next - 1)"])
+            parked[id] = next
+        }
     }
 
     /// Starts the feeds of a plugin set. A known feed continues at its position; a new one starts after `revision`.
