@@ -5,6 +5,7 @@ import Foundation
 import Logging
 import MVCC
 import Node
+import StateMachine
 import Synchronization
 import Testing
 
@@ -164,10 +165,10 @@ import Testing
             let positions = FeedPositions(directory: directory, clusterID: served.node.clusterID)
             try positions.write([("ahead", 22), ("behind", 2), ("level", 3)])
             let deliveries = EventDeliveries(
-                node: served.node, shared: SharedFeeds(), sinkDirectory: directory,
+                node: served.node, shared: SharedFeeds(), sinkDirectory: directory, isFirstRun: false,
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, fatal: { fatalError($0) })
             let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory)
-            deliveries.begin(try EventHooks(PluginSet(environment: environment)), after: 2)
+            deliveries.begin(try EventHooks(PluginSet(environment: environment)), after: 2, cluster: PluginState())
             #expect(try positions.read() == ["ahead": 3, "behind": 2, "level": 3])
         }
     }

@@ -9,6 +9,7 @@ import Events
 import Logging
 import Node
 import Plugins
+import StateMachine
 
 #if canImport(Glibc)
     import Glibc
@@ -32,15 +33,20 @@ final class EventDeliveries {
     private(set) var droppedFacts: UInt64 = 0
     /// Positions of feeds that do not run, by the id of their binding.
     private var parked: [String: Int64] = [:]
+    private var origins: FeedOrigins
     private var isStored = false
     private var isStoreBroken = false
     private static let maxFacts = 1_024
     /// Most removed bindings whose positions are kept.
     private static let maxRemoved = 64
 
+    /// - Parameter isFirstRun: whether the member has never run with this sink directory. What its store has then comes
+    ///   from elsewhere, such as a backup, and is no news for a feed.
     init(
-        node: Node, shared: SharedFeeds, sinkDirectory: String, logger: Logger, fatal: @escaping FatalHandler
+        node: Node, shared: SharedFeeds, sinkDirectory: String, isFirstRun: Bool, logger: Logger,
+        fatal: @escaping FatalHandler
     ) {
+        origins = FeedOrigins(floor: isFirstRun ? node.store.currentRevision : 0)
         self.node = node
         self.shared = shared
         source = FeedSource(node: node, fatal: fatal)
@@ -68,14 +74,17 @@ final class EventDeliveries {
         }
     }
 
-    /// Starts the feeds of a plugin set. A known feed continues at its position; a new one starts after `revision`.
-    func begin(_ plugins: EventHooks, after revision: Int64) {
+    /// Starts the feeds of a plugin set. A known feed continues at its position; a new one starts after `revision`, or
+    /// after its activation if it belongs to the set of `cluster`.
+    func begin(_ plugins: EventHooks, after revision: Int64, cluster: PluginState) {
+        let activated = origins.start(plugins.set.shared?.activation ?? 0, of: cluster)
         source.begin(after: revision)
         // Lines that other systems have not received may be lost with the old sinks.
         for feed in feeds { parked[feed.statistics.id] = feed.durable }
         let known = feeds
         feeds = plugins.subscribers.map { subscriber in
-            let start = parked.removeValue(forKey: subscriber.id) ?? (isStoreBroken ? 1 : revision + 1)
+            let origin = plugins.set.own.contains { $0.id == subscriber.id } ? nil : activated[subscriber.id]
+            let start = parked.removeValue(forKey: subscriber.id) ?? (isStoreBroken ? 1 : (origin ?? revision) + 1)
             let old = known.first { $0.statistics.id == subscriber.id }
             return ChangeFeed(
                 index: subscriber.index,

@@ -5,6 +5,7 @@ import Logging
 import MVCC
 import Node
 import Plugins
+import StateMachine
 import Synchronization
 
 /// Statistics of the plugin thread, for metrics.
@@ -47,6 +48,7 @@ final class PluginThread: Sendable {
     private let problem = Mutex<String?>(nil)
     private let counters = Mutex(PluginThreadStatistics())
     private let refusalLines = Mutex(LogRateLimit())
+    private let cluster = Mutex(PluginState())
     private let subscriber: EventSubscriber
 
     /// Bytes in waiting records, and their limit.
@@ -89,7 +91,8 @@ final class PluginThread: Sendable {
         let view = PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written)
         let plugins = try hooks(set, view)
         let deliveries = EventDeliveries(
-            node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, logger: logger, fatal: fatal)
+            node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, isFirstRun: times.isEmpty, logger: logger,
+            fatal: fatal)
         watch(plugins, deliveries)
         // The thread is the only user from here on.
         let box = Handover(plugins, deliveries, view)
@@ -180,6 +183,10 @@ final class PluginThread: Sendable {
     func collectMetrics(_ done: @escaping @Sendable () -> Void) -> Bool {
         jobs.offer(.collect(done))
     }
+
+    /// Takes the plugins of the cluster. Call it before their set replaces the present one, because its feeds begin at
+    /// the revision of the activation.
+    func follow(_ cluster: PluginState) { self.cluster.withLock { $0 = cluster } }
 
     /// Replaces the plugin set. If that fails, the old one continues. `done` then gets the error, on the plugin thread.
     func replace(_ set: PluginSet, _ done: @escaping @Sendable (String?) -> Void) { jobs.post(.replace(set, done)) }
@@ -286,11 +293,12 @@ final class PluginThread: Sendable {
     }
 
     private func watch(_ plugins: EventHooks, _ deliveries: EventDeliveries) {
+        let cluster = cluster.withLock { $0 }
         if plugins.subscribers.isEmpty {
             subscriber.deactivate()
-            deliveries.begin(plugins, after: 0)
+            deliveries.begin(plugins, after: 0, cluster: cluster)
         } else {
-            deliveries.begin(plugins, after: subscriber.activate())
+            deliveries.begin(plugins, after: subscriber.activate(), cluster: cluster)
         }
     }
 

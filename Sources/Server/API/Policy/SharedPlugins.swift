@@ -52,6 +52,7 @@ package final class SharedPlugins: Sendable {
     /// Loads the set that was in force when this member stopped, then follows the cluster.
     package func start() {
         let work = Work(self)
+        engine.thread.follow(state.withLock { $0.cluster })
         engine.required.store(state.withLock { $0.cluster.activation }, ordering: .releasing)
         work.round()
         let handle = OwnedThread(name: "shared-plugins") { [self] in
@@ -85,6 +86,7 @@ package final class SharedPlugins: Sendable {
 
     /// Takes the replicated state in the turn that changed it, before that turn's answers.
     package func follow(_ cluster: PluginState) {
+        engine.thread.follow(cluster)
         let ready = state.withLock { state -> PolicyEngine.Loaded? in
             let isNew = cluster.activation != state.cluster.activation
             state.cluster = cluster

@@ -90,6 +90,9 @@ package final class WriteTimes: Sendable {
         rows = kept.prefix(maximumRows * 3 / 4).reversed()
     }
 
+    /// Whether no time is known, neither from this run nor from an earlier one in this cluster.
+    package var isEmpty: Bool { state.withLock { $0.rows.isEmpty } }
+
     /// When a revision was written: after the first time, which may be unknown, and not after the second one.
     package func written(_ revision: Int64, now: Double) -> (after: Double?, before: Double) {
         state.withLock { state in

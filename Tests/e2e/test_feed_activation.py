@@ -1,0 +1,49 @@
+"""A feed of the cluster's set has every change after the revision of its activation, on every member.
+
+Method: clients write while the set is activated. One member is down, and misses a second activation, too.
+"""
+
+import re
+
+import pytest
+
+from cluster import Cluster
+from clusters import FLAGS, leader_and_followers
+from cookbook import install
+from harness import ROOT, eventually, moonctl_binary, run
+from receivers import Webhook
+from test_feeds import Writer, lines
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
+
+
+def test_a_newly_activated_feed_misses_no_change(tmp_path, binary):
+    recipe = tmp_path / "recipe"
+    recipe.mkdir()
+    bindings = install(recipe, ["Change feed with reasons"])
+    with Webhook() as hook, Cluster(tmp_path, flags=FLAGS) as cluster:
+        cluster.start()
+        leader, (_, absent) = leader_and_followers(cluster)
+
+        def plugin(*arguments):
+            return run([moonctl_binary(), "--endpoints=" + leader.address, "plugin", *arguments], timeout=60).stdout
+
+        def activate():
+            plugin("push", recipe / "plugins/feed", ROOT / "plugins/change-feed", "--bindings", bindings)
+            return int(re.search(r"after revision (\d+)", plugin("activate")).group(1))
+
+        bindings.write_text(
+            bindings.read_text() + '[[plugin]]\nname = "change-feed"\n[plugin.config]\nurl = "%s"\n' % hook.url)
+        absent.kill()
+        writers = [Writer([leader.address], b"/shop/%d/" % number, size=10) for number in range(4)]
+        first = activate() + 1
+        bindings.write_text(bindings.read_text() + "batch = 100\n")
+        activate()
+        for writer in writers:
+            writer.finish()
+        absent.spawn()
+        last = leader.client.put(b"/shop/end").header.revision
+        expected = ["%d.0" % revision for revision in range(first, last + 1)]
+        for read in [lambda: list(hook.events)] + [lambda data=member.data: lines(data) for member in cluster.list()]:
+            eventually(lambda: expected[-1] in [event["id"] for event in read()], 40, interval=0.3)
+            assert list(dict.fromkeys(event["id"] for event in read())) == expected
