@@ -58,15 +58,18 @@ private func auditor(
         let busy = "authz = function() for i = 1, 20000 do end end,"
         try withNode(plugin: auditor(fields, hooks: ["authz"], busy)) { served in
             let before = Date().timeIntervalSince1970
+            let start = ContinuousClock.now
             #expect(served.write("k") == .ok)
+            let untilReply = start.duration(to: .now)
             let line = try #require(served.lines("audit", count: 1).first)
+            let untilRecord = start.duration(to: .now)
             let after = Date().timeIntervalSince1970
             let numbers = line.split(separator: " ").compactMap { Double($0) }
             try #require(numbers.count == 6)
             #expect(numbers[0] == Double(served.header(0).raftTerm) && numbers[1] > numbers[0])
             #expect(eventually { numbers[1] <= Double(served.node.status.commitIndex.load(ordering: .relaxed)) })
             #expect(numbers[2] >= 5 && numbers[3] >= 5 && numbers[4] == numbers[2] + numbers[3])
-            #expect(numbers[4] <= (after - before + 1) * 1e6)
+            #expect(.microseconds(numbers[2]) <= untilReply && .microseconds(numbers[4]) <= untilRecord)
             #expect(numbers[5] > before - 1 && numbers[5] < after + 1)
         }
     }

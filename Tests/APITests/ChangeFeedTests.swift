@@ -1,6 +1,5 @@
 // Events for `on_event` hooks (docs/plugin-api.md 5.8), and how far each feed has come.
 
-import Events
 import Foundation
 import Logging
 import MVCC
@@ -10,6 +9,7 @@ import Synchronization
 import Testing
 
 @testable import API
+@testable import Events
 @testable import Plugins
 
 @Suite struct ChangeFeedTests {
@@ -190,6 +190,21 @@ import Testing
             // The pauses between the attempts grow on a busy machine.
             #expect((0..<8).contains { _ in served.lines("events", count: 3) == expected })
             #expect(eventually { feed()?.line == "    feed test: up to date\n" && feed()?.secondsBehind == 0 })
+        }
+    }
+
+    @Test func eventsWithoutKeysAreCountedWhereverTheyAreDropped() throws {
+        try withNode { served in
+            let deliveries = EventDeliveries(
+                node: served.node, shared: SharedFeeds(), sinkDirectory: served.node.options.dataDirectory,
+                logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, fatal: { fatalError($0) })
+            let arrivals: [(events: Int, lostByTheBus: Int)] = [(1024, 0), (1, 0), (0, 20), (300, 4000)]
+            let totals = arrivals.map { arrival in
+                let events = [NodeEvent](repeating: .leader(memberID: 1, term: 1), count: arrival.events)
+                deliveries.take(EventDelivery(events: events, gap: nil, droppedFacts: arrival.lostByTheBus))
+                return deliveries.droppedFacts
+            }
+            #expect(totals == [0, 1, 21, 4321])
         }
     }
 

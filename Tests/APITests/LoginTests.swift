@@ -60,6 +60,23 @@ import Wire
         }
     }
 
+    /// Passwords of one client are hashed and checked in turn, so the change comes first in the log. Its hash takes long
+    /// enough for the login to find the old one.
+    @Test(arguments: ["secret", "other"])
+    func aLoginThatAChangeOfItsPasswordOvertakesIsJudgedByTheNewOne(new: String) throws {
+        try withUsers(options: { $0.passwordCost = 9 }) { served, root, _ throws in
+            let change = try CarriedCall(served, .userChangePassword, Encoded.names("guest", new), as: root)
+            let login = try CarriedCall(served, .authenticate, Encoded.names("guest", "secret"))
+            try #require((0..<12).contains { _ in change.end() != nil && login.end() != nil })
+            #expect(change.end() == .ok)
+            try #require(login.end() == (new == "secret" ? .ok : failed))
+            if new == "secret" {
+                let reply: Etcdserverpb_AuthenticateResponse = try login.take()
+                #expect(served.write("open", as: [("token", reply.token)]) == .ok)
+            }
+        }
+    }
+
     @Test func theHeaderTokenWinsOverAuthorization() throws {
         try withUsers { served, root, guest throws in
             let (strong, weak) = (try #require(root.first).1, try #require(guest.first).1)

@@ -136,6 +136,17 @@ import Testing
         #expect(newest.store.currentRevision == 6 && newest.store.compactRevision == 3 && newest.next == nil)
     }
 
+    @Test func aKeyOfTheHistoryHasTheRevisionsVersionAndLeaseThatItHadThen() throws {
+        try writeHistory()
+        let history = try StoredHistory(folder.options.dataDirectory, folder.options, at: .oldest) { fatalError($0) }
+        history.advance(to: 4)
+        let known = ["a", "b", "c"].map { key in
+            Array(key.utf8).withUnsafeBytes { history.store.metadata(of: $0) }
+                .map { [$0.createRevision, $0.modRevision, $0.version, $0.lease] }
+        }
+        #expect(known == [[2, 3, 2, 0], [4, 4, 1, 7], nil])
+    }
+
     // MARK: Rules for a backup
 
     private func check(_ inspection: inout SnapshotInspection, _ bucket: String, _ key: [UInt8], _ value: [UInt8])

@@ -304,6 +304,25 @@ import Testing
         #expect(one.inbox.now.reachable.isEmpty)
     }
 
+    @Test func aProblemThatReturnsAfterAGoodConnectionIsLoggedAgain() throws {
+        let (stranger, two) = (try SilentPeer(id: 7), try SilentPeer(id: 2))
+        var configuration = quickConfiguration()
+        (configuration.handshakeTimeout, configuration.pingTimeout) = (.hours(1), .milliseconds(100))
+        let one = try TestPeer(1, configuration: configuration)
+        defer { one.close(); two.close(); stranger.close() }
+        func dial(_ peer: SilentPeer, until isDone: (RecordingInbox.Seen) -> Bool) throws {
+            one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [peer.url], clientURLs: [])], removed: [])
+            try #require((0..<6).contains { _ in eventually { isDone(one.inbox.now) } })
+        }
+        func warnings(_ seen: RecordingInbox.Seen) -> Int {
+            seen.notes.count { $0.contains("answers in place of member 2") && $0.hasSuffix("trying again") }
+        }
+        try dial(stranger) { warnings($0) == 1 }
+        try dial(two) { !$0.reachable.isEmpty }
+        // The good connection ends because its pings get no answer.
+        try dial(stranger) { warnings($0) == 2 }
+    }
+
     // MARK: Data
 
     /// The replica decides about a peer's data. The transport logs the reason on both sides, once each.

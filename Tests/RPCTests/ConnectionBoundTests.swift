@@ -150,6 +150,25 @@ import Testing
         #expect(!server.isOpen)
     }
 
+    @Test(arguments: [false, true]) func aClientThatDoesNotReadIsDroppedUnlessItReadsAgain(readsAgain: Bool) throws {
+        let server = try EmbeddedServer {
+            ($0.stalledConnectionTimeout, $0.keepaliveInterval, $0.idleTimeout) = (.seconds(40), .hours(9), .hours(9))
+        }
+        try server.greet()
+        let connection = try server.http2()
+        func read(_ reads: Bool) {
+            server.channel.isWritable = reads
+            server.channel.pipeline.fireChannelWritabilityChanged()
+        }
+        read(false)
+        let due = try #require(connection.unwritableSince) + .seconds(40)
+        connection.sweep(now: due - moment)
+        #expect(server.isOpen)
+        if readsAgain { read(true) }
+        connection.sweep(now: due)
+        #expect(server.isOpen == readsAgain && server.refusals.all == (readsAgain ? [] : ["unread"]))
+    }
+
     @Test func aConnectionIsIdleFromTheEndOfItsLastCall() throws {
         let server = try EmbeddedServer { $0.idleTimeout = .seconds(50) }
         try server.greet()

@@ -205,6 +205,20 @@ import Testing
         #expect(throws: WALError.self) { try openLog(log.disk, replayFrom: 57) }
     }
 
+    /// The names say which segments hold which entries, so they must be true.
+    @Test func aSegmentUnderAnotherFirstIndexIsRefusedWithItsRealName() throws {
+        var log = try RecordedLog()
+        try log.fill()
+        for path in log.disk.paths(under: "/wal") {
+            let name = String(path.dropFirst("/wal/".count))
+            let wrong = String(name.prefix(17)) + "0000000000000fff.wal"
+            let disk = log.disk.clone()
+            try disk.rename(path, to: "/wal/" + wrong)
+            let refusal = WALError.corrupt(segment: wrong, offset: 16, reason: "the header belongs to segment \(name)")
+            #expect(throws: refusal) { try openLog(disk) }
+        }
+    }
+
     @Test func gapsAgainstTheStateMachineAreRefused() throws {
         let disk = MemoryDisk()
         let wal = try WAL.create(
