@@ -197,6 +197,7 @@ import Testing
         try withNode { served in
             let deliveries = EventDeliveries(
                 node: served.node, shared: SharedFeeds(), sinkDirectory: served.node.options.dataDirectory,
+                isFirstRun: false,
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, fatal: { fatalError($0) })
             let arrivals: [(events: Int, lostByTheBus: Int)] = [(1024, 0), (1, 0), (0, 20), (300, 4000)]
             let totals = arrivals.map { arrival in
