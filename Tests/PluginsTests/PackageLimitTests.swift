@@ -257,6 +257,7 @@ import Text
             let (hooks, sinks) = try fixture.events(
                 "out = sink.open{ path = 'a' }", ["audit": "function(rec) out:write(rec.stage) end"], binding: binding)
             #expect(hooks.set.auditNeeds(put("/a"), alice) == (decided, completed), "\(binding)")
+            if !binding.contains("match.") { #expect(hooks.set.holdsRequestsForRecords == (decided == .required)) }
             _ = hooks.audit([.of(put("/a")), .of(put("/a")) { $0.stage = .completed }])
             let stages = [("decided", decided), ("completed", completed)].filter { $0.1 != .none }.map(\.0)
             #expect(sinks.lines.lines == stages, "\(binding)")

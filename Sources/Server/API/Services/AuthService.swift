@@ -15,7 +15,7 @@ final class AuthService {
     private let path: RequestPath
     private let gate: PolicyGate?
 
-    /// A login is repeated if users or roles change while its password is checked, at most this often.
+    /// A login is repeated if the password changes while it is checked, at most this often.
     private static let maximumAttempts = 5
 
     init(_ path: RequestPath, _ passwords: PasswordThread) {

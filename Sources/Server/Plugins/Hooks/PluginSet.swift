@@ -266,6 +266,11 @@ package final class PluginSet: Sendable {
         )
     }
 
+    /// Whether requests may have to wait until their audit record is written.
+    package var holdsRequestsForRecords: Bool {
+        chain(.audit).contains { plugins[$0].needsRecord && plugins[$0].match.stages?.contains(.decided) ?? true }
+    }
+
     /// Whether every write needs a record (`plugins.audit-rule`).
     @inline(__always)
     package var recordsEveryWrite: Bool { if case .any = environment.auditRule { true } else { false } }
