@@ -8,7 +8,7 @@ import re
 import pytest
 
 from cluster import Cluster
-from clusters import FLAGS, leader_and_followers
+from clusters import FLAGS, accepts, hand_over, leader_and_followers
 from cookbook import install
 from harness import ROOT, eventually, moonctl_binary, run
 from receivers import Webhook
@@ -47,3 +47,26 @@ def test_a_newly_activated_feed_misses_no_change(tmp_path, binary):
         for read in [lambda: list(hook.events)] + [lambda data=member.data: lines(data) for member in cluster.list()]:
             eventually(lambda: expected[-1] in [event["id"] for event in read()], 40, interval=0.3)
             assert list(dict.fromkeys(event["id"] for event in read())) == expected
+
+
+def test_a_leader_that_missed_the_time_when_a_feed_was_on_loses_no_change(tmp_path, binary):
+    bindings = tmp_path / "bindings.toml"
+    with Webhook() as hook, Cluster(tmp_path, flags=FLAGS) as cluster:
+        cluster.start()
+        leader, (_, absent) = leader_and_followers(cluster)
+
+        def switch(mode):
+            bindings.write_text('[[plugin]]\nname = "change-feed"\nmode = "%s"\nmatch.leader = true\nconfig.url = "%s"\n'
+                                % (mode, hook.url))
+            for arguments in (["push", ROOT / "plugins/change-feed", "--bindings", bindings], ["activate"]):
+                run([moonctl_binary(), "--endpoints=" + leader.address, "plugin", *arguments], timeout=60)
+
+        absent.kill()
+        switch("enforce")
+        switch("off")
+        missed = leader.client.put(b"/while/off").header.revision
+        absent.spawn()
+        eventually(lambda: accepts(absent), 40)
+        hand_over(leader, absent)
+        switch("enforce")
+        eventually(lambda: "%d.0" % missed in [event["id"] for event in hook.events], 40, interval=0.3)

@@ -1,6 +1,7 @@
-// A start from a saved index reads neither records nor their pages. Ranges pass records on without decoding them, so nothing else would notice
-// that one has been damaged on the disk.
+// A start from a saved index reads neither records nor their pages. Ranges pass records on without decoding them, so
+// nothing else would notice that one has been damaged on the disk.
 
+import Glibc
 import MVCC
 import Storage
 import Synchronization
@@ -9,6 +10,8 @@ import Synchronization
 final class RecordCheck: Sendable {
     /// A read transaction prevents the reuse of pages, so each one covers only this many records.
     private static let recordsPerTransaction = 10_000
+    /// The check of the pages needs a single transaction. It ends early if the file grows by this much meanwhile.
+    private static let maximumGrowthBytes = 256 << 20
 
     private let isStopped = Atomic(false)
     /// The thread takes it from here, so that its pages are released when it has run.
@@ -22,9 +25,12 @@ final class RecordCheck: Sendable {
         let source = try backend.makeReader()
         let pages = try BackendCheck(backend)
         self.pages.withLock { $0 = pages }
+        let limit = Self.fileBytes(backend) + Self.maximumGrowthBytes
         let started = OwnedThread(name: "check", nice: OwnedThread.bulkNice) { [self] in
             do throws(BackendError) {
-                try self.pages.withLock { $0.take() }?.run { [self] in !isStopped.load(ordering: .relaxed) }
+                try self.pages.withLock { $0.take() }?.run { [self] in
+                    !isStopped.load(ordering: .relaxed) && Self.fileBytes(backend) <= limit
+                }
             } catch {
                 fatal("\(error)")
             }
@@ -45,6 +51,11 @@ final class RecordCheck: Sendable {
             }
         }
         thread.withLock { $0 = started }
+    }
+
+    private static func fileBytes(_ backend: Backend) -> Int {
+        var status = stat()
+        return stat(BackendFiles.data(backend.path), &status) == 0 ? Int(status.st_size) : 0
     }
 
     func stop() {

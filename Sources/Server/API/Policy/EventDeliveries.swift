@@ -95,6 +95,12 @@ final class EventDeliveries {
                 remotes: plugins.deliveries(subscriber.index),
                 isShared: plugins.set.plugins[subscriber.index].match.leader ?? false, fact: old?.fact ?? nextFact)
         }
+        // A feed may have run only while this member was away. If it returns, it must not skip the changes since then.
+        for (id, origin) in activated where parked[id] == nil {
+            if !plugins.set.plugins.contains(where: { $0.id == id && $0.binding.mode != .off }) {
+                parked[id] = origin + 1
+            }
+        }
         forgetOldFeeds(plugins)
         isStoreBroken = false
         isStored = false
