@@ -88,7 +88,7 @@ import Testing
                 #expect(answer.summary == "200 " && answer.headers["access-control-allow-origin"] == "*")
                 #expect(answer.headers["access-control-allow-headers"] == "accept, content-type, authorization")
                 #expect(try still.http("POST", "/v3/kv/put", ["Origin": "https://b.example"]).status == 400)
-                // What the console shows is not for them.
+                // The console's figures are not for them.
                 #expect(try still.http("POST", "/v3/console/figures", ["Origin": "https://b.example"]).status == 403)
                 #expect(try still.http("POST", "/v3/console/activity", ["Origin": "null"]).status == 403)
                 let own = ["Origin": "https://LOCALHOST:2379"]

@@ -93,7 +93,7 @@ private func watch(
     }
 }
 
-/// The queue between the replica and the watchers is short. What does not fit is read from the store.
+/// The queue between the replica and the watchers is short. Further events are read from the store.
 @Test func noEventIsLostWhenTheQueueIsFull() throws {
     try withNode(options: { $0.eventQueueLength = 4 }) { served in
         let stream = try served.client.openStream(Method.watch.path)

@@ -1,4 +1,4 @@
-// Property: whoever hears the answer to a change of users and roles, or its event, finds them changed; also after a
+// Property: a client that gets the answer to a change of users and roles, or its event, finds them changed; also after a
 // restart and after another member's snapshot. Method: a running node, looked at from its answers.
 
 import Events

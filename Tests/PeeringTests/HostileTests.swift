@@ -115,7 +115,7 @@ import Testing
         #expect(eventually { two.inbox.hasNote("no handshake") })
     }
 
-    /// Whoever holds silent connections does not keep members out.
+    /// Silent connections do not keep members out.
     @Test func theOldestConnectionWithoutHandshakeMakesRoom() throws {
         var configuration = quickConfiguration()
         configuration.maxPendingHandshakes = 4
@@ -146,7 +146,7 @@ import Testing
             socket.send(littleEndianBytes(UInt32(length)))
             #expect(socket.readToEnd() != nil)
         }
-        // Whoever repeats himself gets one line.
+        // Repeated attempts get one line.
         for _ in 0..<10 { offend(length: 0) }
         #expect(two.inbox.now.notes.count { $0.contains("frame of 0 bytes") } == 1)
         for number in 0..<20 { offend(length: 1 << 20 + number) }

@@ -1,4 +1,4 @@
-// Property: whoever has the public key can tell which records the node has signed, also after a restart; nobody without
+// Property: the public key shows which records the node has signed, also after a restart; nobody without
 // the private key can change them, not even with a new chain.
 
 import Cryptography
@@ -52,7 +52,7 @@ import Text
         try write(sink, 3, now: 1201)
         sink.close()
         #expect(try verify([publicKey]).signedSequence == 6)
-        // What an earlier run has left unsigned, because it was killed, is signed by the next.
+        // The next run signs the lines that a killed run has left unsigned.
         sink = try open(signs: false)
         try write(sink, 4, now: 1300)
         sink.close()

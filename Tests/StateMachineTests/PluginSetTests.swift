@@ -104,7 +104,7 @@ import Testing
         #expect(machine.push(Self.other).error == nil)
         machine.activate(.head)
         #expect(machine.state.plugins.active == 3)
-        // What was taken back is not the last one any more.
+        // A set is not the last one any more after its rollback.
         machine.activate(.previous)
         machine.activate(.head)
         #expect(machine.state.plugins.active == 1)

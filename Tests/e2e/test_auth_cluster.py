@@ -126,7 +126,7 @@ class Traffic:
 
 
 def test_leaders_change_under_load(cluster, root):
-    """Whoever leads: what is allowed is served or fails for a while, what is not is never served."""
+    """Under every leader, allowed requests are served or fail for a while. Others are never served."""
     with Traffic(cluster, "alice") as traffic:
         for _ in range(3):
             leader, followers = clusters.leader_and_followers(cluster)

@@ -1,7 +1,7 @@
 """Leases belong to those who may write their keys, and to those to whom they were granted.
 
 Method: every use of a lease, by users with different rights, on leases with different keys and owners; the expected
-answers are computed. The rule protects in two directions. Whoever ends a lease deletes its keys, so it must be allowed
+answers are computed. The rule protects in two directions. Ending a lease deletes its keys, so a user must be allowed
 to write them. And nobody may take a lease from its owner by attaching a key that the owner may not write.
 """
 

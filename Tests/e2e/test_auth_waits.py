@@ -1,4 +1,4 @@
-"""Whoever loses a right while its request waits in the server learns nothing that was written afterwards.
+"""A user can lose a right while a request waits in the server. The user then learns nothing that was written afterwards.
 
 Method: a client that does not read its replies makes its next requests wait, and long keys make a watch begin slowly.
 Then the right is taken away, and the client reads on.

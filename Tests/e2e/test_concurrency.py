@@ -574,7 +574,7 @@ def test_a_holder_whose_call_ends_on_its_way_keeps_what_it_has(cluster, whole, n
 
 @pytest.mark.moonraft  # etcd's deletion is lost with its leader, and the lease has to end it.
 def test_a_place_is_given_up_across_a_change_of_leader(cluster, whole, name):
-    """The client leaves while the leader does not answer, and lives on: whoever leads next hears of it."""
+    """The client leaves while the leader does not answer, and lives on: the next leader hears of it."""
     leader, (member, *_) = leader_and_followers(cluster)
     client = member.client
     leases = [client.grant(60).ID for _ in range(2)]

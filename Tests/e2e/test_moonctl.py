@@ -190,7 +190,7 @@ def test_a_watch_without_an_event_so_far_misses_none(tmp_path, binary):
     (["lease", "grant", "60"], "Lease/LeaseGrant", False), (["get", "k"], "KV/Range", True)],
     ids=["put", "del", "lease grant", "get"])
 def test_only_reads_are_repeated_when_the_answer_is_lost(arguments, method, is_repeated):
-    """A write may have been made. Whoever sent it again could make it twice."""
+    """A write may have been made. A second attempt could make it twice."""
     received = []
 
     class Lossy(grpc.GenericRpcHandler):

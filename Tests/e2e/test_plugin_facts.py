@@ -135,7 +135,7 @@ def test_a_policy_knows_the_leases_of_a_request(cluster):
 
 
 def test_a_policy_guards_the_leases_of_its_keys(cluster):
-    """It is bound to /vault/ alone. Whoever puts another key on the lease could end it, and the vault's keys with it."""
+    """It is bound to /vault/ alone. A client with another key on the lease could end it, and the vault's keys with it."""
     for number, member in enumerate(cluster.serving()):
         client = member.client
         lease = client.grant(60).ID

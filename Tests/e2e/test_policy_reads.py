@@ -100,7 +100,7 @@ def test_a_member_that_slept_judges_by_what_it_missed(guarded):
         lambda c: c.future("KV.Range", key=b"/prod/leased", serializable=True),
         lambda c: c.future("KV.Put", key=b"/test/a"))
     assert outcomes == [FROZEN] * 6 + [DENIED] * 2 + [None]
-    # And the other way round: what is allowed again is allowed at once.
+    # And the other way round: a new permission holds at once.
     assert asleep(follower, lambda: leader.client.delete(b"/freeze"),
                   lambda c: c.future("KV.Put", key=b"/prod/a")) == [None]
 

@@ -176,7 +176,7 @@ end }
 
 
 def test_each_write_meets_the_state_before_it(plugins, tmp_path):
-    """The history begins at the last compaction. What is older is there, but not judged."""
+    """The history begins at the last compaction. Older keys are there, but are not judged."""
     steps = plugins.write("steps", ["admit_validate"], STEPS, 'capabilities = ["kv.read"]\n')
     member = Server(tmp_path).start()
     try:

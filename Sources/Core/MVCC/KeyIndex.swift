@@ -31,7 +31,7 @@ final class KeyIndex {
     /// The path of the last `locate`: the inner nodes from the root down, and the child taken in each.
     let pathNodes: UnsafeMutablePointer<IndexNode>
     let pathChildren: UnsafeMutablePointer<Int>
-    /// The last leaf of the tree, if the path leads to it. Whoever adds or removes nodes must clear it.
+    /// The last leaf of the tree, if the path leads to it. Adding or removing a node must clear it.
     var lastLeafOnPath: IndexLeaf?
 
     init(chunkBytes: Int) {

@@ -2,7 +2,7 @@ import Limits
 
 /// Everything a node can be told, typed and grouped as the sections of the TOML file.
 ///
-/// The initial values are the defaults. What each setting is for, its unit, its bounds and its flag stand in
+/// The initial values are the defaults. The purpose of each setting, its unit, its bounds and its flag stand in
 /// ``Setting/all``, which also generates `config/moonraft.toml`; a property here without an entry there
 /// could not be set, and a test compares the two.
 package struct NodeConfiguration: Equatable, Sendable {

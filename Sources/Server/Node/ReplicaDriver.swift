@@ -270,14 +270,14 @@ final class ReplicaDriver {
         }
     }
 
-    /// Runs before the answers and events of the turn go out, so whoever sees one of them sees these users and roles.
+    /// Runs before the answers and events of the turn go out, so their receivers see these users and roles.
     /// It runs after sessions have ended: an event loop that sees the new revision looks its tokens up again.
     private func publishAuth() {
         parts.status.publish(replica.machine.auth)
         isAuthOutdated = false
     }
 
-    /// Also before the answers: whoever sees one of them is judged by the new plugins.
+    /// Also before the answers: the new plugins judge the next requests of their receivers.
     private func publishPlugins() {
         let plugins = replica.machine.plugins
         parts.pluginsChanged(plugins)

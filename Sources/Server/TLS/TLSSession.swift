@@ -27,7 +27,7 @@ final class TLSSession: @unchecked Sendable {
 
     // MARK: Handshake
 
-    /// Goes on with the handshake. What follows it stays in `input`.
+    /// Goes on with the handshake. Later bytes stay in `input`.
     func handshake(_ input: inout ByteBuffer) -> Status {
         let (status, unread) = input.withUnsafeReadableBytes { bytes in
             ctls_set_input(handle, bytes.baseAddress, bytes.count)

@@ -24,7 +24,7 @@ package struct UserRights: Sendable, Equatable {
         isRoot || (access == .read ? readable : writable).covers(key, rangeEnd)
     }
 
-    /// Checks a command before it is proposed, and when it is applied. What a command needs is decided only in
+    /// Checks a command before it is proposed, and when it is applied. The right that a command needs is decided only in
     /// `Command.Kind.neededRight`.
     ///
     /// Whether the user may use a lease is not checked here, because it depends on the keys of the lease; see

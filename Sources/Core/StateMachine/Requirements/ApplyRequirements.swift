@@ -80,7 +80,7 @@ extension StateMachine {
             }
         }
         let (before, after) = writes.totals(in: store, key, rangeEnd)
-        // A limit can be set when it is exceeded already. What does not make it worse is then still allowed.
+        // A limit can be set when it is exceeded already. A write may then still pass if it does not make things worse.
         return switch condition.kind {
         case .keysAtMost: after.keys <= condition.limit || after.keys <= before.keys
         case .keysAtLeast: after.keys >= condition.limit || after.keys >= before.keys

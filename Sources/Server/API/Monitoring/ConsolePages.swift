@@ -3,7 +3,7 @@
 import CConsole
 import RPC
 
-/// Serves `/console`. The files say nothing about this server, so anybody may load them. What they show comes from the
+/// Serves `/console`. The files say nothing about this server, so anybody may load them. Their figures come from the
 /// JSON gateway, which asks for a user.
 enum ConsolePages {
     private struct File {

@@ -77,7 +77,7 @@ extension RequestPath {
         _ body: @escaping (AccessDecision, UnsafeRawBufferPointer) -> Void,
         judge: @escaping (UnsafeRawBufferPointer, _ isCurrent: Bool) -> AccessControl.Judgement
     ) {
-        // Without a leader nobody can tell whether rights have changed. What is served then is judged by what is known.
+        // Without a leader nobody can tell whether rights have changed. The member then judges by the rights that it knows.
         let isServedAnyway = method.isServedWithoutLeader(message)
         let isCurrent = context.isReadable(serializable: false)
         let isLeaderless = isServedAnyway && !context.node.status.hasLeader
@@ -132,7 +132,7 @@ extension RequestPath {
         context.node.report(.requestRefused(refusal))
     }
 
-    /// The error that the request has whoever makes it.
+    /// The error that the request has for every user.
     private func requestError(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
         do {
             switch method {

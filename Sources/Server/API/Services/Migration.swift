@@ -6,7 +6,7 @@ import RPC
 import StateMachine
 
 enum Migration {
-    /// Plugins judge it like a snapshot: whoever may take all data may also bring it. They do not see the data, because
+    /// Plugins judge it like a snapshot: a user who may take all data may also bring it. They do not see the data, because
     /// the rules of a cluster are for new writes.
     static func step(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let step = [UInt8](message)

@@ -58,7 +58,7 @@ final class PluginService {
         request.propose(Command.pluginActivate(target, caller: request.caller), asker: request.asker)
     }
 
-    /// Whoever asks for the set before does not expect to lose all policies. The state machine must go on applying such
+    /// An operator does not expect a rollback to remove all policies. The state machine must go on applying such
     /// entries of old logs, so the check comes before the proposal.
     private func rollBack(_ request: Request) {
         request.whenReadable(serializable: false) { [context] in

@@ -271,7 +271,7 @@ package final class FileSink: PluginSink {
         signed.sequence = written.sequence
     }
 
-    /// Whether somebody has deleted or renamed the file. What is written to it then is lost, or in the wrong place.
+    /// Whether somebody has deleted or renamed the file. Further lines would be lost, or in the wrong place.
     private var isGone: Bool {
         var (current, own) = (stat(), stat())
         guard descriptor >= 0, fstat(descriptor, &own) == 0 else { return false }

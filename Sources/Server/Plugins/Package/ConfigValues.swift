@@ -8,7 +8,7 @@ struct ConfigValues: Sendable {
     private let directory: String
     /// Defaults are checked when the manifest is read. There is no directory yet, so files are not checked.
     private let isDefault: Bool
-    /// Whether the configuration may only name files below `directory`. It then comes from the cluster, and whoever may
+    /// Whether the configuration may only name files below `directory`. It then comes from the cluster, and a user who may
     /// change that must not read all files of the members.
     private let isConfined: Bool
 

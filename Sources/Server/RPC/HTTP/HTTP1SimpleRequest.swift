@@ -2,7 +2,7 @@ import NIOCore
 
 /// A request of the JSON gateway in the form that programs send: `POST /v3/…` with a length and a body.
 ///
-/// It is read in one pass, which costs a fraction of the general parser. Whatever is not plainly such a request is left
+/// It is read in one pass, which costs a fraction of the general parser. Every other request is left
 /// to that parser, with all that follows on the connection, so that the two can never disagree about where a request ends.
 struct HTTP1SimpleRequest {
     enum Reading {

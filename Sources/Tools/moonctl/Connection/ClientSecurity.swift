@@ -33,7 +33,7 @@ struct ClientSecurity: Sendable {
         var options = TLSContext.Options(.client)
         options.verifiesPeer = !invocation.bool("insecure-skip-tls-verify")
         self.options = options
-        // Whoever can forge DNS answers must not be able to choose the name.
+        // A forged DNS answer must not choose the name.
         let domain = invocation.text("discovery-srv")
         commonHost = domain.isEmpty || invocation.bool("insecure-discovery") ? nil : domain
         isAsked = files != TLSFiles() || !options.verifiesPeer || !invocation.bool("insecure-transport")

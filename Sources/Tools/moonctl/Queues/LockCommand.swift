@@ -24,7 +24,7 @@ enum LockCommand {
         do throws(CommandError) {
             lock = try await WaitingCall(session: session, lease: lease).answer(.lock, request)
         } catch {
-            // Whoever waits behind this process must not wait for its place.
+            // The next process in the queue must not wait for this one.
             try? await lease.revoke(session)
             throw error
         }

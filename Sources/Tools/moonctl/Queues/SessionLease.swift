@@ -2,7 +2,7 @@ import RPC
 import Synchronization
 import Wire
 
-/// A lease that is renewed in the background, as long as the process runs. What belongs to it goes away soon after the
+/// A lease that is renewed in the background, as long as the process runs. Its keys go away soon after the
 /// process has died.
 final class SessionLease: Sendable {
     private static let retryPause = Duration.milliseconds(500)
