@@ -290,4 +290,33 @@ import Testing
         }
         #expect(questions == 1)
     }
+
+    @Test func aCheckEndsEarlyWhenTheFileHasGrownTooMuch() throws {
+        let path = temporary.path + "/db"
+        let backend = try Backend(path: path, configuration: BackendConfiguration(mapBytes: 64 << 20))
+        func put(_ bucket: BackendBucket, _ value: [UInt8]) throws {
+            try value.withUnsafeBytes { value in
+                try backend.update { transaction throws(BackendError) in
+                    try RevisionKey(main: 2, sub: 0).withBytes { key throws(BackendError) in
+                        try transaction.put(bucket, key: key, value: value)
+                    }
+                }
+            }
+        }
+        let record = Data("the only record".utf8)
+        try put(.key, Array(record))
+        let tight = try BackendCheck(backend, maximumGrowthBytes: 64 << 10)
+        let roomy = try BackendCheck(backend, maximumGrowthBytes: 16 << 20)
+        try put(.meta, [UInt8](repeating: 1, count: 1 << 20))
+
+        // Only a check that still reads the pages of the records finds this damage.
+        let url = URL(fileURLWithPath: BackendFiles.data(path))
+        let place = try #require(try Data(contentsOf: url).range(of: record)).lowerBound
+        let file = try FileHandle(forWritingTo: url)
+        try file.seek(toOffset: UInt64(place - place % Int(getpagesize()) + 10))
+        try file.write(contentsOf: [0x7F] as [UInt8])
+        try file.close()
+        #expect(throws: BackendError.self) { try roomy.run() }
+        try tight.run()
+    }
 }

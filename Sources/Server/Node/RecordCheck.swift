@@ -1,7 +1,6 @@
 // A start from a saved index reads neither records nor their pages. Ranges pass records on without decoding them, so
 // nothing else would notice that one has been damaged on the disk.
 
-import Glibc
 import MVCC
 import Storage
 import Synchronization
@@ -10,8 +9,6 @@ import Synchronization
 final class RecordCheck: Sendable {
     /// A read transaction prevents the reuse of pages, so each one covers only this many records.
     private static let recordsPerTransaction = 10_000
-    /// The check of the pages needs a single transaction. It ends early if the file grows by this much meanwhile.
-    private static let maximumGrowthBytes = 256 << 20
 
     private let isStopped = Atomic(false)
     /// The thread takes it from here, so that its pages are released when it has run.
@@ -25,12 +22,9 @@ final class RecordCheck: Sendable {
         let source = try backend.makeReader()
         let pages = try BackendCheck(backend)
         self.pages.withLock { $0 = pages }
-        let limit = Self.fileBytes(backend) + Self.maximumGrowthBytes
         let started = OwnedThread(name: "check", nice: OwnedThread.bulkNice) { [self] in
             do throws(BackendError) {
-                try self.pages.withLock { $0.take() }?.run { [self] in
-                    !isStopped.load(ordering: .relaxed) && Self.fileBytes(backend) <= limit
-                }
+                try self.pages.withLock { $0.take() }?.run { [self] in !isStopped.load(ordering: .relaxed) }
             } catch {
                 fatal("\(error)")
             }
@@ -51,11 +45,6 @@ final class RecordCheck: Sendable {
             }
         }
         thread.withLock { $0 = started }
-    }
-
-    private static func fileBytes(_ backend: Backend) -> Int {
-        var status = stat()
-        return stat(BackendFiles.data(backend.path), &status) == 0 ? Int(status.st_size) : 0
     }
 
     func stop() {

@@ -1,5 +1,5 @@
-/// Checks the structure of the file of an open backend, while writes continue. It sees the commit at which it was made,
-/// whose pages cannot be reused until it is released.
+/// Checks the file of an open backend while writes continue. It pins the last commit, so the backend cannot reuse pages
+/// until the check is released.
 ///
 /// Unchecked: one thread makes it, and hands it to the thread that runs it.
 package final class BackendCheck: @unchecked Sendable {
@@ -11,8 +11,12 @@ package final class BackendCheck: @unchecked Sendable {
     private let path: String
 
     /// Call it on the writer's thread between two updates.
-    package init(_ backend: Backend) throws(BackendError) {
-        let snapshot = try backend.snapshot()
+    ///
+    /// - Parameter maximumGrowthBytes: the check ends early if the file grows by more than this.
+    package init(_ backend: Backend, maximumGrowthBytes: UInt64 = 256 << 20) throws(BackendError) {
+        var configuration = backend.configuration
+        configuration.maxGrowthUnderSnapshot = maximumGrowthBytes
+        let snapshot = try BackendSnapshot(backend.environment, configuration)
         let size = try onBackendDisk { () throws(DiskError) in try PosixDisk().size(snapshot.file) }
         let path = BackendFiles.data(backend.path)
         do throws(BackendFileFault) {
@@ -24,7 +28,7 @@ package final class BackendCheck: @unchecked Sendable {
         self.path = path
     }
 
-    /// Reads all pages. It ends early if `isWanted` returns false, or if its pinned pages would fill the map.
+    /// Reads all pages. It ends early if `isWanted` returns false, or if the file has grown too much.
     ///
     /// - Throws: `.corrupt` with the first fault.
     package func run(while isWanted: @escaping () -> Bool = { true }) throws(BackendError) {
