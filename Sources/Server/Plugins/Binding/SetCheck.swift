@@ -13,7 +13,7 @@ package enum SetCheck {
     /// - Parameter packages: by name; one for each binding.
     /// - Throws: the first mistake.
     package static func run(_ bindings: [PluginBinding], packages: [String: PluginPackage]) throws(Problem) {
-        var earlier: [(id: String, order: Int, hooks: HookSet)] = []
+        var deciding: [OrderClash.Binding] = []
         for binding in bindings {
             guard let found = packages[binding.name], let manifest = try? PluginManifest(found) else {
                 throw Problem(
@@ -25,16 +25,10 @@ package enum SetCheck {
                 if let original = bindings.first(where: { $0.id == id }) { try check(shadow: binding, of: original) }
                 continue
             }
-            let order = binding.order ?? manifest.priority
-            for other in earlier where other.order == order {
-                guard let hook = manifest.hooks.intersection(other.hooks).intersection(.request).hooks.first else {
-                    continue
-                }
-                throw Problem(
-                    message: "\"\(binding.id)\" and \"\(other.id)\" both have order \(order) and the hook \(hook.name)",
-                    advice: "Give one of them another order in the file of --bindings.")
-            }
-            earlier.append((binding.id, order, manifest.hooks))
+            deciding.append((binding.id, binding.order ?? manifest.priority, manifest.hooks))
+        }
+        if let clash = OrderClash(among: deciding) {
+            throw Problem(message: clash.text, advice: "Give one of them another order in the file of --bindings.")
         }
     }
 

@@ -178,21 +178,12 @@ package final class PluginSet: Sendable {
         self.matchers = matchers
     }
 
-    /// Two plugins with the same request hook must have different orders, because the order can change the result.
     private static func checkOrder(_ plugins: [LoadedPlugin]) throws(PluginError) {
-        for (i, plugin) in plugins.enumerated() {
-            for other in plugins[..<i] where other.order == plugin.order {
-                guard
-                    let hook = PluginHook.requestHooks.first(where: {
-                        plugin.hooks.contains($0) && other.hooks.contains($0)
-                    })
-                else { continue }
-                throw PluginError(
-                    location: plugin.binding.table["order"]?.location ?? plugin.binding.location,
-                    message: "plugin.order: \"\(plugin.id)\" and \"\(other.id)\" both have order \(plugin.order) and "
-                        + "the hook \(hook.name); give one of them another order")
-            }
-        }
+        guard let clash = OrderClash(among: plugins.map { ($0.id, $0.order, $0.hooks) }) else { return }
+        let binding = plugins[clash.position].binding
+        throw PluginError(
+            location: binding.table["order"]?.location ?? binding.location,
+            message: "plugin.order: \(clash.text); give one of them another order")
     }
 
     /// A shadow needs decisions to compare with. It must not bring `authn` to a node that does not check credentials,
