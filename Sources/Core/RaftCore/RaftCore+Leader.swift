@@ -60,8 +60,8 @@ extension RaftCore {
         outbox.isReplicationDue = true
     }
 
-    /// Whether new entries are neither written nor sent for now. The commit that they wait for needs only entries of
-    /// this term that have been handed out, so it does not wait for them in turn.
+    /// Whether the leader holds back its new entries. This cannot deadlock: the earlier entries belong to this term and
+    /// have been handed out, so they commit without the new ones.
     @inline(__always)
     var isGathering: Bool {
         gathersEntries && commitIndex < log.handedOutIndex && role == .leader && confState.voters.count > 1

@@ -41,7 +41,7 @@ package struct ReplicaConfiguration: Sendable {
     package var maxPendingBytes = 512 << 20
     /// Entries applied per hold of the store's write lock. It limits how long readers wait.
     package var maxEntriesPerApplyBatch = 256
-    /// While commits take less than this, a leader gathers new entries until the earlier ones are committed; 0: never.
+    /// A leader gathers new entries if a recent commit took less than this (``CommitPace``); 0: never.
     package var quickCommitNanoseconds: UInt64 = 2_000_000
     /// Bytes of forwarded commands in one message to the leader. A single larger command is still sent.
     package var maxForwardBytes = 1 << 20

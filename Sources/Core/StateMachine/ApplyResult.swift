@@ -62,7 +62,7 @@ package enum ApplyEffect: Equatable, Sendable {
     case imported(bytes: Int)
     /// Users and roles have moved in.
     case usersImported
-    /// Clients can read what has moved in. Followers of the store must look at it again.
+    /// Clients can read the imported data. Watchers and feeds must read the store again.
     case importEnded
     /// A member published itself, or its peer URLs were changed.
     case memberUpdated(id: UInt64)

@@ -40,8 +40,8 @@ final class EventDeliveries {
     /// Most removed bindings whose positions are kept.
     private static let maxRemoved = 64
 
-    /// - Parameter isFirstRun: whether the member has never run with this sink directory. What its store has then comes
-    ///   from elsewhere, such as a backup, and is no news for a feed.
+    /// - Parameter isFirstRun: whether the member has never run with this sink directory. Its data then comes from
+    ///   elsewhere, such as a backup, and feeds do not deliver it.
     init(
         node: Node, shared: SharedFeeds, sinkDirectory: String, isFirstRun: Bool, logger: Logger,
         fatal: @escaping FatalHandler

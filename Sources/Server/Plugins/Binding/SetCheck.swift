@@ -2,7 +2,7 @@ import Configuration
 
 /// Finds mistakes of a new set for the cluster before it is stored, because later sets would inherit them.
 ///
-/// It needs no member. Whatever depends on files, secrets or `init` shows only when the members load the set.
+/// It needs no member. Mistakes in files, secrets or `init` show only when the members load the set.
 package enum SetCheck {
     /// Why a set must not be stored, and what the operator can do.
     package struct Problem: Error, Sendable {

@@ -142,7 +142,7 @@ package final class HookChain {
     /// The requirements so far, for a request that must wait before its next hook.
     package func takeRequirements() -> [RequestRequirements.Item] { requirements }
 
-    /// Moves the records to `target`.
+    /// Moves the records to `target`. The array is not reused, because other requests may share it (``recalled``).
     package func takeRecords(_ target: inout [DecisionRecord]) {
         target = records
         records = []
