@@ -74,6 +74,12 @@ import Testing
         #expect(Self.problem { try PluginPackage(name: "limit", files: [(path, [1])]) }.contains("not allowed"))
     }
 
+    @Test func filesFromTheClusterMayBeAsDeepAsThoseInAFolder() throws {
+        let files = try PluginPackage(directory: "plugins/auth").files.map { ($0.path, $0.bytes) }
+        let deep = try PluginPackage(name: "auth", files: files + [("a/b/c/d/e/f/g", [1])])
+        #expect(deep.files.count == files.count + 1)
+    }
+
     @Test func memoryAndFolderGiveTheSameDigest() throws {
         let folder = try PluginPackage(directory: "plugins/auth")
         let copy = try PluginPackage(name: "auth", files: folder.files.reversed().map { ($0.path, $0.bytes) })

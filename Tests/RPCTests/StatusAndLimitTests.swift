@@ -134,6 +134,14 @@ import Testing
         RawFrame(type: RawFrame.headers, flags: ends ? 5 : 4, stream: 1, payload: hpack(fields))
     }
 
+    @Test func aLongMessageIsRefusedByAPrefixThatArrivesInPieces() {
+        let call = ClientCall(consumesAtOnce: true) { _ in }
+        for piece in [[0, 0], [0, 0, 11]] as [[UInt8]] {
+            piece.withUnsafeBytes { call.received($0, maxMessageBytes: 10) }
+        }
+        #expect(call.failure?.code == .resourceExhausted)
+    }
+
     /// gRPC's table "HTTP to gRPC status code mapping".
     @Test func theClientUnderstandsTheAnswersOfAProxy() throws {
         let codes: [Int: RPCCode] = [

@@ -38,7 +38,7 @@ final class ClientCall {
     private var trailers: [(name: String, value: String)] = []
     private var headerBytes = 0
     private var assembly: [UInt8] = []
-    private var failure: RPCStatus?
+    private(set) var failure: RPCStatus?
     private var isClosed = false
 
     init(consumesAtOnce: Bool, event: @escaping (ClientStreamEvent) -> Void) {
