@@ -30,6 +30,17 @@ import Testing
         #expect(zip(wrong, failures).filter { $0.1.isEmpty }.map(\.0) == [])
     }
 
+    @Test(arguments: [
+        ("now = '2026-01-05T03:00:00Z'", "now must be seconds"), ("now = 0/0", "now must be seconds"),
+        ("now = time.parse('2026-01-05 03:00')", "is not a time"), ("kv = 'a'", "kv must be a table"),
+        ("leases = 7", "leases must be a table"),
+    ])
+    func aWrongOptionFailsTheTestInsteadOfUsingTheDefault(option: String, message: String) throws {
+        let lua = "return { authz = function() end }"
+        let failures = try run("hooks = [\"authz\"]", lua, tests: ["t.plugin{ \(option) }"])
+        #expect(failures.first?.contains(message) == true, "\(failures)")
+    }
+
     @Test func recordsAndEventsArriveAsTheTestWroteThem() throws {
         let lua = """
             local out

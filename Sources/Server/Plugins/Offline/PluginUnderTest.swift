@@ -113,7 +113,11 @@ final class PluginUnderTest {
             switch key {
             case "id", "mode", "order", "allow_relax":
                 toml += "\(key) = \(LuaText.toml(pair.value) ?? "\"\"")\n"
-            case "now", "kv", "leases", "secret_prefixes": break
+            case "now" where pair.value.number?.isFinite != true:
+                throw PluginError(message: "t.plugin: now must be seconds since 1970; time.parse converts a text")
+            case "kv", "leases":
+                guard pair.value.pairs != nil else { throw PluginError(message: "t.plugin: \(key) must be a table") }
+            case "now", "secret_prefixes": break
             case _ where tables.contains(key): break
             default: throw PluginError(message: "t.plugin: unknown option \(key)")
             }

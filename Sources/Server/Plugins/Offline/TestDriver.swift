@@ -101,7 +101,14 @@ final class TestDriver {
             case .hashHMAC:
                 let key = HMACKey(.sha256, try a.array(0, "key"))
                 a.push(Hex.encode(key.code(try a.array(1, "bytes")).bytes))
-            case .timeRFC3339, .timeParse, .timeDate:
+            case .timeParse:
+                // A plugin gets nil here. In a test, `now = nil` would silently select the default time.
+                let text = try a.string(0, "text")
+                guard let time = Timestamp.parse(text) else {
+                    throw HostError("\(LuaText.quoted(text)) is not a time like \"2026-01-05T12:00:00Z\"")
+                }
+                a.push(time)
+            case .timeRFC3339, .timeDate:
                 // Each plugin of a test has a clock of its own, and the real one would make tests unrepeatable.
                 guard !a.isNil(function == .timeDate ? 1 : 0) else {
                     throw HostError("a test file has no clock; use time.parse, or name the time")
