@@ -19,6 +19,9 @@ final class MemoryDisk: Disk {
     private(set) var names: [String: Int32] = [:]
     private(set) var durableNames: [String: Int32] = [:]
     private var descriptors: [Int32: Int32] = [:]
+    /// The descriptors that bypass the cache.
+    private var direct: Set<Int32> = []
+    var hasDirectIO = true
     private var nextNumber: Int32 = 1
     private var directories: Set<String> = ["/"]
 
@@ -177,6 +180,7 @@ final class MemoryDisk: Disk {
         _ handle: DiskFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
     ) throws(DiskError) -> Int {
         try count(.read, handle.path)
+        try checkAlignment(.read, handle, offset, UnsafeRawBufferPointer(buffer))
         let bytes = files[file(handle)]?.bytes ?? []
         let start = min(Int(offset), bytes.count)
         let end = min(bytes.count, start + buffer.count)
@@ -190,6 +194,7 @@ final class MemoryDisk: Disk {
         _ handle: DiskFile, at offset: UInt64, _ source: UnsafeRawBufferPointer
     ) throws(DiskError) {
         try count(.write, handle.path)
+        try checkAlignment(.write, handle, offset, source)
         let number = file(handle)
         var bytes = files[number]?.bytes ?? []
         files[number]?.bytes = []
@@ -203,6 +208,21 @@ final class MemoryDisk: Disk {
         }
         files[number]?.bytes = bytes
         files[number]?.forgotten.subtract(Int(offset) / 512...max(Int(offset), end - 1) / 512)
+    }
+
+    func bypassCache(_ handle: DiskFile) -> Bool {
+        if hasDirectIO { direct.insert(handle.descriptor) }
+        return hasDirectIO
+    }
+
+    /// Linux refuses direct I/O that is not aligned.
+    private func checkAlignment(
+        _ operation: DiskError.Operation, _ handle: DiskFile, _ offset: UInt64, _ bytes: UnsafeRawBufferPointer
+    ) throws(DiskError) {
+        let numbers = [Int(offset), bytes.count, Int(bitPattern: bytes.baseAddress)]
+        if direct.contains(handle.descriptor), numbers.contains(where: { $0 % DiskFile.blockBytes != 0 }) {
+            throw DiskError(operation, path: handle.path, .system(22))
+        }
     }
 
     func preallocate(_ handle: DiskFile, size: UInt64) throws(DiskError) {

@@ -119,8 +119,9 @@ import Testing
         #expect(try openLog(disk.clone(), configuration: configuration).replay.lastIndex == 3)
     }
 
-    @Test func preparation() throws {
+    @Test(arguments: [true, false]) func preparation(hasDirectIO: Bool) throws {
         let disk = MemoryDisk()
+        disk.hasDirectIO = hasDirectIO
         let configuration = WALConfiguration(segmentBytes: 3 << 20)
         let wal = try WAL.create(
             disk: disk, directory: "/wal", configuration: configuration, metadata: testMetadata)
@@ -133,8 +134,8 @@ import Testing
         while wal.needsPreparation {
             let before = disk.operations.count
             try wal.prepareSegment()
-            // A step writes 1 MiB in pieces of 32 KiB, and waits for the disk once.
-            let zeros = [DiskError.Operation](repeating: .write, count: 32) + [.synchronize]
+            // A step writes 1 MiB, into the page cache in pieces of 32 KiB, and syncs once.
+            let zeros = [DiskError.Operation](repeating: .write, count: hasDirectIO ? 1 : 32) + [.synchronize]
             #expect(Array(disk.operations[before...]) == (steps == 0 ? [.open, .preallocate] : zeros))
             steps += 1
         }

@@ -17,6 +17,7 @@
 #include <sys/file.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -133,6 +134,26 @@ int moonraft_write_back(int descriptor, int64_t offset, int64_t length, int wait
         flags |= SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WAIT_AFTER;
     }
     return sync_file_range(descriptor, offset, length, flags);
+}
+
+int moonraft_bypass_cache(int descriptor, uint32_t alignment) {
+#ifdef STATX_DIOALIGN
+    struct statx status;
+    if (statx(descriptor, "", AT_EMPTY_PATH, STATX_DIOALIGN, &status) != 0 || !(status.stx_mask & STATX_DIOALIGN)) {
+        return -1;
+    }
+    // An alignment of 0 means that the file has no direct I/O.
+    if (status.stx_dio_offset_align == 0 || status.stx_dio_offset_align > alignment ||
+        status.stx_dio_mem_align > alignment) {
+        return -1;
+    }
+    int flags = fcntl(descriptor, F_GETFL);
+    return flags < 0 ? -1 : fcntl(descriptor, F_SETFL, flags | O_DIRECT);
+#else
+    (void)descriptor;
+    (void)alignment;
+    return -1;
+#endif
 }
 
 static uint64_t microseconds(struct timeval time) {

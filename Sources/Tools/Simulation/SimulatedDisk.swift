@@ -231,6 +231,8 @@ final class SimulatedDisk: Disk {
         file.bytes.append(contentsOf: repeatElement(0, count: size - file.bytes.count))
     }
 
+    func bypassCache(_ handle: DiskFile) -> Bool { false }
+
     func preallocate(_ handle: DiskFile, size: UInt64) throws(DiskError) {
         try change(.preallocate, handle.path)
         extend(try file(handle), to: Int(size))

@@ -35,6 +35,12 @@ package protocol Disk: AnyObject {
         _ file: DiskFile, at offset: UInt64, _ bytes: UnsafeRawBufferPointer
     ) throws(DiskError)
 
+    /// Lets later reads and writes go straight to the device (direct I/O), if the file system supports that. Their
+    /// offsets, lengths and addresses must then be multiples of `DiskFile.blockBytes`. Writes still need `synchronize`.
+    ///
+    /// - Returns: false if nothing has changed.
+    func bypassCache(_ file: DiskFile) -> Bool
+
     /// Reserves `size` bytes from the start of the file. Bytes that were never written read as zeros.
     func preallocate(_ file: DiskFile, size: UInt64) throws(DiskError)
 
@@ -81,6 +87,9 @@ package enum DiskOpenMode: Sendable {
 
 /// An open file of a `Disk`.
 package struct DiskFile: Sendable {
+    /// The alignment of direct I/O.
+    package static var blockBytes: Int { 4096 }
+
     /// The disk's number for the file; a file descriptor on a `PosixDisk`.
     package let descriptor: Int32
     /// The path at opening. Only for messages, because the file may have been renamed.

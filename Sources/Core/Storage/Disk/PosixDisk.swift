@@ -166,6 +166,10 @@ package final class PosixDisk: Disk, Sendable {
         }
     }
 
+    package func bypassCache(_ file: DiskFile) -> Bool {
+        moonraft_bypass_cache(file.descriptor, UInt32(DiskFile.blockBytes)) == 0
+    }
+
     package func preallocate(_ file: DiskFile, size: UInt64) throws(DiskError) {
         let length = try Self.position(size, 0, .preallocate, file)
         while true {

@@ -28,10 +28,9 @@ package final class WAL {
 
     /// All segments, oldest first. New records go to the last one.
     private var segments: [Segment]
-    private var file: DiskFile
-    /// The position of the buffer's first byte in `file`.
-    private var fileOffset: UInt64
-    /// The part of the first segment of a new log that has not been filled with zeros. See `Spare.written`.
+    /// The last segment's file. Its offset is the position of the buffer's first byte.
+    private var writer: WALSegmentWriter
+    /// The part of the first segment of a new log that has not been filled with zeros. See `Spare.unwritten`.
     private var unwritten: Range<UInt64>
     private var spare: Spare?
 
@@ -47,17 +46,16 @@ package final class WAL {
 
     /// The file of the next segment. It still has its temporary name.
     private struct Spare {
-        let file: DiskFile
-        /// Number of bytes that have been written before. Overwriting such blocks does not change the file's
+        let writer: WALSegmentWriter
+        /// The bytes that have never been written. Overwriting the other blocks does not change the file's
         /// metadata, which halves the time and CPU cost of a sync (measured with 34 KB: 113 µs instead of 200 µs).
-        var written: UInt64
+        var unwritten: Range<UInt64>
     }
 
-    /// The last segment, opened and checked. It is durable up to `position`.
+    /// The last segment, opened and checked. It is durable up to the writer's offset.
     struct Tail {
-        var file: DiskFile
+        var writer: WALSegmentWriter
         var tag: UInt32
-        var position: UInt64
         var capacity: UInt64
         var previous: UInt32
     }
@@ -73,8 +71,7 @@ package final class WAL {
         self.metadata = metadata
         self.state = state
         self.segments = segments
-        file = tail.file
-        fileOffset = tail.position
+        writer = tail.writer
         self.unwritten = unwritten
         encoder = WALEncoder(
             tail, sequence: segments[segments.count - 1].sequence, metadata: metadata,
@@ -95,12 +92,10 @@ package final class WAL {
     /// Whether the first segment is not ready, or the current one is half full and the next one is not ready. See
     /// `prepareSegment`.
     package var needsPreparation: Bool {
-        !unwritten.isEmpty || (!isPrepared && fileOffset >= UInt64(configuration.segmentBytes / 2))
+        !unwritten.isEmpty || (!isPrepared && writer.offset >= UInt64(configuration.segmentBytes / 2))
     }
 
-    private var isPrepared: Bool {
-        spare.map { $0.written >= UInt64(configuration.segmentBytes) } ?? false
-    }
+    private var isPrepared: Bool { spare?.unwritten.isEmpty == true }
 
     // MARK: - Appending
 
@@ -210,13 +205,13 @@ package final class WAL {
         try guarded { () throws(DiskError) in
             try writeOut()
             if synchronizes {
-                try disk.synchronize(file)
+                try disk.synchronize(writer.file)
             }
         }
         if synchronizes {
             statistics.synchronizations &+= 1
             needsSynchronization = false
-            encoder.durable = UInt32(clamping: fileOffset)
+            encoder.durable = UInt32(clamping: writer.offset)
         }
         return synchronizes
     }
@@ -230,32 +225,22 @@ package final class WAL {
     package func prepareSegment() throws(WALError) -> Bool {
         try checkPoison()
         try guarded { () throws(DiskError) in
-            if !unwritten.isEmpty { return try prepareFirstSegment() }
-            guard let spare else {
-                self.spare = Spare(file: try makeSpare(), written: 0)
-                return
-            }
-            let left =
-                UInt64(configuration.segmentBytes)
-                - min(
-                    spare.written, UInt64(configuration.segmentBytes))
-            if left > 0 {
-                let step = min(left, UInt64(Self.preparationStepBytes))
-                try WAL.writeZeros(spare.file, from: spare.written, count: step, disk: disk)
-                try disk.synchronize(spare.file)
-                self.spare?.written += step
+            if !unwritten.isEmpty {
+                unwritten = try prepare(unwritten, of: writer)
+            } else if let spare {
+                if !isPrepared { self.spare?.unwritten = try prepare(spare.unwritten, of: spare.writer) }
+            } else {
+                spare = Spare(writer: try makeSpare(), unwritten: 0..<UInt64(configuration.segmentBytes))
             }
         }
         return !isPrepared
     }
 
-    private func prepareFirstSegment() throws(DiskError) {
-        // Records may have overtaken the zeros.
-        let rest = unwritten.clamped(to: fileOffset..<UInt64.max)
-        let step = min(UInt64(rest.count), UInt64(Self.preparationStepBytes))
-        try WAL.writeZeros(file, from: rest.lowerBound, count: step, disk: disk)
-        try disk.synchronize(file)
-        unwritten = rest.lowerBound + step..<rest.upperBound
+    /// Fills the start of `range` with zeros. Returns the rest.
+    private func prepare(_ range: Range<UInt64>, of writer: WALSegmentWriter) throws(DiskError) -> Range<UInt64> {
+        let rest = try writer.writeZeros(in: range, limit: Self.preparationStepBytes)
+        try disk.synchronize(writer.file)
+        return rest
     }
 
     /// The number of zero bytes that one call of `prepareSegment` writes.
@@ -282,9 +267,9 @@ package final class WAL {
         try guarded { () throws(DiskError) in
             if let spare {
                 self.spare = nil
-                try disk.close(spare.file)
+                try disk.close(spare.writer.file)
             }
-            try disk.close(file)
+            try disk.close(writer.file)
         }
         poison = DiskError(.write, path: directory, .closed)
     }
@@ -305,11 +290,10 @@ package final class WAL {
             // next segment therefore means that the next segment was lost.
             let next = try makeSegment(cut.header)
             try write(from: written, to: cut.bufferOffset)
-            try disk.synchronize(file)
-            try disk.close(file)
-            file = next
+            try disk.synchronize(writer.file)
+            try disk.close(writer.file)
+            writer = next
             unwritten = 0..<0
-            fileOffset = UInt64(WALFormat.segmentHeaderBytes)
             written = cut.bufferOffset
             statistics.segmentsCut &+= 1
             statistics.synchronizations &+= 1
@@ -319,29 +303,19 @@ package final class WAL {
     }
 
     private func write(from start: Int, to end: Int) throws(DiskError) {
-        guard start < end else {
-            return
-        }
-        try disk.write(file, at: fileOffset, encoder.bytes(start..<end))
-        fileOffset += UInt64(end - start)
+        try writer.append(encoder.bytes(start..<end))
         statistics.bytesWritten &+= UInt64(end - start)
     }
 
-    private func makeSegment(_ header: WALSegmentHeader) throws(DiskError) -> DiskFile {
-        let prepared: DiskFile
-        if let spare {
-            prepared = spare.file
-            self.spare = nil
-        } else {
-            prepared = try makeSpare()
-        }
-        let named = try WAL.name(prepared, header, disk: disk, directory: directory)
+    private func makeSegment(_ header: WALSegmentHeader) throws(DiskError) -> WALSegmentWriter {
+        let next = if let spare = spare.take() { spare.writer } else { try makeSpare() }
+        try WAL.name(next, header, disk: disk, directory: directory)
         segments.append(
             Segment(sequence: header.sequence, firstIndex: header.firstIndex, name: header.name))
-        return named
+        return next
     }
 
-    private func makeSpare() throws(DiskError) -> DiskFile {
+    private func makeSpare() throws(DiskError) -> WALSegmentWriter {
         try WAL.makeSpare(disk: disk, directory: directory, bytes: configuration.segmentBytes)
     }
 
@@ -354,9 +328,10 @@ package final class WAL {
             if try disk.size(old) == UInt64(configuration.segmentBytes) {
                 let temporary = directory + "/" + WALFormat.spareName
                 try disk.rename(path, to: temporary)
+                let file = DiskFile(descriptor: old.descriptor, path: temporary)
                 spare = Spare(
-                    file: DiskFile(descriptor: old.descriptor, path: temporary),
-                    written: UInt64(configuration.segmentBytes))
+                    writer: try WALSegmentWriter(file, size: UInt64(configuration.segmentBytes), disk: disk),
+                    unwritten: 0..<0)
                 statistics.segmentsRecycled &+= 1
                 try disk.synchronizeDirectory(directory)
                 return

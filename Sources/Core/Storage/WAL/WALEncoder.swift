@@ -35,9 +35,9 @@ final class WALEncoder {
         self.metadata = metadata
         self.configuration = configuration
         self.sequence = sequence
-        durable = UInt32(clamping: tail.position)
+        durable = UInt32(clamping: tail.writer.offset)
         tag = tail.tag
-        position = tail.position
+        position = tail.writer.offset
         capacity = tail.capacity
         previous = tail.previous
         buffer = .allocate(byteCount: Self.initialBytes, alignment: 16)

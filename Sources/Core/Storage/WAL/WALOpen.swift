@@ -32,23 +32,21 @@ extension WAL {
         let header = WALSegmentHeader(
             sequence: 1, firstIndex: base.index &+ 1, metadata: metadata,
             hardState: state.hardState, snapshot: base, previousTerm: base.term, previous: 0)
-        let file = try onDisk { () throws(DiskError) in
+        let writer = try onDisk { () throws(DiskError) in
             try disk.createDirectory(directory)
             try removeTemporaries(disk: disk, directory: directory)
             let spare = try makeSpare(
                 disk: disk, directory: directory, bytes: configuration.segmentBytes)
-            let file = try name(spare, header, disk: disk, directory: directory)
+            try name(spare, header, disk: disk, directory: directory)
             try disk.synchronizeDirectory(parent(of: directory))
-            return file
+            return spare
         }
         let tag = header.encoded().tag
         return WAL(
             disk: disk, directory: directory, configuration: configuration, metadata: metadata,
             state: state,
             segments: [Segment(sequence: 1, firstIndex: header.firstIndex, name: header.name)],
-            tail: Tail(
-                file: file, tag: tag, position: UInt64(WALFormat.segmentHeaderBytes),
-                capacity: UInt64(configuration.segmentBytes), previous: tag),
+            tail: Tail(writer: writer, tag: tag, capacity: UInt64(configuration.segmentBytes), previous: tag),
             unwritten: UInt64(WALFormat.segmentHeaderBytes)..<UInt64(configuration.segmentBytes))
     }
 
@@ -86,7 +84,7 @@ extension WAL {
                 try disk.synchronizeDirectory(directory)
                 try disk.synchronizeDirectory(parent(of: directory))
             } catch {
-                try? disk.close(tail.file)
+                try? disk.close(tail.writer.file)
                 throw error
             }
         }

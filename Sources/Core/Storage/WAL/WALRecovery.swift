@@ -257,17 +257,16 @@ struct WALRecovery {
                 "the record at byte \(witness) was written later, when this part was already durable")
         }
         try checkRange(tail)
-        try onDisk { () throws(DiskError) in
+        let writer = try onDisk { () throws(DiskError) in
             try repair(tail, remains, untouched: untouched, before: untouched == nil ? before : nil)
+            return try WALSegmentWriter(tail.reader.file, size: tail.reader.size, offset: tail.position, disk: disk)
         }
         open.removeAll()
         let torn = remains.end.map { _ in
             WALPosition(segment: tail.reader.name, offset: tail.position)
         }
         return (
-            WAL.Tail(
-                file: tail.reader.file, tag: tail.tag, position: tail.position,
-                capacity: tail.reader.size, previous: tail.previous),
+            WAL.Tail(writer: writer, tag: tail.tag, capacity: tail.reader.size, previous: tail.previous),
             state,
             WALReplay(
                 metadata: tail.header.metadata, hardState: state.hardState,
@@ -313,11 +312,15 @@ struct WALRecovery {
             try disk.close(before.reader.file)
         }
         try rewrite(tail, from: tail.durable, to: tail.position)
-        if let end = remains.end {
-            try WAL.writeZeros(
-                tail.reader.file, from: tail.position, count: end - tail.position, disk: disk)
-        }
+        if let end = remains.end { try erase(tail, to: end) }
         try disk.synchronize(tail.reader.file)
+    }
+
+    private func erase(_ scan: Scan, to end: UInt64) throws(DiskError) {
+        let pieceBytes = 32 << 10
+        for at in stride(from: scan.position, to: end, by: pieceBytes) {
+            try disk.write(scan.reader.file, at: at, [UInt8](repeating: 0, count: min(Int(end - at), pieceBytes)))
+        }
     }
 
     private func rewrite(_ scan: Scan, from start: UInt64, to end: UInt64) throws(DiskError) {

@@ -71,6 +71,10 @@ int moonraft_flock_exclusive(int descriptor);
 // written, which does not yet make them durable. Returns 0, or -1 with errno.
 int moonraft_write_back(int descriptor, int64_t offset, int64_t length, int wait);
 
+// Turns O_DIRECT on if statx(2) reports that the file supports it with this alignment. Linux does so since 6.1, for
+// example for ext4 and XFS. Returns 0, or -1 if nothing has changed.
+int moonraft_bypass_cache(int descriptor, uint32_t alignment);
+
 // ---- bcrypt (libxcrypt) ----
 
 enum {
