@@ -75,7 +75,7 @@ import Testing
                     model += grpcMessage(bytes)
                 case 2:
                     let head = [UInt8](repeating: 9, count: random.next(20))
-                    head.withUnsafeBytes { queue.append(head: $0, shared: SharedBytes(bytes)) }
+                    head.withUnsafeBytes { queue.append(head: $0, shared: bytes) }
                     model += grpcMessage(head + bytes)
                 default:
                     var out = ByteBuffer()

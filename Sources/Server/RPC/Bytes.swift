@@ -26,6 +26,12 @@ extension UnsafeRawBufferPointer {
         return count == literal.utf8CodeUnitCount && memcmp(base, literal.utf8Start, count) == 0
     }
 
+    @inline(__always)
+    func equals(_ other: UnsafeRawBufferPointer) -> Bool {
+        guard let base = baseAddress, let otherBase = other.baseAddress else { return count == other.count }
+        return count == other.count && memcmp(base, otherBase, count) == 0
+    }
+
     /// The first position of `byte` at or after `start`.
     @inline(__always)
     func position(of byte: UInt8, from start: Int) -> Int? {

@@ -2,16 +2,17 @@ import NIOCore
 
 /// The bytes that one stream still has to send, in order, framed as gRPC messages.
 ///
-/// Small messages are copied into one reusable buffer. Large messages and shared blocks are retained, and copied only
-/// once, into the connection's output. The segments come first, then the end of the buffer that no segment covers yet.
+/// Small messages are copied into one reusable buffer. Large ones, which many queues may share, are retained, and copied
+/// only once, into the connection's output. Each segment covers the next bytes of the buffer and one retained block. The
+/// rest of the buffer follows the last segment.
 ///
-///     buffer   [ prefix small | prefix ][ prefix ][ prefix small ]
-///     segments [ buffered(n), array, buffered(5), shared ]   uncovered = prefix small
+///     buffer   [ prefix small prefix ][ prefix head ][ prefix small ]
+///     segments [ buffered, block     ][ buffered, block ]  uncovered
 struct OutputQueue: ~Copyable {
-    private enum Segment {
-        case buffered(Int)
-        case array([UInt8])
-        case shared(SharedBytes)
+    private struct Segment {
+        /// Bytes of the buffer that come before the block and have not been taken.
+        var buffered: Int
+        var block: [UInt8]
     }
 
     /// Messages up to this many bytes are copied rather than retained.
@@ -28,8 +29,8 @@ struct OutputQueue: ~Copyable {
     private var uncovered = 0
     private var segments: [Segment] = []
     private var firstSegment = 0
-    /// Bytes of the first segment that have been taken.
-    private var segmentOffset = 0
+    /// Bytes of the first segment's block that have been taken.
+    private var blockOffset = 0
     /// All bytes in the queue.
     private(set) var count = 0
 
@@ -51,7 +52,7 @@ struct OutputQueue: ~Copyable {
         if message.count <= Self.copyLimitBytes {
             message.withUnsafeBytes { appendCopy($0) }
         } else {
-            appendSegment(.array(message), message.count)
+            appendSegment(message)
         }
     }
 
@@ -59,50 +60,24 @@ struct OutputQueue: ~Copyable {
     mutating func append(plain bytes: UnsafeRawBufferPointer) { appendCopy(bytes) }
 
     /// Queues one message made of private bytes followed by a shared block.
-    mutating func append(head: UnsafeRawBufferPointer, shared: SharedBytes) {
+    mutating func append(head: UnsafeRawBufferPointer, shared: [UInt8]) {
         appendPrefix(head.count + shared.count)
         appendCopy(head)
         if shared.count <= Self.sharedCopyLimitBytes {
-            appendCopy(shared.bytes)
+            shared.withUnsafeBytes { appendCopy($0) }
         } else {
-            appendSegment(.shared(shared), shared.count)
+            appendSegment(shared)
         }
     }
 
     /// Moves the first `wanted` bytes to the end of `out`. There must be that many.
     mutating func drain(_ wanted: Int, into out: inout ByteBuffer) {
         precondition(wanted <= count, "drain of \(wanted) bytes from \(count)")
-        var left = wanted
-        while left > 0 {
-            guard firstSegment < segments.count else {
-                take(left, into: &out)
-                uncovered -= left
-                break
-            }
-            let size: Int
-            let moved: Int
-            switch segments[firstSegment] {
-            case .buffered(let length):
-                size = length
-                moved = min(left, size - segmentOffset)
-                take(moved, into: &out)
-            case .array(let bytes):
-                size = bytes.count
-                moved = min(left, size - segmentOffset)
-                let offset = segmentOffset
-                bytes.withUnsafeBytes { all in
-                    _ = out.writeBytes(UnsafeRawBufferPointer(rebasing: all[offset..<offset + moved]))
-                }
-            case .shared(let block):
-                size = block.count
-                moved = min(left, size - segmentOffset)
-                out.writeBytes(
-                    UnsafeRawBufferPointer(
-                        rebasing: block.bytes[segmentOffset..<segmentOffset + moved]))
-            }
-            segmentOffset += moved
-            left -= moved
-            if segmentOffset == size { dropFirstSegment() }
+        out.writeWithUnsafeMutableBytes(minimumWritableBytes: wanted) { place in
+            var place = UnsafeMutableRawBufferPointer(rebasing: place[..<wanted])
+            if firstSegment < segments.count { takeSegments(into: &place) }
+            uncovered -= takeBuffered(uncovered, into: &place)
+            return wanted
         }
         count -= wanted
         if count == 0 { resetWhenEmpty() }
@@ -111,7 +86,7 @@ struct OutputQueue: ~Copyable {
     /// Drops everything and frees large buffers.
     mutating func removeAll() {
         segments.removeAll(keepingCapacity: segments.count <= 64)
-        (firstSegment, segmentOffset, uncovered, count) = (0, 0, 0, 0)
+        (firstSegment, blockOffset, uncovered, count) = (0, 0, 0, 0)
         resetWhenEmpty()
     }
 
@@ -136,25 +111,42 @@ struct OutputQueue: ~Copyable {
         count += bytes.count
     }
 
-    private mutating func appendSegment(_ segment: Segment, _ length: Int) {
-        if uncovered > 0 {
-            segments.append(.buffered(uncovered))
-            uncovered = 0
+    private mutating func appendSegment(_ block: [UInt8]) {
+        segments.append(Segment(buffered: uncovered, block: block))
+        uncovered = 0
+        count += block.count
+    }
+
+    /// Copies as much of `bytes` as fits to the start of `place`, and removes that part from `place`. Returns its length.
+    @inline(__always)
+    private static func copy(_ bytes: UnsafeRawBufferPointer, into place: inout UnsafeMutableRawBufferPointer) -> Int {
+        let length = min(bytes.count, place.count)
+        place.copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[..<length]))
+        place = UnsafeMutableRawBufferPointer(rebasing: place[length...])
+        return length
+    }
+
+    @inline(__always)
+    private mutating func takeBuffered(_ length: Int, into place: inout UnsafeMutableRawBufferPointer) -> Int {
+        let moved = Self.copy(UnsafeRawBufferPointer(start: base.map { $0 + start }, count: length), into: &place)
+        start += moved
+        return moved
+    }
+
+    /// Takes segments until `place` is full or none is left.
+    private mutating func takeSegments(into place: inout UnsafeMutableRawBufferPointer) {
+        while firstSegment < segments.count, !place.isEmpty {
+            segments[firstSegment].buffered -= takeBuffered(segments[firstSegment].buffered, into: &place)
+            let offset = blockOffset
+            blockOffset += segments[firstSegment].block.withUnsafeBytes {
+                Self.copy(UnsafeRawBufferPointer(rebasing: $0[offset...]), into: &place)
+            }
+            if blockOffset < segments[firstSegment].block.count { break }
+            // Release the reference now rather than when the array is compacted.
+            segments[firstSegment].block = []
+            firstSegment += 1
+            blockOffset = 0
         }
-        segments.append(segment)
-        count += length
-    }
-
-    private mutating func take(_ length: Int, into out: inout ByteBuffer) {
-        out.writeBytes(UnsafeRawBufferPointer(start: base.map { $0 + start }, count: length))
-        start += length
-    }
-
-    private mutating func dropFirstSegment() {
-        // Release the reference now rather than when the array is compacted.
-        segments[firstSegment] = .buffered(0)
-        firstSegment += 1
-        segmentOffset = 0
         if firstSegment == segments.count {
             segments.removeAll(keepingCapacity: segments.count <= 64)
             firstSegment = 0

@@ -54,7 +54,7 @@ final class EchoHandler: CallHandler {
 /// The first message is a decimal count. That many shared messages of 1000 bytes follow, as fast as the client
 /// accepts them.
 final class SourceHandler: CallHandler {
-    static let block = SharedBytes([UInt8](repeating: 7, count: 1000))
+    static let block = [UInt8](repeating: 7, count: 1000)
     let journal: Journal
     var left = 0
     init(_ journal: Journal) { self.journal = journal }

@@ -2,7 +2,6 @@
 
 import KVCodec
 import MVCC
-import RPC
 
 /// The header of a response (field 1), encoded once per batch. Each watcher's id is appended to it.
 struct BatchHead {
@@ -33,12 +32,12 @@ struct BatchHead {
 
 /// The encoded events of one batch for a group of watchers.
 final class EventPayload {
-    let shared: SharedBytes
+    let shared: [UInt8]
     /// The end offset of each event in `shared`, ascending. Large responses are split there.
     let ends: [Int]
     var eventCount: Int { ends.count }
 
-    init(shared: SharedBytes, ends: [Int]) {
+    init(shared: [UInt8], ends: [Int]) {
         self.shared = shared
         self.ends = ends
     }
@@ -65,6 +64,9 @@ struct EventEncodings {
     private static func encode(
         _ variant: EventVariant, _ batch: EventBatch, _ events: [Int], _ context: LoopContext
     ) -> EventPayload? {
+        if !variant.withPrevious, events.count == batch.events.count, batch.events.allSatisfy(variant.wants) {
+            return EventPayload(shared: batch.bytes, ends: batch.events.map(\.field.upperBound))
+        }
         var writer = ByteWriter(capacity: batch.bytes.count + 16)
         var ends: [Int] = []
         for position in events {
@@ -86,6 +88,6 @@ struct EventEncodings {
             ends.append(writer.count)
         }
         if ends.isEmpty { return nil }
-        return EventPayload(shared: SharedBytes(writer.bytes), ends: ends)
+        return EventPayload(shared: writer.bytes, ends: ends)
     }
 }

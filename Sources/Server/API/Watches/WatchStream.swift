@@ -188,8 +188,7 @@ final class WatchStream: CallHandler, WatcherStream {
                 end = payload.ends[position]
                 position += 1
             }
-            let part = SharedBytes(
-                copying: UnsafeRawBufferPointer(rebasing: payload.shared.bytes[start..<end]))
+            let part = Array(payload.shared[start..<end])
             head.with(watchID: watcher.id, fragment: position < payload.ends.count) {
                 call.send(head: $0, shared: part)
             }

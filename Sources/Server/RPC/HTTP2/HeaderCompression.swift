@@ -7,6 +7,7 @@ import NIOCore
 /// Decodes the header blocks that a client sends.
 final class HeaderDecoder {
     private let inflater: OpaquePointer
+    private var repeated = RepeatedHeaders()
 
     init() {
         var inflater: OpaquePointer?
@@ -24,6 +25,8 @@ final class HeaderDecoder {
         _ block: UnsafeRawBufferPointer,
         _ field: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Violation) -> Void
     ) throws(Violation) {
+        let sighting = repeated.see(block)
+        if sighting == .known { return try repeated.forEach(field) }
         var rest = block
         while true {
             var found = nghttp2_nv()
@@ -33,9 +36,10 @@ final class HeaderDecoder {
             guard used >= 0 else { throw .malformed("header block cannot be decoded", .compressionError) }
             rest = UnsafeRawBufferPointer(rebasing: rest[used...])
             guard UInt32(flags) & NGHTTP2_HD_INFLATE_EMIT.rawValue != 0 else { break }
-            try field(
-                UnsafeRawBufferPointer(start: found.name, count: found.namelen),
-                UnsafeRawBufferPointer(start: found.value, count: found.valuelen))
+            let name = UnsafeRawBufferPointer(start: found.name, count: found.namelen)
+            let value = UnsafeRawBufferPointer(start: found.value, count: found.valuelen)
+            if sighting == .repeated { repeated.add(name, value) }
+            try field(name, value)
         }
         nghttp2_hd_inflate_end_headers(inflater)
     }

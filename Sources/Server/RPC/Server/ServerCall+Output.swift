@@ -20,7 +20,7 @@ extension ServerCall {
     }
 
     /// Answers a unary call with status OK and one message, made of private bytes and a shared block.
-    package func respond(head: UnsafeRawBufferPointer, shared: SharedBytes) {
+    package func respond(head: UnsafeRawBufferPointer, shared: [UInt8]) {
         guard canRespond(head.count + shared.count) else { return }
         output.append(head: head, shared: shared)
         finishResponse()
@@ -42,7 +42,7 @@ extension ServerCall {
 
     /// Queues one message of a stream. The private bytes are copied. The shared block is retained until it enters the
     /// connection's output.
-    package func send(head: UnsafeRawBufferPointer, shared: SharedBytes) {
+    package func send(head: UnsafeRawBufferPointer, shared: [UInt8]) {
         guard canSend(head.count + shared.count) else { return }
         output.append(head: head, shared: shared)
         sent()
