@@ -46,6 +46,13 @@ private final class CountingSink: AnswerSink {
     }
 }
 
+/// Stands for the only event loop. The test's thread runs its turns.
+private final class TestLoop: TurnLoop {
+    let wakes = Atomic<Int>(0)
+    var isCurrent: Bool { false }
+    func wakeForTurn() { wakes.add(1, ordering: .releasing) }
+}
+
 private final class Nobody: ReplyWaiter {
     let loopIndex: Int
     init(_ loopIndex: Int) { self.loopIndex = loopIndex }
@@ -53,7 +60,7 @@ private final class Nobody: ReplyWaiter {
 }
 
 private func withNode(
-    _ sinks: [CountingSink], _ change: (inout NodeOptions) -> Void = { _ in },
+    _ sinks: [CountingSink], loop: TestLoop? = nil, _ change: (inout NodeOptions) -> Void = { _ in },
     _ body: (Node) throws -> Void
 ) throws {
     let directory = FileManager.default.temporaryDirectory
@@ -66,7 +73,7 @@ private func withNode(
     options.wal.segmentBytes = 1 << 20
     change(&options)
     let node = try Node(options: options) { message in fatalError(message) }
-    node.start(sinks: sinks)
+    node.start(sinks: sinks, loops: TurnLoops(clients: loop))
     defer { node.stop() }
     #expect(node.waitUntilReady(seconds: 60))
     try body(node)
@@ -121,6 +128,31 @@ private func put(_ key: String) -> [UInt8] {
         }
         // Not all answers: after a slow sync, the log's thread continues the work.
         #expect(own > 0, "every answer came from another thread")
+    }
+}
+
+/// The loop must wake up to send the answers, so it also applies the entries.
+@Test func theOnlyEventLoopRunsTheTurnAfterASync() throws {
+    let (sink, loop) = (CountingSink(), TestLoop())
+    let rarely: (inout NodeOptions) -> Void = {
+        $0.replica.tickMilliseconds = 60_000
+        $0.replica.backendIntervalMilliseconds = 60_000
+    }
+    try withNode([sink], loop: loop, rarely) { node in
+        let round = Round()
+        var own = 0
+        for number in 1...20 {
+            let wakes = loop.wakes.load(ordering: .acquiring)
+            // Two requests, because the caller would write a single one itself.
+            for key in ["a", "b"] { #expect(node.propose(put(key), waiter: Nobody(0), round)) }
+            round.end(node)
+            try waitFor { loop.wakes.load(ordering: .acquiring) > wakes }
+            node.runTurns()
+            #expect(sink.wait(for: 2 * number, seconds: 5))
+            if sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) { own += 1 }
+        }
+        // Not all answers: the replica's thread runs a turn after a commit of the backend.
+        #expect(own > 10)
     }
 }
 

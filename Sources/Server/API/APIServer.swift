@@ -86,6 +86,9 @@ package final class APIServer: Sendable {
     /// Receivers of the replica's answers, one for each event loop.
     package var sinks: [any AnswerSink] { rpc.loops.map { LoopAnswers($0) } }
 
+    /// The event loop, if there is only one.
+    package var onlyLoop: (any TurnLoop)? { rpc.loops.count == 1 ? LoopTurns(rpc.loops[0].eventLoop, node: node) : nil }
+
     /// Waits until this member has applied everything that the cluster has acknowledged by now. Returns false when that
     /// takes longer than `seconds`. Call it before the server listens.
     package func waitUntilCaughtUp(seconds: Int) -> Bool {

@@ -1,8 +1,8 @@
 // Makes persist batches durable, on the log thread or directly on the caller's thread.
 //
 // Waking a thread costs a lone client's put 25–35 µs. The thread that runs the replica's turn therefore writes the
-// log itself when no other work waits. It does so only while the disk is quick: after a slow sync, batches go to
-// the log thread, so a stalled disk cannot stop ticks and reads.
+// log itself when it can afford to wait (`ReplicaDriver.mayWaitForDisk`). It does so only while the disk is quick: after
+// a slow sync, batches go to the log thread, so a stalled disk cannot stop ticks and reads.
 
 import CSupport
 import Metrics
@@ -14,7 +14,7 @@ import Synchronization
 /// The write-ahead log behind a queue of ordered batches.
 final class LogWriter: Sendable {
     private enum Job: Sendable {
-        case persist(PersistBatch)
+        case persist(PersistBatch, then: (any TurnLoop)?)
         case release(LogRelease)
         case stop
     }
@@ -27,7 +27,7 @@ final class LogWriter: Sendable {
     private let lastSync = Atomic<UInt64>(0)
     private let warning: UInt64
     private let fatal: FatalHandler
-    private let onPersisted: @Sendable (UInt64) -> Void
+    private let onPersisted: @Sendable (UInt64, (any TurnLoop)?) -> Void
     private let onSlow: @Sendable (UInt64) -> Void
     let syncDurations: DurationHistogram
     let writeDurations: DurationHistogram
@@ -46,11 +46,12 @@ final class LogWriter: Sendable {
     }
 
     /// - Parameters:
-    ///   - onPersisted: called on the log thread with the sequence of a durable batch.
+    ///   - onPersisted: called on the log thread with the sequence of a durable batch, and the loop that was given
+    ///     with it.
     ///   - onSlow: called with the nanoseconds of a sync over `slowSyncNanoseconds`.
     init(
         wal: WAL, queueLength: Int, slowSyncNanoseconds: UInt64, status: NodeStatus,
-        fatal: @escaping FatalHandler, onPersisted: @escaping @Sendable (UInt64) -> Void,
+        fatal: @escaping FatalHandler, onPersisted: @escaping @Sendable (UInt64, (any TurnLoop)?) -> Void,
         onSlow: @escaping @Sendable (UInt64) -> Void
     ) {
         jobs = Mailbox(capacity: queueLength)
@@ -85,9 +86,9 @@ final class LogWriter: Sendable {
     }
 
     /// Hands a batch to the log thread, which reports it through `onPersisted`.
-    func persist(_ batch: PersistBatch) {
+    func persist(_ batch: PersistBatch, then loop: (any TurnLoop)?) {
         outstanding.add(1, ordering: .acquiringAndReleasing)
-        jobs.post(.persist(batch))
+        jobs.post(.persist(batch, then: loop))
     }
 
     /// Deletes log entries that the backend has made unnecessary.
@@ -107,6 +108,7 @@ final class LogWriter: Sendable {
         _ = moonraft_thread_set_slice(100_000)
         var batch: [Job] = []
         var persists: [PersistBatch] = []
+        var loop: (any TurnLoop)?
         var isPreparing = true
         while true {
             batch.removeAll(keepingCapacity: true)
@@ -115,9 +117,11 @@ final class LogWriter: Sendable {
             var stopping = false
             for job in batch {
                 switch job {
-                case .persist(let persist): persists.append(persist)
+                case .persist(let persist, let then):
+                    persists.append(persist)
+                    loop = then
                 case .release(let release):
-                    writeAll(&persists)
+                    writeAll(&persists, then: loop)
                     wal.withLock { box in
                         do { try box.wal.release(release) } catch { fatal("\(error)") }
                     }
@@ -125,7 +129,7 @@ final class LogWriter: Sendable {
                 case .stop: stopping = true
                 }
             }
-            writeAll(&persists)
+            writeAll(&persists, then: loop)
             if stopping {
                 wal.withLock { box in
                     do { try box.wal.close() } catch { fatal("close: \(error)") }
@@ -137,12 +141,12 @@ final class LogWriter: Sendable {
     }
 
     /// Writes all queued batches with one write and one sync.
-    private func writeAll(_ batches: inout [PersistBatch]) {
+    private func writeAll(_ batches: inout [PersistBatch], then loop: (any TurnLoop)?) {
         guard let last = batches.last else { return }
         write(batches)
         outstanding.subtract(batches.count, ordering: .acquiringAndReleasing)
         batches.removeAll(keepingCapacity: true)
-        onPersisted(last.sequence)
+        onPersisted(last.sequence, loop)
     }
 
     private func write(_ batches: [PersistBatch]) {
@@ -151,16 +155,15 @@ final class LogWriter: Sendable {
                 for batch in batches { try box.wal.append(batch) }
                 let begun = monotonicNanoseconds()
                 try box.wal.write()
-                let start = monotonicNanoseconds()
                 // Only one thread observes at a time, because the mutex is held.
-                writeDurations.observe(nanoseconds: start &- begun)
+                writeDurations.observe(nanoseconds: monotonicNanoseconds() &- begun)
                 let synced = try box.wal.flush()
                 status.walBytesWritten.store(
                     box.wal.statistics.bytesWritten, ordering: .relaxed)
                 if synced {
-                    let end = monotonicNanoseconds()
-                    syncDurations.observe(nanoseconds: end &- start)
-                    let elapsed = end &- begun
+                    // With direct I/O the write waits for the disk too. Alerts on slow syncs must see that time.
+                    let elapsed = monotonicNanoseconds() &- begun
+                    syncDurations.observe(nanoseconds: elapsed)
                     lastSync.store(elapsed, ordering: .relaxed)
                     if elapsed > warning { onSlow(elapsed) }
                 }

@@ -72,6 +72,7 @@ package final class Node: Sendable {
     ///   - report: takes facts for the operator. Called on any thread; must not block.
     ///   - fatal: ends the process with a message. Used after opening for errors that leave no safe way to
     ///     continue (a failed sync, a damaged backend).
+    @_optimize(none)
     package init(
         options: NodeOptions, report: @escaping FactHandler = { _ in }, fatal: @escaping FatalHandler
     ) throws(NodeStartError) {
@@ -107,9 +108,9 @@ package final class Node: Sendable {
             writer = LogWriter(
                 wal: opened.recovered.wal, queueLength: options.mailboxCapacity,
                 slowSyncNanoseconds: slow, status: status, fatal: fatal,
-                onPersisted: { sequence in
+                onPersisted: { sequence, loop in
                     mailbox.post(.persisted(sequence: sequence), wakes: false)
-                    turns.help()
+                    if let loop { loop.wakeForTurn() } else { turns.help() }
                 },
                 onSlow: { nanoseconds in
                     report(.slowSync(took: nanoseconds, limit: slow))
@@ -152,10 +153,11 @@ package final class Node: Sendable {
     /// - Parameters:
     ///   - sinks: take the answers, one sink for each event loop, in the loops' order.
     ///   - peers: carries messages to the other members.
+    ///   - loops: run the turns that follow a sync.
     ///   - pluginsChanged: gets the cluster's plugins whenever they change.
     ///   - expelled: called once with the reason when this member no longer belongs to the cluster.
     package func start(
-        sinks: [any AnswerSink], peers: any PeerLinks = NoPeers(),
+        sinks: [any AnswerSink], peers: any PeerLinks = NoPeers(), loops: TurnLoops = TurnLoops(),
         pluginsChanged: @escaping PluginsHandler = { _ in },
         expelled: @escaping @Sendable (String) -> Void = { _ in }
     ) {
@@ -176,8 +178,7 @@ package final class Node: Sendable {
         let thread = OwnedThread(name: "replica") { [self] in
             let parts = ReplicaParts(
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes,
-                files: files,
-                peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
+                files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
                 slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
                 roster: opened.roster, expelled: expelled, pluginsChanged: pluginsChanged)
             turns.run(ReplicaDriver(replica: opened.replica, parts: parts))
@@ -261,8 +262,8 @@ package final class Node: Sendable {
     /// round in which it requested a turn (`TurnScheduler`).
     package func runTurns() { turns.help() }
 
-    /// Wakes the replica's own thread for a turn. While the log is busy nothing happens, because its thread runs a turn
-    /// after each sync.
+    /// Wakes the replica's own thread for a turn. While the log is busy nothing happens, because a turn follows
+    /// each sync.
     package func requestTurn() { if writer.isIdle { mailbox.wakeConsumer() } }
 
     /// Proposes a command. Returns false when the mailbox is full; the waiter then gets no answer.

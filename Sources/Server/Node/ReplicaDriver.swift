@@ -20,6 +20,7 @@ struct ReplicaParts {
     let backend: BackendThread
     let hashes: HashThread
     let files: ReceivedSnapshots
+    let loops: TurnLoops
     let peers: any PeerLinks
     let status: NodeStatus
     let bus: EventBus
@@ -45,6 +46,7 @@ final class ReplicaDriver {
     private var events: [NodeEvent] = []
     /// True after the last turn. Only `finish` may follow.
     private(set) var isStopping = false
+    private var hasPeers = false
     private var isExpulsionTold = false
     /// Whether users and roles have changed since they were published.
     private var isAuthOutdated = false
@@ -124,7 +126,10 @@ final class ReplicaDriver {
         if let complaint = effects.complaint { parts.report(.note(.warning, complaint)) }
         for fact in effects.facts { parts.report(fact) }
         if !effects.messages.isEmpty { parts.peers.send(effects.messages) }
-        if let batch = effects.persist { persist(batch, now) }
+        let writesHere = effects.persist != nil && mayWaitForDisk
+        if !writesHere, let batch = effects.persist {
+            parts.log.persist(batch, then: hasPeers ? parts.loops.peers : parts.loops.clients)
+        }
         if let soft = effects.softState {
             events.append(.leader(memberID: soft.leader ?? 0, term: soft.term))
         }
@@ -137,8 +142,11 @@ final class ReplicaDriver {
         // A member that has not received the membership yet keeps the peers it was started with.
         if let members = effects.peers, !members.isEmpty {
             parts.peers.setMembers(members, removed: effects.removedPeers)
+            hasPeers = members.count > 1
         }
         queue(effects.answers)
+        // This must precede a release of the log, whose commit index may count on the batch.
+        if writesHere, let batch = effects.persist { persistNow(batch, now) }
         if let commit = effects.commit { parts.backend.commit(commit) }
         if effects.defragment { defragment() }
         if effects.interruptDefragmentation { parts.backend.interruptDefragmentation() }
@@ -179,14 +187,21 @@ final class ReplicaDriver {
         parts.expelled(reason)
     }
 
-    private func persist(_ batch: PersistBatch, _ now: UInt64) {
-        // This thread can neither answer nor read during the sync, so it must not have other clients.
-        if replica.pendingRequests <= 1 && parts.log.isIdleAndQuick && parts.mailbox.isEmpty {
-            parts.log.persistNow(batch)
-            replica.handle(.persisted(sequence: batch.sequence), now: now)
-        } else {
-            parts.log.persist(batch)
-        }
+    /// Whether this thread may write the log itself, which saves two wake-ups. It can do nothing else meanwhile.
+    private var mayWaitForDisk: Bool {
+        guard parts.log.isIdleAndQuick else { return false }
+        if replica.pendingRequests <= 1 && parts.mailbox.isEmpty { return true }
+        // A follower's peer loop has no clients, and the leader waits for this sync before it sends more. A leader must
+        // keep its heartbeats going.
+        return replica.role == .follower && parts.loops.peers?.isCurrent == true
+    }
+
+    private func persistNow(_ batch: PersistBatch, _ now: UInt64) {
+        // Answers and events of earlier entries need not wait for this batch.
+        parts.status.publish(replica)
+        flushOutputs()
+        parts.log.persistNow(batch)
+        replica.handle(.persisted(sequence: batch.sequence), now: now)
     }
 
     /// Queued behind the commit that is on its way, so the snapshot includes it.
@@ -301,6 +316,7 @@ final class ReplicaDriver {
     // MARK: Outputs
 
     private func queue(_ batch: [PendingAnswer]) {
+        if answers.count == 1, answers[0].isEmpty { return answers[0] = batch }
         for pending in batch {
             let loop = pending.waiter.loopIndex
             precondition(answers.indices.contains(loop), "answer for loop \(loop) of \(answers.count)")

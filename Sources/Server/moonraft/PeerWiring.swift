@@ -19,7 +19,7 @@ import Synchronization
 final class PeerWiring: PeerLinks, PeerInbox {
     private let node: Node
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-    private let turns: LoopTurns
+    let turns: LoopTurns
     private let transport = Mutex<PeerTransport?>(nil)
     /// All members, for the lookups of joining members.
     private let members: Mutex<[Member]>

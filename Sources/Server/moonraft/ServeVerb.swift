@@ -227,7 +227,8 @@ final class RunningNode {
             admin: reloader.administration, peers: { wiring.counters },
             agreement: wiring.agreement, logger: logger, fatal: fatal)
         node.start(
-            sinks: server.sinks, peers: peers, pluginsChanged: sharedPlugins.follow,
+            sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
+            pluginsChanged: sharedPlugins.follow,
             expelled: { [expelled] reason in expelled.leave(reason, logger) })
         if node.isSoleVoter, !node.waitUntilReady(seconds: 60) {
             logger.warning("still applying the log; requests will wait")

@@ -4,11 +4,11 @@ import NIOCore
 import Node
 
 /// Schedules the replica's turn at the end of the loop's round, after all ready sockets have been read. One turn then
-/// handles all their requests. Confined to the loop.
+/// handles all their requests. `scheduleTurn` is confined to the loop.
 ///
 /// In a long round, the replica's own thread takes the first requests earlier. Otherwise all clients would move in one
 /// convoy, and the loop would have nothing to do while the log is synced.
-package final class LoopTurns: TurnScheduler, @unchecked Sendable {
+package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
     // Unchecked: a sendable closure captures it, but that closure runs on the loop like everything else here.
     private let loop: any EventLoop
     private let node: Node
@@ -22,6 +22,10 @@ package final class LoopTurns: TurnScheduler, @unchecked Sendable {
         self.loop = loop
         self.node = node
     }
+
+    package var isCurrent: Bool { loop.inEventLoop }
+
+    package func wakeForTurn() { loop.execute { [node] in node.runTurns() } }
 
     package func scheduleTurn() {
         let now = monotonicNanoseconds()
