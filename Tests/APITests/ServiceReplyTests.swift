@@ -96,6 +96,10 @@ import Wire
             #expect(served.call(.alarm, Encoded.alarm(.activate, .nospace, of: status.leader)) == .ok)
             status = try served.ask(.status)
             #expect(status.errors == ["memberID:\(status.leader) alarm:NOSPACE "])
+            // An alarm names the member that it is about, which need not be the one that answers.
+            #expect(served.call(.alarm, Encoded.alarm(.activate, .nospace, of: 7)) == .ok)
+            status = try served.ask(.status)
+            #expect(status.errors.count == 2 && status.errors.contains("memberID:7 alarm:NOSPACE "))
         }
     }
 

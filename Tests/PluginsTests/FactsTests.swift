@@ -77,6 +77,8 @@ import Testing
         guard TimeZones.shared.rules("Europe/Berlin") != nil else { return }
         try run(
             """
+            local monday = time.date('Europe/Berlin', 1783895400)
+            assert(monday.hour == 0 and monday.weekday == 'monday' and monday.wday == 2, 'it is still Sunday in UTC')
             local summer = time.date('Europe/Berlin', 1784066400)
             assert(summer.hour == 0 and summer.day == 15 and summer.isdst and summer.offset == 7200)
             """)

@@ -40,6 +40,16 @@ import Testing
         #expect(allowed(permitting, every: .seconds(5), streams: 0) == 20)
     }
 
+    @Test func aReplyClearsTheStrikes() {
+        var policy = policy()
+        let now = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
+        for _ in 0..<3 {
+            let allowed = (0..<3).map { _ in policy.allows(now: now, openStreams: 1) }
+            #expect(allowed == [true, true, true])
+            policy.sentHeadersOrData()
+        }
+    }
+
     @Test func bandwidthProbesAreNotPunishedAndImpatientPingsAre() throws {
         let server = try TestServer()
         defer { server.stop() }
