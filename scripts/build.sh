@@ -13,6 +13,12 @@ cd "$(dirname "$0")/.."
 MOONRAFT_COMMIT="$(git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)"
 export MOONRAFT_COMMIT
 
+SWIFT_EXEC_MANIFEST="$(command -v swiftc)"
+export SWIFT_EXEC="$PWD/scripts/swiftc.sh" SWIFT_EXEC_MANIFEST
+# The compiler spends an eighth of its time on allocations. The programs that it builds do not use jemalloc.
+jemalloc="$(clang -print-file-name=libjemalloc.so.2)"
+if [ -f "$jemalloc" ]; then export LD_PRELOAD="$jemalloc" MALLOC_CONF=thp:always,dirty_decay_ms:-1; fi
+
 options=(
     --configuration release --scratch-path .build-release
     --static-swift-stdlib -Xswiftc -enforce-exclusivity=unchecked -debug-info-format none "$@"
@@ -20,11 +26,10 @@ options=(
 for product in moonraft moonctl; do
     swift build "${options[@]}" --product "$product"
 done
-products="$(swift build "${options[@]}" --show-bin-path)"
 mkdir -p bin
 # Replaced by name, so that a running node keeps the file it was started from.
 for product in moonraft moonctl; do
-    cp "$products/$product" "bin/.$product.new"
+    cp ".build-release/release/$product" "bin/.$product.new"
     mv -f "bin/.$product.new" "bin/$product"
 done
 ls -l bin/moonraft bin/moonctl

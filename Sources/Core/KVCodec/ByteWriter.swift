@@ -17,7 +17,9 @@ import Glibc
 
     @inlinable package var count: Int { bytes.count }
 
-    @inlinable package mutating func varint(_ value: UInt64) {
+    // The functions that append are not inlined. Each copy of `Array.append` is long, and callers have hundreds.
+
+    @usableFromInline @inline(never) package mutating func varint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
             bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
@@ -40,74 +42,59 @@ import Glibc
         varint(value)
     }
 
-    @inlinable package mutating func bool(_ field: UInt32, _ value: Bool) {
-        if value {
-            tag(field, 0)
-            bytes.append(1)
-        }
-    }
+    @inlinable package mutating func bool(_ field: UInt32, _ value: Bool) { uint64(field, value ? 1 : 0) }
 
-    @inlinable package mutating func raw(_ source: UnsafeRawBufferPointer) {
-        bytes.append(contentsOf: source)
-    }
+    @inline(never) package mutating func raw(_ source: UnsafeRawBufferPointer) { bytes.append(contentsOf: source) }
 
-    @inlinable package mutating func raw(_ source: [UInt8]) {
-        bytes.append(contentsOf: source)
-    }
+    @inline(never) package mutating func raw(_ source: [UInt8]) { bytes.append(contentsOf: source) }
 
     /// Writes a `bytes` or `string` field; omits it when empty.
     @inlinable package mutating func data(_ field: UInt32, _ source: UnsafeRawBufferPointer) {
-        if source.isEmpty { return }
-        message(field, source)
+        if !source.isEmpty { message(field, source) }
     }
 
     /// Writes a `bytes` or `string` field; omits it when empty.
     @inlinable package mutating func data(_ field: UInt32, _ source: [UInt8]) {
-        source.withUnsafeBytes { data(field, $0) }
+        if !source.isEmpty { message(field, source) }
     }
 
     /// Writes a `string` field; omits it when empty.
-    @inlinable package mutating func string(_ field: UInt32, _ source: String) {
-        if source.isEmpty { return }
-        tag(field, 2)
-        varint(UInt64(source.utf8.count))
-        bytes.append(contentsOf: source.utf8)
+    @inline(never) package mutating func string(_ field: UInt32, _ source: String) {
+        var source = source
+        source.withUTF8 { data(field, UnsafeRawBufferPointer($0)) }
     }
 
     /// Writes a length-delimited field, even when empty (for messages and repeated bytes).
-    @inlinable package mutating func message(_ field: UInt32, _ source: UnsafeRawBufferPointer) {
+    @usableFromInline @inline(never) package mutating func message(_ field: UInt32, _ source: UnsafeRawBufferPointer) {
         tag(field, 2)
         varint(UInt64(source.count))
-        bytes.append(contentsOf: source)
+        raw(source)
     }
 
     /// Writes a length-delimited field, even when empty.
-    @inlinable package mutating func message(_ field: UInt32, _ source: [UInt8]) {
+    @usableFromInline @inline(never) package mutating func message(_ field: UInt32, _ source: [UInt8]) {
         source.withUnsafeBytes { message(field, $0) }
     }
 
     /// Writes a nested message of unknown size: first the body, then the length before it. This moves the body once
     /// more, so use `message` if the size is known.
-    @inlinable package mutating func nested(
-        _ field: UInt32, _ body: (inout ByteWriter) -> Void
-    ) {
+    @inlinable package mutating func nested(_ field: UInt32, _ body: (inout ByteWriter) -> Void) {
         tag(field, 2)
         let start = bytes.count
         body(&self)
+        insertLength(at: start)
+    }
+
+    /// Inserts the number of bytes that follow `start`.
+    @usableFromInline @inline(never) mutating func insertLength(at start: Int) {
         let length = bytes.count &- start
         let width = varintSize(UInt64(length))
         for _ in 0..<width { bytes.append(0) }
         bytes.withUnsafeMutableBytes { all in
             guard let base = all.baseAddress else { return }
             memmove(base + start + width, base + start, length)
-            var rest = UInt64(length)
-            var position = start
-            while rest >= 0x80 {
-                all[position] = UInt8(truncatingIfNeeded: rest) | 0x80
-                rest &>>= 7
-                position &+= 1
-            }
-            all[position] = UInt8(truncatingIfNeeded: rest)
+            var cursor = RawCursor(base + start)
+            cursor.varint(UInt64(length))
         }
     }
 }

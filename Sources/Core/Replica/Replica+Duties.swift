@@ -203,6 +203,7 @@ extension Replica {
     // MARK: Stop
 
     /// Refuses all waiting requests. The host calls this once before it stops.
+    @_optimize(none)
     package func refuseAll(_ error: NodeError) {
         refuse(proposals, error)
         proposals.removeAll()

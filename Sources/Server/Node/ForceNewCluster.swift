@@ -52,6 +52,7 @@ package enum ForceNewCluster {
         }
     }
 
+    @_optimize(none)
     private static func apply(
         to backend: Backend, disk: PosixDisk, _ directory: DataDirectory, _ options: NodeOptions
     ) throws -> Outcome {

@@ -22,6 +22,7 @@ struct OpenedData {
     var clusterID: UInt64 { recovered.wal.metadata.clusterID }
     var memberID: UInt64 { recovered.wal.metadata.memberID }
 
+    @_optimize(none)
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         let disk = PosixDisk()
         directory = try Self.open(options, disk)
@@ -146,6 +147,7 @@ private struct Place {
     }
 
     /// A member that was added to a running cluster asks another member for its id.
+    @_optimize(none)
     private init(joining options: NodeOptions) throws {
         guard let lookup = options.lookup else {
             throw NodeStartError(

@@ -37,6 +37,7 @@ final class HTTPEndpoints {
         page(request, responder)
     }
 
+    @_optimize(none)
     private func page(_ request: HTTPRequest, _ responder: HTTPResponder) {
         let parts = request.path.split(separator: "/", omittingEmptySubsequences: true)
         switch parts.first {

@@ -37,6 +37,7 @@ package struct BackupPlan: Sendable {
     /// - Parameters:
     ///   - files: the names in the folder. Files of other clusters, and all others, do not count.
     ///   - known: histories that earlier looks have found. The member that proved them may be gone.
+    @_optimize(none)
     package init(
         _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [], options: BackupOptions
     ) {

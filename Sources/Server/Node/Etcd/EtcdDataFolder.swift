@@ -36,6 +36,7 @@ package struct EtcdDataFolder {
     // MARK: Advice
 
     /// What the folder holds, and how to import it. For a node that was started on it.
+    @_optimize(none)
     package func advice(_ options: NodeOptions) -> String {
         var target = root.hasSuffix("/") ? String(root.dropLast()) : root
         if target.hasSuffix(".etcd") { target.removeLast(5) }
@@ -59,6 +60,7 @@ package struct EtcdDataFolder {
     }
 
     /// A few facts from the database, without reading all of it; empty if it is damaged.
+    @_optimize(none)
     private var contents: String {
         guard let backup = try? BackupFile(database), let file = try? BoltFile(backup) else { return "" }
         var version = ""

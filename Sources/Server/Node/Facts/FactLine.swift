@@ -23,6 +23,7 @@ package struct FactLine: Sendable {
         self.message = message
     }
 
+    @_optimize(none)
     package init(_ fact: NodeFact) {
         switch fact {
         // Leadership.

@@ -1,4 +1,5 @@
 extension HostFunction {
+    @_optimize(none)
     var definition: Definition {
         switch self {
         case .logDebug: Self.log("debug")

@@ -18,6 +18,7 @@ struct RemoteSinkOptions {
         return try syslog(value, options)
     }
 
+    @_optimize(none)
     private func webhook(
         _ value: LuaValue, _ options: SinkOptions
     ) throws(HostError) -> (SinkOptions, SinkForm) {

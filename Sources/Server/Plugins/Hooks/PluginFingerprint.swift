@@ -24,6 +24,7 @@ extension PluginSet {
 
 extension LoadedPlugin {
     /// Everything that influences the decisions of this binding.
+    @_optimize(none)
     fileprivate var fingerprint: String {
         func list<Items: Sequence>(_ name: String, _ items: Items?) -> String where Items.Element == String {
             items.map { "\(name): \($0.sorted())" } ?? ""

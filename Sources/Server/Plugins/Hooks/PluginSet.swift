@@ -127,6 +127,7 @@ package final class PluginSet: Sendable {
         self.init(plugins: plugins, environment: environment, shared: shared)
     }
 
+    @_optimize(none)
     private init(plugins: [LoadedPlugin], environment: PluginEnvironment, shared: SharedBindings?) {
         self.plugins = plugins
         self.shared = shared

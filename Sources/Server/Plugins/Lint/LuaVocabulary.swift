@@ -234,6 +234,7 @@ struct LuaVocabulary {
     }
 
     /// Hooks that the code and the manifest do not agree on.
+    @_optimize(none)
     func disagreement(_ functions: [(name: String, line: Int)], lastLine: Int) -> [(line: Int, problem: String)] {
         var found: [(line: Int, problem: String)] = []
         for function in functions {

@@ -1,6 +1,7 @@
 /// The LuaCATS file that gives editors completion and types, generated from the definitions of the host functions.
 package enum LuaTypes {
     /// The text of `plugins/types/moonraft.lua`.
+    @_optimize(none)
     package static func generate() -> String {
         var out = header
         var modules: [String: [HostFunction.Definition]] = [:]

@@ -6,6 +6,7 @@ package enum PluginReports {
     /// configuration key is required.
     ///
     /// - Throws: the first error, or all mistakes that the code shows without running.
+    @_optimize(none)
     package static func check(path: String) throws(PluginError) -> String {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)

@@ -16,6 +16,7 @@ enum TestValues {
     ]
     private static let requestFields = ["rpc", "ops", "ttl", "lease", "lease_keys", "revision", "name"]
 
+    @_optimize(none)
     static func request(_ value: LuaValue, also: [String] = []) throws(HostError) -> PluginRequest {
         _ = try check(value, "the request", requestFields + opFields + also)
         guard let name = value["rpc"]?.string, let rpc = RPCKind(name: name) else {
@@ -177,6 +178,7 @@ enum TestValues {
             ttl: ttl, remaining: value["remaining"]?.integer ?? ttl, keyCount: keys.count, keys: keys)
     }
 
+    @_optimize(none)
     static func event(_ value: LuaValue, number: Int, now: Double) throws(HostError) -> HookEvent {
         _ = try check(
             value, "an event",

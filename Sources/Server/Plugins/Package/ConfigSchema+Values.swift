@@ -10,6 +10,7 @@ import Text
 
 extension ConfigSchema {
     /// Checks a value and converts it for Lua.
+    @_optimize(none)
     func read(
         _ value: TOMLValue, name: String, into values: inout ConfigValues
     ) throws(ConfigurationError) -> LuaValue {

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Stands in for swiftc in scripts/build.sh, and chooses how much each module is optimised.
+#
+# The optimiser takes three quarters of a module's build time. The package manager cannot change its level for a module
+# of another package, so this script does. All modules that it does not name get -O.
+set -euo pipefail
+
+level() {
+    case "$1" in
+        # Commands, settings, and the generated messages of rare calls.
+        moonctl | moonraft | Progress | Configuration | Logging | Wire | SwiftProtobuf) echo -Onone ;;
+        # A parser in C does the work, and the gateway reads simple requests itself.
+        NIOHTTP1) echo -Onone ;;
+        # Unused code, and generic code that is optimised in the modules that use it.
+        NIO | NIOEmbedded | _NIOBase64 | Atomics | DequeModule | InternalCollectionsUtilities) echo -Onone ;;
+        # These work once per batch of requests, or spend their time in Lua, OpenSSL and the kernel.
+        NIOCore | NIOPosix | Node | Peering | Outbound | Plugins | TLS | JWT) echo -Osize ;;
+        *) echo -O ;;
+    esac
+}
+
+previous=
+for argument in "$@"; do
+    if [ "$previous" = -module-name ]; then exec swiftc "$@" "$(level "$argument")"; fi
+    previous="$argument"
+done
+exec swiftc "$@"
