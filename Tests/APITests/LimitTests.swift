@@ -17,6 +17,18 @@ import Wire
     }
 }
 
+@Test func aLongRequestIsRefusedBeforeTheGeneratedDecoderSeesIt() throws {
+    try withNode { served in
+        func check(nameBytes: Int) -> RPCStatus {
+            let request = Grpc_Health_V1_HealthCheckRequest.with { $0.service = String(repeating: "s", count: nameBytes) }
+            return served.call(.healthCheck, request.encoded)
+        }
+        // The tag and the length take four bytes.
+        #expect(check(nameBytes: maxGeneratedRequestBytes - 4).code == .notFound)
+        #expect(check(nameBytes: maxGeneratedRequestBytes - 3) == .requestTooLarge)
+    }
+}
+
 @Test func aTransactionThatWouldNotFitIntoTheQuotaIsRefused() throws {
     try withNode(options: { $0.quotaBytes = 512 << 10 }) { served in
         func write(_ key: String, bytes: Int) -> RPCStatus {

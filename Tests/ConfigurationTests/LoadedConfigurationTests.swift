@@ -171,6 +171,11 @@ func failure(
         _ = try load("[transport]\nconnection-window = \"1MiB\"\nstream-window = \"1MiB\"", [])
     }
 
+    @Test func aSegmentSizeThatTheLogWouldRefuseIsRefusedAtOnce() throws {
+        #expect(failure("[storage]\nwal-segment-size = 2100001").hasSuffix("must be a multiple of 8 bytes"))
+        _ = try load("[storage]\nwal-segment-size = 2100008", [])
+    }
+
     @Test func rulesBetweenSettings() throws {
         #expect(
             failure("[raft]\nheartbeat-interval=\"1s\"\nelection-timeout = \"4s\"")

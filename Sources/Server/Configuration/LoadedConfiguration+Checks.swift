@@ -208,6 +208,9 @@ extension LoadedConfiguration {
         if let quota = configuration.storage.quotaBytes, origin(of: "storage.map-size") == .standard {
             configuration.storage.mapBytes = max(configuration.storage.mapBytes, quota)
         }
+        guard configuration.storage.walSegmentBytes % 8 == 0 else {
+            throw failure("storage.wal-segment-size", "must be a multiple of 8 bytes")
+        }
         guard configuration.storage.walSegmentBytes >= request + Self.recordOverheadBytes else {
             throw failure(
                 "storage.wal-segment-size",

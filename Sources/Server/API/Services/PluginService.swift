@@ -26,7 +26,7 @@ final class PluginService {
 
     func putPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         try check(request)
-        let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message)
+        let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message, limit: .max)
         request.propose(
             Command.pluginPiece(
                 [UInt8](piece.data), Int(piece.index), of: Int(piece.count), digest: piece.digest,
@@ -35,7 +35,7 @@ final class PluginService {
 
     func putSet(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         try check(request)
-        let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message)
+        let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message, limit: .max)
         let set = PluginSetRecord(
             bindings: new.set.bindings,
             packages: new.set.packages.map {

@@ -8,7 +8,6 @@ extension LuaReader {
         }
     }
 
-    @_optimize(none)
     mutating func statement() throws(Lost) {
         depth += 1
         defer { depth -= 1 }
@@ -155,7 +154,6 @@ extension LuaReader {
     /// - Parameters:
     ///   - field: the field of the table of hooks that holds the function.
     ///   - arguments: what is known about the arguments of another function.
-    @_optimize(none)
     mutating func function(named field: String?, arguments: [LuaShape] = []) throws(Lost) {
         if let field { hookFunctions.append((field, token.line)) }
         let found = field.flatMap { PluginHook(name: $0) }
