@@ -12,9 +12,9 @@ level() {
         # A parser in C does the work, and the gateway reads simple requests itself.
         NIOHTTP1) echo -Onone ;;
         # Unused code, and generic code that is optimised in the modules that use it.
-        NIO | NIOEmbedded | _NIOBase64 | Atomics | DequeModule | InternalCollectionsUtilities) echo -Onone ;;
+        NIO | NIOEmbedded | _NIOBase64 | Atomics) echo -Onone ;;
         # These work once per batch of requests, or spend their time in Lua, OpenSSL and the kernel.
-        NIOCore | NIOPosix | Node | Peering | Outbound | Plugins | TLS | JWT) echo -Osize ;;
+        NIOCore | NIOPosix | DequeModule | Node | Peering | Outbound | Plugins | TLS | JWT) echo -Osize ;;
         *) echo -O ;;
     esac
 }

@@ -1,4 +1,5 @@
-// What each request needs of its user. This is the only place that decides it, so no method can be forgotten.
+// What each request needs of its user. Every method passes through here, so none can be forgotten. `UserRights`
+// knows the rights that commands need, because the state machine checks them again.
 
 import KVCodec
 import RPC

@@ -51,6 +51,7 @@ final class ConsoleActivity {
         (tail, decisions, records, changes) = (nil, [], [], nil)
     }
 
+    @_optimize(none)
     func update(_ watchers: [SlowWatcher]) {
         guard isWatched else { return }
         state.watchers = watchers.sorted { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in

@@ -212,6 +212,7 @@ final class HTTPEndpoints {
     /// update of one member after another.
     private static let agreementCheck = "plugin_agreement"
 
+    @_optimize(none)
     private func checks(
         _ probe: Probe, _ single: Substring?, _ request: HTTPRequest, _ responder: HTTPResponder
     ) {

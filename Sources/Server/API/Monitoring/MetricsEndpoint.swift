@@ -102,6 +102,7 @@ enum MetricsEndpoint {
         }
     }
 
+    @_optimize(none)
     private static func server(_ node: Node, _ options: APIOptions, _ out: inout Exposition) {
         let status = node.status
         let leader = status.leader.load(ordering: .relaxed)

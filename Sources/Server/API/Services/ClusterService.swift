@@ -53,6 +53,7 @@ final class ClusterService {
         }
     }
 
+    @_optimize(none)
     func memberPromote(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let promote: Etcdserverpb_MemberPromoteRequest = try decodeMessage(message)
         let monitoring = context.monitoring

@@ -97,6 +97,7 @@ final class EtcdExport {
         return true
     }
 
+    @_optimize(none)
     private func writeMeta() throws(BackendError) {
         var written = StoredMeta()
         written.appliedIndex = meta.appliedIndex

@@ -41,6 +41,7 @@ package final class EventHooks {
     ///
     /// - Parameter onSinkRoom: called on any thread when a full sink has room again, see ``deliveries(_:)``.
     /// - Throws: the first plugin whose VM cannot be created, for example because its sink cannot be opened.
+    @_optimize(none)
     package init(
         _ set: PluginSet, storeView: (any PluginStoreView)? = nil, onSinkRoom: (@Sendable () -> Void)? = nil
     ) throws(PluginError) {

@@ -52,6 +52,7 @@ struct RemoteSinkOptions {
         return (options, target.isCloudEvents ? .cloudEvent(source: source) : .json)
     }
 
+    @_optimize(none)
     private func headers(_ value: LuaValue) throws(HostError) -> [WebhookTarget.Header] {
         guard let pairs = value.pairs, pairs.count <= 32 else { throw HostError("headers must be a table of up to 32") }
         var headers: [WebhookTarget.Header] = []
@@ -70,6 +71,7 @@ struct RemoteSinkOptions {
         return headers.sorted { $0.name < $1.name }
     }
 
+    @_optimize(none)
     private func syslog(_ value: LuaValue, _ options: SinkOptions) throws(HostError) -> (SinkOptions, SinkForm) {
         var target = SyslogTarget(transport: try Self.transport(value["syslog"]?.string ?? ""))
         var facility: Int64 = 16

@@ -54,6 +54,7 @@ package enum PluginComparison {
 
     /// The differences, one text for each plugin: `freeze: files, mode (enforce here, audit there)`. The other side is
     /// not trusted, so only its names and numbers are shown.
+    @_optimize(none)
     package static func differences(here: [String], there: [String]) -> [String] {
         let here = parse(here)
         let there = parse(there)

@@ -179,6 +179,7 @@ struct LuaVocabulary {
     }
 
     /// `owner:name(…)`
+    @_optimize(none)
     func method(_ name: String, of owner: LuaShape, hook: HookSet?) -> Meaning {
         switch owner {
         case .string, .literal, .choice:

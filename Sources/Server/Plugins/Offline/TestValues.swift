@@ -59,6 +59,7 @@ enum TestValues {
     private static let targets = ["version", "create", "mod", "value", "lease"]
     private static let results = ["=", ">", "<", "!="]
 
+    @_optimize(none)
     private static func op(_ value: LuaValue, _ kind: PluginOp.Kind) -> PluginOp {
         var op = PluginOp(
             kind: kind, key: value["key"]?.bytes ?? [], rangeEnd: value["range_end"]?.bytes ?? [],

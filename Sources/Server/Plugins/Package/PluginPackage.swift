@@ -32,6 +32,7 @@ package final class PluginPackage: Sendable {
     ///
     /// - Throws: the first file that cannot be part of a package, because it is a link, a special file, too large or
     ///   badly named.
+    @_optimize(none)
     package init(directory: String) throws(PluginError) {
         var trimmed = directory
         while trimmed.count > 1 && trimmed.hasSuffix("/") { trimmed.removeLast() }
