@@ -20,7 +20,9 @@ import Wire
 @Test func aLongRequestIsRefusedBeforeTheGeneratedDecoderSeesIt() throws {
     try withNode { served in
         func check(nameBytes: Int) -> RPCStatus {
-            let request = Grpc_Health_V1_HealthCheckRequest.with { $0.service = String(repeating: "s", count: nameBytes) }
+            let request = Grpc_Health_V1_HealthCheckRequest.with {
+                $0.service = String(repeating: "s", count: nameBytes)
+            }
             return served.call(.healthCheck, request.encoded)
         }
         // The tag and the length take four bytes.
