@@ -3,6 +3,8 @@
 #
 # The optimiser takes three quarters of a module's build time. The package manager cannot change its level for a module
 # of another package, so this script does. All modules that it does not name get -O.
+#
+# The package manager does not notice a change to this file. Remove .build-release after one.
 set -euo pipefail
 
 level() {
