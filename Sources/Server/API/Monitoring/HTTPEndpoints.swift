@@ -37,7 +37,6 @@ final class HTTPEndpoints {
         page(request, responder)
     }
 
-    @_optimize(none)
     private func page(_ request: HTTPRequest, _ responder: HTTPResponder) {
         let parts = request.path.split(separator: "/", omittingEmptySubsequences: true)
         switch parts.first {
@@ -212,7 +211,6 @@ final class HTTPEndpoints {
     /// update of one member after another.
     private static let agreementCheck = "plugin_agreement"
 
-    @_optimize(none)
     private func checks(
         _ probe: Probe, _ single: Substring?, _ request: HTTPRequest, _ responder: HTTPResponder
     ) {
