@@ -28,10 +28,11 @@ let targets = inOrder([
     floor(
         "Core",
         [
+            .target(name: "Sorting"),
             .target(name: "KVCodec"),
             .target(name: "RaftCore"),
             .target(name: "MVCC", dependencies: ["KVCodec", "CSupport"]),
-            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec"]),
+            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec", "Sorting"]),
             .target(name: "Storage", dependencies: ["CLMDB", "CSupport"]),
             .target(name: "Bolt", dependencies: ["Storage"]),
             .target(name: "Replica", dependencies: ["RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec"]),
@@ -58,7 +59,7 @@ let targets = inOrder([
                 name: "Plugins",
                 dependencies: [
                     "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
-                    "Configuration", "Metrics",
+                    "Configuration", "Metrics", "Sorting",
                 ]),
             .target(
                 name: "Outbound",
@@ -75,14 +76,14 @@ let targets = inOrder([
                 name: "Node",
                 dependencies: [
                     "Replica", "RaftCore", "StateMachine", "MVCC", "Events", "Storage", "Bolt", "Metrics", "CSupport",
-                    "Cryptography", "Text",
+                    "Cryptography", "Text", "Sorting",
                 ]),
             .target(
                 name: "API",
                 dependencies: [
                     "Node", "Peering", "Replica", "StateMachine", "MVCC", "Storage", "RPC", "Wire", "Plugins", "Events",
                     "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "ProtoJSON", "Cryptography",
-                    logging, nio, nioPosix, protobuf,
+                    "Sorting", logging, nio, nioPosix, protobuf,
                 ]),
             .executableTarget(
                 name: "moonraft",

@@ -14,16 +14,24 @@ level() {
         # A parser in C does the work, and the gateway reads simple requests itself.
         NIOHTTP1) echo -Onone ;;
         # Unused code, and generic code that is optimised in the modules that use it.
-        NIO | NIOEmbedded | _NIOBase64 | Atomics) echo -Onone ;;
+        NIO | NIOEmbedded | _NIOBase64 | Atomics | DequeModule) echo -Onone ;;
         # These work once per batch of requests, or spend their time in Lua, OpenSSL and the kernel.
-        NIOCore | NIOPosix | DequeModule | Node | Peering | Outbound | Plugins | TLS | JWT) echo -Osize ;;
+        NIOCore | NIOPosix | Storage | Bolt | Node | Peering | Outbound | Plugins | TLS | JWT) echo -Osize ;;
         *) echo -O ;;
     esac
 }
 
+# Without the first option, an unoptimised module is type-checked twice. The second skips a check of the compiler's own
+# output, as clang does in releases.
+options=(-no-emit-module-separately-wmo -Xfrontend -disable-llvm-verify)
+
 previous=
 for argument in "$@"; do
-    if [ "$previous" = -module-name ]; then exec swiftc "$@" "$(level "$argument")"; fi
+    if [ "$previous" = -module-name ]; then
+        # Otherwise the optimiser copies the path of a request for each method, which adds a quarter to the module's code.
+        if [ "$argument" = API ]; then options+=(-Xllvm -sil-disable-pass=closure-specialize); fi
+        exec swiftc "$@" "$(level "$argument")" "${options[@]}"
+    fi
     previous="$argument"
 done
 exec swiftc "$@"

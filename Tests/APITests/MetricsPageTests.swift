@@ -13,11 +13,12 @@ import Testing
 @Suite struct MetricsPageTests {
     private func scrape(
         _ still: StillNode, _ options: APIOptions = APIOptions(), loops: [LoopStatistics] = [],
-        monitoring: Monitoring? = nil, peers: [PeerCounters] = []
+        sharedCounters: SharedCounters? = nil, peers: [PeerCounters] = []
     ) -> [String: Double] {
         samples(
             of: MetricsEndpoint.text(
-                node: still.node, options: options, loops: loops, monitoring: monitoring ?? Monitoring(still.agreement),
+                node: still.node, options: options, loops: loops,
+                sharedCounters: sharedCounters ?? SharedCounters(still.agreement),
                 peers: peers, extra: ""))
     }
 
@@ -193,17 +194,17 @@ import Testing
 
     @Test func slowWorkOfOperatorsAndOfTheDiskIsTimed() throws {
         try withStillNode { still in
-            let monitoring = Monitoring(still.agreement)
-            for failure in [nil, "late", "late", nil, nil, "gone"] { monitoring.promoted(failure: failure) }
-            monitoring.hashed(nanoseconds: 1_000_000_000)
-            monitoring.copied(nanoseconds: 2_000_000_000)
-            monitoring.longReads.store(7, ordering: .relaxed)
+            let sharedCounters = SharedCounters(still.agreement)
+            for failure in [nil, "late", "late", nil, nil, "gone"] { sharedCounters.promoted(failure: failure) }
+            sharedCounters.hashed(nanoseconds: 1_000_000_000)
+            sharedCounters.copied(nanoseconds: 2_000_000_000)
+            sharedCounters.longReads.store(7, ordering: .relaxed)
             still.node.log.writeDurations.observe(nanoseconds: 3_000_000_000)
             still.node.log.syncDurations.observe(nanoseconds: 4_000_000_000)
             still.node.log.commitDurations.observe(nanoseconds: 5_000_000_000)
             still.node.status.defragmentations.observe(nanoseconds: 6_000_000_000)
             expect(
-                scrape(still, monitoring: monitoring),
+                scrape(still, sharedCounters: sharedCounters),
                 toHave: [
                     "etcd_server_learner_promote_successes": 3,
                     #"etcd_server_learner_promote_failures{Reason="late"}"#: 2,
@@ -213,9 +214,9 @@ import Testing
                     "etcd_disk_backend_commit_duration_seconds_sum": 5,
                     "etcd_disk_backend_defrag_duration_seconds_sum": 6, "etcd_mvcc_db_open_read_transactions": 7,
                 ])
-            #expect((0..<3).map { _ in monitoring.beginCopy(limit: 2) } == [true, true, false])
-            monitoring.endCopy()
-            #expect((0..<2).map { _ in monitoring.beginCopy(limit: 2) } == [true, false])
+            #expect((0..<3).map { _ in sharedCounters.beginCopy(limit: 2) } == [true, true, false])
+            sharedCounters.endCopy()
+            #expect((0..<2).map { _ in sharedCounters.beginCopy(limit: 2) } == [true, false])
         }
     }
 

@@ -4,6 +4,7 @@
 
 import KVCodec
 import MVCC
+import Sorting
 
 /// What the backend must write in one transaction: first the records, then the deletions, then the bucket changes.
 package struct PendingCommit: Sendable {
@@ -63,7 +64,7 @@ extension StateMachine {
     private func stateChanges() -> [BucketChange] {
         var changes: [BucketChange] = []
         changes.reserveCapacity(lessor.changed.count)
-        for alarm in persistence.alarms.sorted() {
+        for alarm in persistence.alarms.ordered() {
             var key = ByteWriter(capacity: 16)
             alarm.encode(into: &key)
             changes.append(
@@ -83,7 +84,7 @@ extension StateMachine {
                     bucket: .lease, key: StateBytes.bigEndian(id),
                     value: lessor.lease(Int64(bitPattern: id))?.record))
         }
-        for id in persistence.members.sorted() {
+        for id in persistence.members.ordered() {
             changes.append(
                 BucketChange(
                     bucket: .members, key: StateBytes.hex(id),
@@ -93,7 +94,7 @@ extension StateMachine {
                         return writer.bytes
                     }))
         }
-        for id in persistence.members.sorted() where removedIDs.contains(id) {
+        for id in persistence.members.ordered() where removedIDs.contains(id) {
             changes.append(
                 BucketChange(
                     bucket: .membersRemoved, key: StateBytes.hex(id), value: [UInt8]("removed".utf8)))

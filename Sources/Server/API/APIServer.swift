@@ -51,9 +51,9 @@ package final class APIServer: Sendable {
         let passwords = PasswordThread(cost: options.passwordCost)
         self.passwords = passwords
         let slow = options.slowRequestNanoseconds
-        let monitoring = Monitoring(agreement)
+        let sharedCounters = SharedCounters(agreement)
         let collector = MetricsCollector(
-            node: node, options: options, policy: policy, admin: admin, monitoring: monitoring,
+            node: node, options: options, policy: policy, admin: admin, sharedCounters: sharedCounters,
             peers: peers)
         self.collector = collector
         let console =
@@ -67,7 +67,8 @@ package final class APIServer: Sendable {
             do {
                 let context = LoopContext(
                     node: node, loop: loop, options: options, reader: try node.makeReader(),
-                    observer: RequestObserver(report: node.report, slowNanoseconds: slow), monitoring: monitoring)
+                    observer: RequestObserver(report: node.report, slowNanoseconds: slow),
+                    sharedCounters: sharedCounters)
                 let served = APILoop(
                     context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console)
                 loops.all.append(served)

@@ -21,6 +21,7 @@
 
 import RaftCore
 import Replica
+import Sorting
 import StateMachine
 import Storage
 
@@ -85,7 +86,7 @@ package enum ForceNewCluster {
                 clientURLs: [])
         own.isLearner = false
         let known = ConfState(stored: meta.confState)?.members ?? []
-        let dropped = Set(members.map(\.id) + known).subtracting([id]).sorted()
+        let dropped = Set(members.map(\.id) + known).subtracting([id]).ordered()
         if meta.appliedIndex == 0 {
             meta.appliedIndex = founding.snapshotIndex
             meta.appliedTerm = founding.snapshotTerm

@@ -7,6 +7,7 @@ import StateMachine
 import Storage
 
 import enum StateMachine.RestoreError
+import Sorting
 
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
@@ -156,8 +157,8 @@ private struct Place {
                     """)
         }
         let found = try lookup()
-        let own = options.ownPeerURLs.sorted()
-        guard let member = found.members.first(where: { $0.peerURLs.sorted() == own }) else {
+        let own = options.ownPeerURLs.ordered()
+        guard let member = found.members.first(where: { $0.peerURLs.ordered() == own }) else {
             throw NodeStartError(
                 description: """
                     cluster \(String(found.clusterID, radix: 16)) has no member with the peer URLs \
@@ -181,7 +182,7 @@ private struct Place {
             let known = found.members.map { $0.peerURLs.joined(separator: ",") }
             throw NodeStartError(
                 description: """
-                    the initial cluster names \(listed.sorted().joined(separator: " ")), but the members of cluster \
+                    the initial cluster names \(listed.ordered().joined(separator: " ")), but the members of cluster \
                     \(String(found.clusterID, radix: 16)) are \(known.joined(separator: " "))
                     """)
         }

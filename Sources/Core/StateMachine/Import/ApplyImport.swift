@@ -4,6 +4,7 @@
 
 import KVCodec
 import MVCC
+import Sorting
 
 extension StateMachine {
     /// - Throws: changes nothing then.
@@ -137,7 +138,7 @@ extension StateMachine {
         case .authUsers:
             var user = try AuthUser(parts[2])
             try checkImported(user.name)
-            user.roles = Set(user.roles).sorted()
+            user.roles = Set(user.roles).ordered()
             accounts.set(user)
         default: throw .malformed
         }

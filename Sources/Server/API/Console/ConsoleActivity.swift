@@ -5,6 +5,7 @@ import KVCodec
 import Node
 import Plugins
 import Replica
+import Sorting
 import StateMachine
 import Synchronization
 import Wire
@@ -54,7 +55,7 @@ final class ConsoleActivity {
     @_optimize(none)
     func update(_ watchers: [SlowWatcher]) {
         guard isWatched else { return }
-        state.watchers = watchers.sorted { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in
+        state.watchers = watchers.ordered { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in
             var row = Moonraftpb_ConsoleWatcher()
             row.peer = watcher.peer
             row.key = Data(watcher.key)

@@ -17,7 +17,7 @@ final class LoopContext {
     let header: ResponseHeader
     let reader: LMDBRecordReader
     let observer: RequestObserver
-    let monitoring: Monitoring
+    let sharedCounters: SharedCounters
     let turns: LoopTurns
     /// Buffer for building replies. It is reused unless it has grown beyond ``scratchLimit``.
     private var scratch = ByteWriter(capacity: 4096)
@@ -31,7 +31,7 @@ final class LoopContext {
 
     init(
         node: Node, loop: ServerLoop, options: APIOptions, reader: LMDBRecordReader, observer: RequestObserver,
-        monitoring: Monitoring
+        sharedCounters: SharedCounters
     ) {
         self.node = node
         status = node.status
@@ -39,7 +39,7 @@ final class LoopContext {
         self.options = options
         self.reader = reader
         self.observer = observer
-        self.monitoring = monitoring
+        self.sharedCounters = sharedCounters
         turns = LoopTurns(loop.eventLoop, node: node)
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }

@@ -56,7 +56,7 @@ final class HTTPEndpoints {
         }
     }
 
-    /// Serves the listeners that are only for monitoring.
+    /// Serves the listeners that are only for sharedCounters.
     func handleMonitoring(
         _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder
     ) {
@@ -184,7 +184,7 @@ final class HTTPEndpoints {
 
     private func answerHealth(_ responder: HTTPResponder, reason: String) {
         let isHealthy = reason.isEmpty
-        context.monitoring.health(isHealthy: isHealthy)
+        context.sharedCounters.health(isHealthy: isHealthy)
         let body = "{\"health\":\"\(isHealthy)\",\"reason\":\(reason.quotedForJSON)}"
         responder.respond(
             isHealthy ? 200 : 503, headers: [("Content-Type", "text/plain; charset=utf-8")],
@@ -218,7 +218,7 @@ final class HTTPEndpoints {
         var names = probe.checks
         let hasPlugins = gate?.isInUse == true
         if probe == .readyz && hasPlugins { names.append("plugins") }
-        if probe == .readyz && (hasPlugins || context.monitoring.agreement.summary != nil) {
+        if probe == .readyz && (hasPlugins || context.sharedCounters.agreement.summary != nil) {
             names.append(Self.agreementCheck)
         }
         if let single {
@@ -234,11 +234,11 @@ final class HTTPEndpoints {
             var failed = false
             for (name, error) in results {
                 if excluded.contains(name) { continue }
-                if name == Self.agreementCheck, let differences = context.monitoring.agreement.summary {
+                if name == Self.agreementCheck, let differences = context.sharedCounters.agreement.summary {
                     lines += "[!]\(name): \(differences)\n"
                     continue
                 }
-                context.monitoring.check(probe.name, name, isOK: error == nil)
+                context.sharedCounters.check(probe.name, name, isOK: error == nil)
                 if let error {
                     failed = true
                     lines += "[-]\(name) failed: \(error)\n"

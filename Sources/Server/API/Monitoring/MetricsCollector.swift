@@ -21,15 +21,15 @@ final class MetricsCollector: @unchecked Sendable {
     /// Handles the pages under `/plugins`; nil without plugins.
     let admin: PluginAdministration?
 
-    private let monitoring: Monitoring
+    private let sharedCounters: SharedCounters
     private let peers: @Sendable () -> [PeerCounters]
 
     init(
         node: Node, options: APIOptions, policy: PolicyEngine?, admin: PluginAdministration?,
-        monitoring: Monitoring, peers: @escaping @Sendable () -> [PeerCounters]
+        sharedCounters: SharedCounters, peers: @escaping @Sendable () -> [PeerCounters]
     ) {
         self.peers = peers
-        self.monitoring = monitoring
+        self.sharedCounters = sharedCounters
         self.node = node
         self.options = options
         self.policy = policy
@@ -46,12 +46,12 @@ final class MetricsCollector: @unchecked Sendable {
         }
         let node = node
         let options = options
-        let monitoring = monitoring
+        let sharedCounters = sharedCounters
         let peers = peers()
         let extra = policy?.metricsText(on: eventLoop) ?? eventLoop.makeSucceededFuture("")
         return EventLoopFuture.whenAllSucceed(parts, on: eventLoop).and(extra).map { loops, extra in
             MetricsEndpoint.text(
-                node: node, options: options, loops: loops, monitoring: monitoring, peers: peers,
+                node: node, options: options, loops: loops, sharedCounters: sharedCounters, peers: peers,
                 extra: extra)
         }
     }

@@ -4,6 +4,7 @@ import Metrics
 import Node
 import Peering
 import RPC
+import Sorting
 import StateMachine
 
 /// Statistics of one event loop for `/metrics`.
@@ -21,7 +22,7 @@ struct LoopStatistics: Sendable {
 /// Builds the text from statistics that were collected on their own threads.
 enum MetricsEndpoint {
     static func text(
-        node: Node, options: APIOptions, loops: [LoopStatistics], monitoring: Monitoring,
+        node: Node, options: APIOptions, loops: [LoopStatistics], sharedCounters: SharedCounters,
         peers: [PeerCounters], extra: String
     ) -> [UInt8] {
         var out = Exposition()
@@ -35,7 +36,7 @@ enum MetricsEndpoint {
         if let rpc {
             CallMetrics.write(rpc.durations, loops, node: node, options: options, to: &out)
         }
-        monitoring.write(to: &out)
+        sharedCounters.write(to: &out)
         options.otherMetrics(&out)
         PeerMetrics.write(peers, node: node, to: &out)
         ProcessMetrics.write(to: &out)
@@ -186,7 +187,7 @@ enum MetricsEndpoint {
         let standing = status.standingAlarms.withLock { $0 }
         let own = AlarmType.allCases.map { Alarm(member: node.memberID, type: $0) }
         // Include this member's alarms even while they are inactive, because an alert needs a value to compare.
-        for alarm in Set(standing).union(own).sorted() {
+        for alarm in Set(standing).union(own).ordered() {
             out.sample(
                 "etcd_debugging_server_alarms",
                 labels: [

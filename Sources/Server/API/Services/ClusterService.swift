@@ -9,6 +9,7 @@ import KVCodec
 import Node
 import RPC
 import Replica
+import Sorting
 import StateMachine
 import Wire
 
@@ -56,11 +57,11 @@ final class ClusterService {
     @_optimize(none)
     func memberPromote(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let promote: Etcdserverpb_MemberPromoteRequest = try decodeMessage(message)
-        let monitoring = context.monitoring
+        let sharedCounters = context.sharedCounters
         request.admit(.memberPromote, message) { [self] request, _ in
-            try change(request, .promote(promote.id), refused: { monitoring.promoted(failure: $0.message) }) {
+            try change(request, .promote(promote.id), refused: { sharedCounters.promoted(failure: $0.message) }) {
                 [context] members in
-                monitoring.promoted(failure: nil)
+                sharedCounters.promoted(failure: nil)
                 var reply = Etcdserverpb_MemberPromoteResponse()
                 reply.header = context.generatedHeader(revision: 0)
                 reply.members = members
@@ -105,7 +106,7 @@ final class ClusterService {
             guard text.utf8.count <= maxURLBytes, let url = try? EndpointURL(text) else { throw badURLs }
             urls.append(url)
         }
-        return urls.sorted().map(\.description)
+        return urls.ordered().map(\.description)
     }
 
     // MARK: MemberList

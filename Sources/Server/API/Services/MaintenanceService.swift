@@ -113,11 +113,11 @@ final class MaintenanceService {
         let hash: Etcdserverpb_HashKVRequest = try decodeMessage(message)
         let revision = hash.revision
         let node = context.node
-        let monitoring = context.monitoring
+        let sharedCounters = context.sharedCounters
         request.admit(.hashKV, message) { [context] request, _ in
             request.onBackend { _ throws -> KeyHash in
                 let start = monotonicNanoseconds()
-                defer { monitoring.hashed(nanoseconds: monotonicNanoseconds() &- start) }
+                defer { sharedCounters.hashed(nanoseconds: monotonicNanoseconds() &- start) }
                 do {
                     let found = try node.store.hash(revision: revision, reader: try node.makeReader())
                     return KeyHash(

@@ -5,6 +5,7 @@ import FoundationEssentials
 import KVCodec
 import Node
 import RPC
+import Sorting
 import StateMachine
 import Wire
 
@@ -86,7 +87,7 @@ final class PluginService {
             reply.activation = plugins.activation
             if let pending = plugins.pending { reply.pending = Moonraftpb_PluginActivation(pending) }
             reply.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
-            reply.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()
+            reply.packages = plugins.packages.filter(\.value.isComplete).keys.ordered()
             request.reply(encodeMessage(reply))
         }
     }

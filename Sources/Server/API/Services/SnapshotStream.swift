@@ -71,7 +71,7 @@ final class SnapshotStream: CallHandler {
         let back = LoopReturn { [self] (output: SnapshotWorker.Output) in take(output, call) }
         let loop = context.loop
         let worker = SnapshotWorker(
-            monitoring: context.monitoring, directory: context.node.snapshotDirectory, format: format
+            sharedCounters: context.sharedCounters, directory: context.node.snapshotDirectory, format: format
         ) { output in
             loop.eventLoop.execute { loop.batch { back.body(output) } }
         }

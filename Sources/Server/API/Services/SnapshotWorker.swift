@@ -22,18 +22,18 @@ final class SnapshotWorker: Sendable {
     private static let piecesAtOnce = 8
 
     private let answers = Mailbox<Answer>(capacity: 4)
-    private let monitoring: Monitoring
+    private let sharedCounters: SharedCounters
     private let directory: String
     private let format: BackendCopyFormat
     private let output: @Sendable (Output) -> Void
 
     /// Returns nil if ``maxCopies`` copies are already in progress.
     init?(
-        monitoring: Monitoring, directory: String, format: BackendCopyFormat,
+        sharedCounters: SharedCounters, directory: String, format: BackendCopyFormat,
         output: @escaping @Sendable (Output) -> Void
     ) {
-        guard monitoring.beginCopy(limit: Self.maxCopies) else { return nil }
-        self.monitoring = monitoring
+        guard sharedCounters.beginCopy(limit: Self.maxCopies) else { return nil }
+        self.sharedCounters = sharedCounters
         self.directory = directory
         self.format = format
         self.output = output
@@ -43,12 +43,12 @@ final class SnapshotWorker: Sendable {
     func answer(_ answer: Answer) { answers.post(answer) }
 
     /// Must be called if `start` will not be.
-    func giveUp() { monitoring.endCopy() }
+    func giveUp() { sharedCounters.endCopy() }
 
     func start(_ backend: Backend) {
         OwnedThread(name: "snapshot") { [self] in
             let status = run(backend)
-            monitoring.endCopy()
+            sharedCounters.endCopy()
             output(.ended(status))
         }.detach()
     }
@@ -57,7 +57,7 @@ final class SnapshotWorker: Sendable {
         do {
             let start = monotonicNanoseconds()
             let copy = try BackendCopy(of: backend, in: directory, format: format)
-            monitoring.copied(nanoseconds: monotonicNanoseconds() &- start)
+            sharedCounters.copied(nanoseconds: monotonicNanoseconds() &- start)
             return try send(copy)
         } catch let error as BackendCopyError {
             guard case .noRoom = error else { return RPCStatus(.internal, "\(error)") }

@@ -3,6 +3,7 @@
 // 100 and one request in the field of its kind.
 
 import KVCodec
+import Sorting
 import StateMachine
 import Text
 
@@ -31,7 +32,7 @@ enum EtcdCommands {
             commands.append(command)
             note(command, &active)
         }
-        commands += active.sorted().map { Command.alarm(.deactivate, member: $0.member, type: $0.type) }
+        commands += active.ordered().map { Command.alarm(.deactivate, member: $0.member, type: $0.type) }
         return commands
     }
 

@@ -3,6 +3,7 @@
 
 import Bolt
 import Glibc
+import Sorting
 import StateMachine
 import Storage
 import Text
@@ -78,7 +79,7 @@ package struct EtcdDataFolder {
         let revision = (try? file.lastKey(in: "key")).flatMap { $0 }?.withUnsafeBytes { RevisionKey($0) }
         let facts = [
             version.isEmpty ? nil : "version \(version)",
-            names.isEmpty ? nil : "members \(names.prefix(9).sorted().joined(separator: ", "))",
+            names.isEmpty ? nil : "members \(names.prefix(9).ordered().joined(separator: ", "))",
             revision.map { "database at revision \($0.main)" },
         ].compactMap { $0 }
         return facts.isEmpty ? "" : " (\(facts.joined(separator: "; ")))"

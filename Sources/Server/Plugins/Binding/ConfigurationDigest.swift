@@ -1,5 +1,6 @@
 import CLua
 import Cryptography
+import Sorting
 import Text
 
 /// Digests of a checked configuration. They depend on the contents of files, not on their paths, and not on the order
@@ -31,7 +32,7 @@ struct ConfigurationDigest: Sendable {
             case .map(let pairs):
                 values.update(Array("{\(pairs.count)".utf8))
                 let sorted = pairs.map { (key: LuaEncoder.encode($0.key), value: $0.value) }
-                    .sorted { $0.key.lexicographicallyPrecedes($1.key) }
+                    .ordered { $0.key.lexicographicallyPrecedes($1.key) }
                 for pair in sorted {
                     values.update(pair.key)
                     add(pair.value)

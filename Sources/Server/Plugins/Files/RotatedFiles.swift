@@ -1,3 +1,5 @@
+import Sorting
+
 #if canImport(Glibc)
     import Glibc
 #endif
@@ -9,7 +11,7 @@ package enum RotatedFiles {
     static func names(of path: String) -> [String] {
         let (folder, base) = split(path)
         let prefix = base + "."
-        return names(in: folder).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
+        return names(in: folder).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.ordered()
     }
 
     /// The file with its rotated files, oldest first.

@@ -1,4 +1,5 @@
 import CLua
+import Sorting
 
 /// Reads the options of a sink to another system (docs/plugin-api.md, `sink.open`).
 struct RemoteSinkOptions {
@@ -68,7 +69,7 @@ struct RemoteSinkOptions {
             }
             headers.append(.init(name: name, value: text))
         }
-        return headers.sorted { $0.name < $1.name }
+        return headers.ordered { $0.name < $1.name }
     }
 
     @_optimize(none)

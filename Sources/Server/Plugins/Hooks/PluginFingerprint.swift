@@ -9,15 +9,16 @@
 // members that do not know the line pass over it.
 
 import CLua
+import Sorting
 import Text
 
 extension PluginSet {
     /// The lines for the other members. The plugins that all share need none, and shadows decide nothing.
     package var fingerprints: [String] {
-        let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).sorted()
+        let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).ordered()
         // Without prefixes there is no line, so this member agrees with those of versions that have none.
         if environment.secrets.isEmpty { return lines }
-        let prefixes = Set(environment.secrets.prefixes.map { Hex.encode($0) }).sorted().joined(separator: ",")
+        let prefixes = Set(environment.secrets.prefixes.map { Hex.encode($0) }).ordered().joined(separator: ",")
         return lines + ["\(PluginComparison.secretPrefixes) prefixes=\(ConfigurationDigest.short(prefixes))"]
     }
 }
@@ -27,7 +28,7 @@ extension LoadedPlugin {
     @_optimize(none)
     fileprivate var fingerprint: String {
         func list<Items: Sequence>(_ name: String, _ items: Items?) -> String where Items.Element == String {
-            items.map { "\(name): \($0.sorted())" } ?? ""
+            items.map { "\(name): \($0.ordered())" } ?? ""
         }
         let match = [
             list("prefixes", self.match.prefixes.map { $0.map(Hex.encode) }),
@@ -58,10 +59,10 @@ package enum PluginComparison {
     package static func differences(here: [String], there: [String]) -> [String] {
         let here = parse(here)
         let there = parse(there)
-        return Set(here.keys).union(there.keys).sorted().compactMap { id in
+        return Set(here.keys).union(there.keys).ordered().compactMap { id in
             switch (here[id], there[id]) {
             case (let ours?, let theirs?):
-                let aspects = ours.keys.sorted().compactMap { aspect -> String? in
+                let aspects = ours.keys.ordered().compactMap { aspect -> String? in
                     guard let mine = ours[aspect], let other = theirs[aspect], mine != other else { return nil }
                     return isShown(aspect, other) ? "\(aspect) (\(mine) here, \(other) there)" : aspect
                 }

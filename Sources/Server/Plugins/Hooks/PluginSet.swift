@@ -1,3 +1,5 @@
+import Sorting
+
 #if canImport(Glibc)
     import Glibc
 #endif
@@ -16,7 +18,7 @@ package final class PluginSet: Sendable {
 
     /// All bindings in the order in which they run, each followed by its shadows.
     package var inOrder: [LoadedPlugin] {
-        plugins.filter { $0.shadowOf == nil }.sorted { $0.order < $1.order }.flatMap { plugin in
+        plugins.filter { $0.shadowOf == nil }.ordered { $0.order < $1.order }.flatMap { plugin in
             [plugin] + plugins.filter { $0.shadowOf == plugin.id }
         }
     }
@@ -136,7 +138,7 @@ package final class PluginSet: Sendable {
             let followed = Set(plugins.filter { $0.hooks.contains(hook) }.compactMap(\.shadowOf))
             return plugins.indices.filter { i in
                 plugins[i].shadowOf == nil && (plugins[i].hooks.contains(hook) || followed.contains(plugins[i].id))
-            }.sorted {
+            }.ordered {
                 (plugins[$0].order, $0) < (plugins[$1].order, $1)
             }
         }

@@ -1,4 +1,5 @@
 import CLua
+import Sorting
 
 /// The names that a plugin's code can use, and what is known about them.
 struct LuaVocabulary {
@@ -117,7 +118,7 @@ struct LuaVocabulary {
         if Self.absent.contains(name) { return (.unknown, "plugins do not have \(name)") }
         let known =
             Self.globals + Array(Self.libraries.keys) + Self.functions.keys.filter { !$0.hasPrefix(":") } + locals
-        return (.unknown, "\(name) is not defined" + suggestion(name, known.sorted()))
+        return (.unknown, "\(name) is not defined" + suggestion(name, known.ordered()))
     }
 
     private static func needs(_ capability: PluginCapability, _ name: String) -> String {

@@ -1,4 +1,5 @@
 import Configuration
+import Sorting
 
 /// The output of `plugin check`, `plugin digest` and `audit verify`.
 package enum PluginReports {
@@ -47,7 +48,7 @@ package enum PluginReports {
         var lines = [
             "\(manifest.name) \(manifest.version): ok",
             "  hooks         \(manifest.hooks.hooks.map(\.name).joined(separator: ", "))",
-            "  capabilities  \(list(manifest.capabilities.map(\.rawValue).sorted()))",
+            "  capabilities  \(list(manifest.capabilities.map(\.rawValue).ordered()))",
             "  config        \(list(manifest.config.map(\.name)))",
             "  files         \(package.files.count), \(SettingText.text(size: bytes))",
             "  digest        \(package.digest)",

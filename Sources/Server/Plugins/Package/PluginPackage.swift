@@ -1,6 +1,7 @@
 import CLua
 import Configuration
 import Cryptography
+import Sorting
 import Text
 
 #if canImport(Glibc)
@@ -51,7 +52,7 @@ package final class PluginPackage: Sendable {
         guard descriptor >= 0 else { throw PluginError(file: trimmed, message: FileReading.reason(errno)) }
         var reader = Reader(root: trimmed)
         try reader.read(directory: descriptor, prefix: "", depth: 0)
-        files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+        files = reader.files.ordered { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         digest = Self.digest(files)
     }
 
@@ -66,7 +67,7 @@ package final class PluginPackage: Sendable {
         directory = name
         var reader = Reader(root: name)
         for file in files { try reader.add(path: file.path, bytes: file.bytes) }
-        self.files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+        self.files = reader.files.ordered { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         digest = Self.digest(self.files)
     }
 
@@ -127,7 +128,7 @@ package final class PluginPackage: Sendable {
                     throw error(prefix, "more than \(PluginPackage.maximumFiles) files")
                 }
             }
-            for name in names.sorted() {
+            for name in names.ordered() {
                 try add(name, prefix: prefix, depth: depth, directory: dirfd(stream))
             }
         }
