@@ -6,29 +6,32 @@ package enum MetricType: String, Sendable { case counter, gauge, histogram }
 /// Builds the text of one scrape. Families appear in the order in which they are written. The format requires all
 /// samples of a family to be written together.
 package struct Exposition: Sendable {
-    package private(set) var text = ""
+    /// An event loop writes the page while its clients wait. Appending to a String takes several times as long.
+    private var bytes: [UInt8] = []
+    package var text: String { String(decoding: bytes, as: UTF8.self) }
 
-    package init() { text.reserveCapacity(32 * 1024) }
+    package init() { bytes.reserveCapacity(32 * 1024) }
 
     /// Starts a metric family.
     package mutating func family(_ name: String, _ type: MetricType, _ help: String) {
-        text += "# HELP \(name) \(Self.escapeHelp(help))\n# TYPE \(name) \(type.rawValue)\n"
+        append("# HELP \(name) \(Self.escapeHelp(help))\n# TYPE \(name) \(type.rawValue)\n")
     }
 
     /// Writes a sample of the current family.
     package mutating func sample(
         _ name: String, labels: [(String, String)] = [], _ value: Double
     ) {
-        text += name
-        if !labels.isEmpty {
-            text += "{"
-            for (index, label) in labels.enumerated() {
-                if index > 0 { text += "," }
-                text += "\(label.0)=\"\(Self.escapeLabel(label.1))\""
-            }
-            text += "}"
+        append(name)
+        for (index, label) in labels.enumerated() {
+            append(index == 0 ? "{" : ",")
+            append(label.0)
+            append("=\"")
+            append(Self.escapeLabel(label.1))
+            append("\"")
         }
-        text += " \(Self.number(value))\n"
+        append(labels.isEmpty ? " " : "} ")
+        append(Self.number(value))
+        append("\n")
     }
 
     /// Writes a family with one sample and no labels.
@@ -62,7 +65,10 @@ package struct Exposition: Sendable {
     }
 
     /// Appends lines that are already in this format.
-    package mutating func append(_ lines: String) { text += lines }
+    package mutating func append(_ lines: String) {
+        var lines = lines
+        lines.withUTF8 { bytes.append(contentsOf: $0) }
+    }
 
     /// A number as Prometheus prints it: integers without a fraction.
     package static func number(_ value: Double) -> String {
@@ -72,10 +78,13 @@ package struct Exposition: Sendable {
         return "\(value)"
     }
 
+    private static func hasSpecialBytes(_ value: String) -> Bool {
+        var value = value
+        return value.withUTF8 { $0.contains { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A } }
+    }
+
     static func escapeLabel(_ value: String) -> String {
-        guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else {
-            return value
-        }
+        guard hasSpecialBytes(value) else { return value }
         var out = ""
         for character in value.unicodeScalars {
             switch character {
@@ -89,6 +98,7 @@ package struct Exposition: Sendable {
     }
 
     static func escapeHelp(_ value: String) -> String {
+        guard hasSpecialBytes(value) else { return value }
         var out = ""
         for character in value.unicodeScalars {
             switch character {

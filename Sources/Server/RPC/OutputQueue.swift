@@ -42,16 +42,15 @@ struct OutputQueue: ~Copyable {
 
     /// Queues one message, copying it.
     mutating func append(message: UnsafeRawBufferPointer) {
-        appendPrefix(message.count)
-        appendCopy(message)
+        appendPrefix(message.count, start: message)
     }
 
     /// Queues one message. A large one is retained, not copied.
     mutating func append(message: [UInt8]) {
-        appendPrefix(message.count)
         if message.count <= Self.copyLimitBytes {
-            message.withUnsafeBytes { appendCopy($0) }
+            message.withUnsafeBytes { append(message: $0) }
         } else {
+            appendPrefix(message.count, start: UnsafeRawBufferPointer(start: nil, count: 0))
             appendSegment(message)
         }
     }
@@ -60,9 +59,9 @@ struct OutputQueue: ~Copyable {
     mutating func append(plain bytes: UnsafeRawBufferPointer) { appendCopy(bytes) }
 
     /// Queues one message made of private bytes followed by a shared block.
+    @inline(__always)
     mutating func append(head: UnsafeRawBufferPointer, shared: [UInt8]) {
-        appendPrefix(head.count + shared.count)
-        appendCopy(head)
+        appendPrefix(head.count + shared.count, start: head)
         if shared.count <= Self.sharedCopyLimitBytes {
             shared.withUnsafeBytes { appendCopy($0) }
         } else {
@@ -90,27 +89,33 @@ struct OutputQueue: ~Copyable {
         resetWhenEmpty()
     }
 
-    private mutating func appendPrefix(_ length: Int) {
+    /// Queues the prefix of a message of `length` bytes, and its first bytes.
+    @inline(__always)
+    private mutating func appendPrefix(_ length: Int, start: UnsafeRawBufferPointer) {
         precondition(length <= Int(UInt32.max), "message of \(length) bytes")
-        reserve(5)
-        guard let base else { return }
-        base.storeBytes(of: 0, toByteOffset: end, as: UInt8.self)
-        base.storeBytes(of: UInt32(length).bigEndian, toByteOffset: end + 1, as: UInt32.self)
-        end += 5
-        uncovered += 5
-        count += 5
+        let place = extend(by: 5 + start.count)
+        place.storeBytes(of: 0, as: UInt8.self)
+        place.storeBytes(of: UInt32(truncatingIfNeeded: length).bigEndian, toByteOffset: 1, as: UInt32.self)
+        if let source = start.baseAddress { (place + 5).copyMemory(from: source, byteCount: start.count) }
     }
 
     private mutating func appendCopy(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count > 0, let source = bytes.baseAddress else { return }
-        reserve(bytes.count)
-        guard let base else { return }
-        (base + end).copyMemory(from: source, byteCount: bytes.count)
-        end += bytes.count
-        uncovered += bytes.count
-        count += bytes.count
+        extend(by: bytes.count).copyMemory(from: source, byteCount: bytes.count)
     }
 
+    /// Adds `length` bytes to the buffer, at least one. The caller must fill them.
+    @inline(__always)
+    private mutating func extend(by length: Int) -> UnsafeMutableRawPointer {
+        if capacity - end < length { makeRoom(length) }
+        guard let place = base?.advanced(by: end) else { preconditionFailure("no buffer for \(length) bytes") }
+        end += length
+        uncovered += length
+        count += length
+        return place
+    }
+
+    @inline(__always)
     private mutating func appendSegment(_ block: [UInt8]) {
         segments.append(Segment(buffered: uncovered, block: block))
         uncovered = 0
@@ -165,8 +170,8 @@ struct OutputQueue: ~Copyable {
         }
     }
 
-    private mutating func reserve(_ length: Int) {
-        if capacity - end >= length { return }
+    @inline(never)
+    private mutating func makeRoom(_ length: Int) {
         let used = end - start
         if used + length <= capacity, start >= used {
             if let base { base.copyMemory(from: base + start, byteCount: used) }

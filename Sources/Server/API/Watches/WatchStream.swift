@@ -236,7 +236,7 @@ final class WatchStream: CallHandler, WatcherStream {
         let handle = StreamHandle(self)
         progressTask = call.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: delay, delay: delay
-        ) { _ in handle.stream?.progressTick() }
+        ) { _ in handle.stream.progressTick() }
     }
 
     private func progressTick() {
@@ -288,10 +288,10 @@ final class WatchStream: CallHandler, WatcherStream {
     }
 }
 
-/// A weak reference to a stream, for its timer.
-private final class StreamHandle: @unchecked Sendable {
+/// Carries a stream to its timer, which ends when the stream closes. A weak reference would slow down every retain.
+private struct StreamHandle: @unchecked Sendable {
     // Unchecked: dereferenced only on the stream's own loop.
-    weak var stream: WatchStream?
+    let stream: WatchStream
 
     init(_ stream: WatchStream) { self.stream = stream }
 }

@@ -17,7 +17,8 @@ final class Watcher {
     enum State { case synced, unsynced, stalled, detached }
 
     let id: Int64
-    unowned let stream: any WatcherStream
+    /// The stream refers to the watcher too, until the watcher ends or the stream closes.
+    let stream: any WatcherStream
     /// The user who created it, as it was then; nil if authentication was off.
     let caller: Caller?
     /// The start revision in the client's request; 0 means only new events.

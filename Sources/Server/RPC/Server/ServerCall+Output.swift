@@ -114,7 +114,9 @@ extension ServerCall {
 
     func sent() {
         chargeOutput()
-        perform(state.send(isFull: output.count > loop.configuration.writeBufferHighWaterBytes))
+        let action = state.send(isFull: output.count > loop.configuration.writeBufferHighWaterBytes)
+        // Under load, most messages follow others that the connection already knows about.
+        if action != .nothing || carrier != nil { perform(action) }
     }
 
     private func perform(_ action: CallState.SendAction) {
