@@ -108,7 +108,8 @@ import Wire
             "List", "head: 4 packages: '\(package.digest)' sets { number: 4 bindings: '[[plugin]]\\nname = \"q\"\\n' }")
         let inherited = try console.run("plugin push p")
         #expect(inherited.code == 1 && inherited.err.contains(#"the bindings name "q", but its folder was not given"#))
-        #expect(try console.run("plugin push p --replace") == Outcome(out: done))
+        let warning = "Warning: p has no [[plugin]] table, so it gets the simplest one and is enforced\n"
+        #expect(try console.run("plugin push p --replace") == Outcome(out: done, err: warning))
         #expect(try pushedSet().base == 4 && server.messages("PutPiece").count == 1)
     }
 

@@ -239,6 +239,27 @@ def test_push_refuses_a_set_that_cannot_be_activated(shared):
     shared.ctl("activate")
 
 
+def test_push_checks_the_configuration_but_not_the_secrets_of_members(shared):
+    manifest = '[config.most]\ntype = "integer"\nmin = 1\n[config.word]\ntype = "string"\nsecret = true\nmin = 8\n'
+    folder = str(shared.plugins.write("limit", ["admit_validate"], LIMIT % 5, manifest))
+    binding = '[[plugin]]\nname = "limit"\nconfig = { %s }\n'
+    for config, part in (('most = "3"', "plugin.config.most: expected an integer"), ("most = 0", "must be at least 1"),
+                         ("mots = 3", "mots"), ('word = { file = "/run/word" }', "only use files below")):
+        assert part in shared.refusal("push", folder, shared.bindings(binding % config))
+    assert shared.list()["sets"] == []
+    for config in ('word = { env = "ONLY_ON_MEMBERS" }', 'word = { file = "only-on-members" }'):
+        shared.ctl("push", folder, shared.bindings(binding % config))
+        assert "members" in shared.refusal("activate").lower()
+
+
+def test_push_warns_of_a_folder_that_has_lost_its_table(shared):
+    folders = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in ("limit", "limit-next")]
+    bindings = shared.bindings('[[plugin]]\nname = "limit"\n')
+    assert shared.ctl("push", *folders, bindings, "--replace").stderr == (
+        "Warning: limit-next has no [[plugin]] table, so it gets the simplest one and is enforced\n")
+    assert shared.ctl("push", *folders, bindings).stderr == ""
+
+
 def test_push_leaves_out_folders_that_are_not_plugins(shared):
     bindings = shared.bindings("""
 [[plugin]]

@@ -143,6 +143,8 @@ def test_replay_and_scan(server, client, plugins, tmp_path):
     for key, value in (("a", "ann"), ("b", "bob"), ("c", "ann"), ("d", "a long name"), ("d", "dan")):
         client.put(b"/names/%s" % key.encode(), value.encode())
     client.delete(b"/names/c")
+    client.put(b"/warn/a", b"much longer")
+    client.put(b"/shadow/a", b"too long for both")
     run([moonctl_binary(), "--endpoints", server.address, "snapshot", "save", tmp_path / "backup.db"])
     text = trial("scan", plugins.next, tmp_path / "backup.db", "--show=0").stdout
     assert 'put "/shadow/a": refused by small: larger than 4 bytes' in text and "/names/" not in text

@@ -21,6 +21,7 @@ package enum SetCheck {
             }
             try check(binding, found, manifest)
             if binding.mode == .off { continue }
+            try checkConfiguration(binding, manifest)
             if let id = binding.shadowOf {
                 if let original = bindings.first(where: { $0.id == id }) { try check(shadow: binding, of: original) }
                 continue
@@ -50,6 +51,19 @@ package enum SetCheck {
             throw Problem(
                 message: "the binding \"\(binding.id)\" needs plugin.config.\(name)",
                 advice: "Configure it in the file of --bindings, or leave its folder out.")
+        }
+    }
+
+    private static func checkConfiguration(_ binding: PluginBinding, _ manifest: PluginManifest) throws(Problem) {
+        var values = ConfigValues(directory: "", isOnMember: false, isConfined: true)
+        do throws(ConfigurationError) {
+            _ = try ConfigSchema.read(
+                fields: manifest.config, reader: binding.config.map { TOMLReader($0, path: "plugin.config") },
+                location: binding.location, into: &values)
+        } catch {
+            throw Problem(
+                message: "the binding \"\(binding.id)\": \(error.message)",
+                advice: "Correct it in the file of --bindings.")
         }
     }
 

@@ -4,10 +4,6 @@ import CLua
 import Configuration
 import Text
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 extension ConfigSchema {
     /// Checks a value and converts it for Lua.
     @_optimize(none)
@@ -115,7 +111,7 @@ extension ConfigSchema {
         func fail(_ message: String) -> ConfigurationError {
             ConfigurationError(location: value.location, message: "\(name): \(message)")
         }
-        let bytes: [UInt8]
+        let bytes: [UInt8]?
         if let text = value.string {
             bytes = Array(text.utf8)
         } else if let table = value.table {
@@ -124,16 +120,15 @@ extension ConfigSchema {
             if let path = try reader.string("file"), table.keys.count == 1 {
                 bytes = try values.readSecretFile(path, fail)
             } else if let variable = try reader.string("env"), table.keys.count == 1 {
-                guard let text = getenv(variable) else { throw fail("the environment variable \(variable) is not set") }
-                bytes = Array(String(cString: text).utf8)
+                bytes = try values.readSecretVariable(variable, fail)
             } else {
                 throw fail("a secret is text, { file = \"…\" } or { env = \"…\" }")
             }
         } else {
             throw fail("expected a secret (text, { file = \"…\" } or { env = \"…\" }), found \(value.typeName)")
         }
-        try check(Double(bytes.count), "bytes", fail)
-        return values.addSecret(bytes)
+        if let bytes { try check(Double(bytes.count), "bytes", fail) }
+        return values.addSecret(bytes ?? [])
     }
 
     private func check(

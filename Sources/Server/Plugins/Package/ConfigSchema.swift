@@ -101,7 +101,7 @@ package struct ConfigSchema: Sendable {
             if found < 0 { throw reader.error("pattern", message.map { String(cString: $0) } ?? "malformed pattern") }
         }
         if let value = schema.defaultValue {
-            var sink = ConfigValues(directory: "", isDefault: true)
+            var sink = ConfigValues(directory: "", isOnMember: false)
             _ = try schema.read(value, name: reader.name("default"), into: &sink)
         }
         return schema

@@ -1,21 +1,26 @@
 import CLua
 import Configuration
 
+#if canImport(Glibc)
+    import Glibc
+#endif
+
 /// The secrets and files of a checked configuration, by handle number from 1.
 struct ConfigValues: Sendable {
     private(set) var secrets: [[UInt8]] = []
     private(set) var files: [ConfiguredFile] = []
     private let directory: String
-    /// Defaults are checked when the manifest is read. There is no directory yet, so files are not checked.
-    private let isDefault: Bool
+    /// False where the files and the environment of the member are unknown: for the defaults in a manifest, and for a set
+    /// that is about to be pushed.
+    private let isOnMember: Bool
     /// Whether the configuration may only name files below `directory`. It then comes from the cluster, and a user who may
     /// change that must not read all files of the members.
     private let isConfined: Bool
 
-    init(directory: String, isDefault: Bool = false, isConfined: Bool = false) {
+    init(directory: String, isOnMember: Bool = true, isConfined: Bool = false) {
         self.isConfined = isConfined
         self.directory = directory
-        self.isDefault = isDefault
+        self.isOnMember = isOnMember
     }
 
     mutating func addSecret(_ bytes: [UInt8]) -> LuaValue {
@@ -28,7 +33,7 @@ struct ConfigValues: Sendable {
     ) throws(ConfigurationError) -> LuaValue {
         try checkConfined(path, fail)
         let full = path.hasPrefix("/") ? path : directory.isEmpty ? path : "\(directory)/\(path)"
-        if !isDefault {
+        if isOnMember {
             if let error = FileReading.problem(full) { throw fail("\(full): \(error)") }
         }
         files.append(ConfiguredFile(path: full))
@@ -43,11 +48,21 @@ struct ConfigValues: Sendable {
         }
     }
 
+    /// Returns nil unless this is the member that will use the secret.
+    func readSecretVariable(
+        _ name: String, _ fail: (String) -> ConfigurationError
+    ) throws(ConfigurationError) -> [UInt8]? {
+        guard isOnMember else { return nil }
+        guard let text = getenv(name) else { throw fail("the environment variable \(name) is not set") }
+        return Array(String(cString: text).utf8)
+    }
+
+    /// Returns nil unless this is the member that will use the secret.
     func readSecretFile(
         _ path: String, _ fail: (String) -> ConfigurationError
-    ) throws(ConfigurationError) -> [UInt8] {
-        guard !isDefault else { return [] }
+    ) throws(ConfigurationError) -> [UInt8]? {
         try checkConfined(path, fail)
+        guard isOnMember else { return nil }
         let full = path.hasPrefix("/") ? path : "\(directory)/\(path)"
         do {
             var bytes = try FileReading.read(full, maximum: 64 << 10, followLinks: true)

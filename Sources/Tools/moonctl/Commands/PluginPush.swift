@@ -41,8 +41,12 @@ enum PluginPush {
         let changes = try text(file)
         let state = try await PluginSetCommands.sets(session)
         let base = invocation.bool("replace") ? nil : state.sets.first { $0.number == state.head }
-        let (set, bindings) = try self.set(pushed, changes, from: file, base: base)
+        let (set, bindings, unbound) = try self.set(pushed, changes, from: file, base: base)
         try await check(set, bindings, pushed, session)
+        // Without a file and without --replace, the simplest binding is what the operator asks for.
+        for name in unbound where !file.isEmpty || invocation.bool("replace") {
+            session.warn("Warning: \(name) has no [[plugin]] table, so it gets the simplest one and is enforced")
+        }
         warnOfShadows(in: set, bindings, active: state.sets.first { $0.number == state.active }, session)
         for package in pushed where !state.packages.contains(package.package.digest) {
             try await upload(package.package, session)
@@ -90,14 +94,18 @@ enum PluginPush {
     }
 
     /// The new set: `base` with the new packages, and with the bindings in `text`.
+    ///
+    /// - Returns: the set, its bindings, and the names of the packages for which neither `base` nor `text` has a table.
     private static func set(
         _ pushed: [Pushed], _ text: String, from file: String, base: Moonraftpb_PluginSet?
-    ) throws(CommandError) -> (Moonraftpb_PluginSet, [PluginBinding]) {
+    ) throws(CommandError) -> (Moonraftpb_PluginSet, [PluginBinding], unbound: [String]) {
         var set = Moonraftpb_PluginSet()
         var bindings: [PluginBinding] = []
+        var bound: Set<String> = []
         do throws(ConfigurationError) {
             let old = try BindingText.tables(base?.bindings ?? "", file: "set \(base?.number ?? 0)")
             let changes = try BindingText.tables(text, file: file, beside: old)
+            bound = Set((old + changes).map(\.binding.name))
             set.bindings = BindingText.merge(
                 old, changes: changes, packages: pushed.map { ($0.package.name, $0.manifest.priority) })
             bindings = try BindingText.tables(set.bindings, file: "set").map(\.binding)
@@ -117,7 +125,7 @@ enum PluginPush {
         } catch {
             throw CommandError(.error, "\(error)")
         }
-        return (set, bindings)
+        return (set, bindings, pushed.map(\.package.name).filter { !bound.contains($0) })
     }
 
     /// Checks the bindings against their packages, also those that the set inherits.
