@@ -234,6 +234,8 @@ def test_push_refuses_a_set_that_cannot_be_activated(shared):
                        ('order = 1\ndigest = "sha256:%s"\n' % ("0" * 64), "another digest")):
         assert part in shared.refusal("push", other, shared.bindings(binding + more))
     assert "needs plugin.config.rules" in shared.refusal("push", str(ROOT / "plugins/quota"))
+    misspelt = shared.bindings('[[plugin]]\nname = "quota"\nconfig = { rule = [] }\n')
+    assert "did you mean" in shared.refusal("push", str(ROOT / "plugins/quota"), misspelt)
     assert len(shared.list()["sets"]) == 1
     shared.ctl("push", other, shared.bindings(binding + 'mode = "off"\n'))
     shared.ctl("activate")
@@ -246,10 +248,17 @@ def test_push_checks_the_configuration_but_not_the_secrets_of_members(shared):
     for config, part in (('most = "3"', "plugin.config.most: expected an integer"), ("most = 0", "must be at least 1"),
                          ("mots = 3", "mots"), ('word = { file = "/run/word" }', "only use files below")):
         assert part in shared.refusal("push", folder, shared.bindings(binding % config))
+    assert "mots" in shared.refusal("push", folder, shared.bindings(binding % "mots = 3" + 'mode = "off"\n'))
     assert shared.list()["sets"] == []
     for config in ('word = { env = "ONLY_ON_MEMBERS" }', 'word = { file = "only-on-members" }'):
         shared.ctl("push", folder, shared.bindings(binding % config))
         assert "members" in shared.refusal("activate").lower()
+
+
+def test_push_does_not_print_a_token_in_place_of_its_hash(shared):
+    bindings = '[[plugin]]\nname = "auth"\nconfig = { tokens = [{ user = "robot", sha256 = "%s" }] }\n' % ("t" * 64)
+    said = shared.refusal("push", str(ROOT / "plugins/auth"), shared.bindings(bindings))
+    assert "a text of 64 bytes does not match" in said and "tttt" not in said
 
 
 def test_push_warns_of_a_folder_that_has_lost_its_table(shared):

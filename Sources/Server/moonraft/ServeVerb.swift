@@ -66,7 +66,8 @@ enum ServeVerb {
             switch signals.wait() {
             case SIGHUP: running.reload()
             case let number:
-                logger.info("stopping", metadata: ["signal": "\(number)"])
+                // An expelled member sends itself the signal, and has just logged why.
+                logger.info("stopping", metadata: running.expulsion == nil ? ["signal": "\(number)"] : nil)
                 manager.tell(.stopping)
                 try running.stop()
                 facts.finish(atMost: 1_000)

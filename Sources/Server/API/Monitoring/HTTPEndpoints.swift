@@ -56,7 +56,7 @@ final class HTTPEndpoints {
         }
     }
 
-    /// Serves the listeners that are only for sharedCounters.
+    /// Serves the listeners that are only for monitoring.
     func handleMonitoring(
         _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder
     ) {

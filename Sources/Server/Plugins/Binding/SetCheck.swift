@@ -20,8 +20,9 @@ package enum SetCheck {
                     message: "the package \"\(binding.name)\" cannot be read", advice: "Push its folder again.")
             }
             try check(binding, found, manifest)
-            if binding.mode == .off { continue }
+            // Members check the configuration of a plugin that is off, too.
             try checkConfiguration(binding, manifest)
+            if binding.mode == .off { continue }
             if let id = binding.shadowOf {
                 if let original = bindings.first(where: { $0.id == id }) { try check(shadow: binding, of: original) }
                 continue
@@ -46,15 +47,18 @@ package enum SetCheck {
                 message: "the binding \"\(binding.id)\" asks for another digest than \(found.digest)",
                 advice: "Correct its digest in the file of --bindings.")
         }
+    }
+
+    private static func checkConfiguration(_ binding: PluginBinding, _ manifest: PluginManifest) throws(Problem) {
+        // If a name is unknown, it is probably the missing one, misspelt. The schema then suggests the right name.
+        let areNamesKnown = (binding.config?.keys ?? []).allSatisfy { key in manifest.config.contains { $0.name == key }
+        }
         for (name, schema) in manifest.config
-        where schema.isRequired && schema.defaultValue == nil && binding.config?[name] == nil {
+        where areNamesKnown && schema.isRequired && schema.defaultValue == nil && binding.config?[name] == nil {
             throw Problem(
                 message: "the binding \"\(binding.id)\" needs plugin.config.\(name)",
                 advice: "Configure it in the file of --bindings, or leave its folder out.")
         }
-    }
-
-    private static func checkConfiguration(_ binding: PluginBinding, _ manifest: PluginManifest) throws(Problem) {
         var values = ConfigValues(directory: "", isOnMember: false, isConfined: true)
         do throws(ConfigurationError) {
             _ = try ConfigSchema.read(

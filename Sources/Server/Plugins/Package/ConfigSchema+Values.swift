@@ -149,7 +149,10 @@ extension ConfigSchema {
                 moonraft_pattern_test(p.baseAddress, p.count - 1, t.baseAddress, t.count - 1, 1_000_000, &message)
             }
         }
-        if found != 1 { throw fail("\"\(text)\" does not match the pattern \(pattern)") }
+        if found == 1 { return }
+        // A long text may be a token that was pasted in place of its hash, and this message reaches logs.
+        let shown = text.utf8.count > 24 ? "a text of \(text.utf8.count) bytes" : "\"\(text)\""
+        throw fail("\(shown) does not match the pattern \(pattern)")
     }
 
     private func notAllowed(_ found: String) -> String {

@@ -143,7 +143,7 @@ enum Examples {
         "role revoke-permission": [
             Example("The right to a prefix", "moonctl role revoke-permission config-reader --prefix config/")
         ],
-        "plugin push": [Example("Test a plugin and store it in the cluster", "moonctl plugin push plugins/quota")],
+        "plugin push": [Example("Test a plugin and store it in the cluster", "moonctl plugin push plugins/rate-limit")],
         "plugin activate": [Example("Put the last set in force", "moonctl plugin activate")],
         "plugin rollback": [Example("Return to the set before", "moonctl plugin rollback")],
         "plugin deactivate": [Example("No plugins of the cluster", "moonctl plugin deactivate")],
