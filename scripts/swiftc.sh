@@ -28,7 +28,7 @@ options=(-no-emit-module-separately-wmo -Xfrontend -disable-llvm-verify)
 previous=
 for argument in "$@"; do
     if [ "$previous" = -module-name ]; then
-        # Otherwise the optimiser copies the path of a request for each method, which adds a quarter to the module's code.
+        # Otherwise the optimiser duplicates the code that handles requests for each method: a quarter more code.
         if [ "$argument" = API ]; then options+=(-Xllvm -sil-disable-pass=closure-specialize); fi
         exec swiftc "$@" "$(level "$argument")" "${options[@]}"
     fi
