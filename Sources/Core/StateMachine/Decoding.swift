@@ -32,7 +32,10 @@ func readFields(
 extension ProtoReader {
     /// A `string` field.
     mutating func text(_ tag: ProtoTag) throws(DecodeError) -> String {
-        guard let text = String(validating: try slice(tag), as: UTF8.self) else { throw .truncated }
+        let bytes = try slice(tag)
+        // Each write of a user carries a name, and `String(validating:)` looks up generic metadata.
+        if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
+        guard let text = String(validating: bytes, as: UTF8.self) else { throw .truncated }
         return text
     }
 }
