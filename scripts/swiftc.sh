@@ -15,7 +15,7 @@ level() {
         NIOHTTP1) echo -Onone ;;
         # Unused code, and generic code that is optimised in the modules that use it.
         NIO | NIOEmbedded | _NIOBase64 | Atomics | DequeModule) echo -Onone ;;
-        # These work once per batch of requests, or spend their time in Lua, OpenSSL and the kernel.
+        # These work once per batch of requests or less often, or spend their time in C libraries and the kernel.
         NIOCore | NIOPosix | Storage | Bolt | Node | Peering | Outbound | Plugins | TLS | JWT) echo -Osize ;;
         *) echo -O ;;
     esac

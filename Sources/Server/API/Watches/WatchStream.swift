@@ -233,7 +233,7 @@ final class WatchStream: CallHandler, WatcherStream {
         // Add up to 10 %, so that streams opened together do not send at the same time.
         let delay = TimeAmount.nanoseconds(
             Int64(clamping: interval &+ UInt64.random(in: 0...interval / 10)))
-        let handle = StreamHandle(self)
+        let handle = StreamHandle(stream: self)
         progressTask = call.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: delay, delay: delay
         ) { _ in handle.stream.progressTick() }
@@ -292,6 +292,4 @@ final class WatchStream: CallHandler, WatcherStream {
 private struct StreamHandle: @unchecked Sendable {
     // Unchecked: dereferenced only on the stream's own loop.
     let stream: WatchStream
-
-    init(_ stream: WatchStream) { self.stream = stream }
 }

@@ -51,8 +51,7 @@ package enum SetCheck {
 
     private static func checkConfiguration(_ binding: PluginBinding, _ manifest: PluginManifest) throws(Problem) {
         // If a name is unknown, it is probably the missing one, misspelt. The schema then suggests the right name.
-        let areNamesKnown = (binding.config?.keys ?? []).allSatisfy { key in manifest.config.contains { $0.name == key }
-        }
+        let areNamesKnown = (binding.config?.keys ?? []).allSatisfy(manifest.config.map(\.name).contains)
         for (name, schema) in manifest.config
         where areNamesKnown && schema.isRequired && schema.defaultValue == nil && binding.config?[name] == nil {
             throw Problem(
