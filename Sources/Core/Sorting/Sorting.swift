@@ -1,8 +1,8 @@
 // One compiled copy of the standard library's sort, for short lists.
 //
-// The optimiser compiles `sorted` again for each type of element and each order. That takes about 0.2 s per use. The
+// The optimiser compiles `sorted` again for each type of element and each order, which slows down the build. The
 // functions here are not inlinable, so all callers share their code. They are far slower: 100 numbers take 115 µs
-// instead of 2. Use `sorted` where a list can be long or a frequent request waits for it.
+// instead of 1.4. Use `sorted` where a list can be long or a frequent request waits for it.
 
 extension Sequence {
     /// The elements in the given order, exactly as from `sorted(by:)`. Equal elements keep their order.
