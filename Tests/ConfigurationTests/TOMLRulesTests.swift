@@ -35,7 +35,11 @@ import Testing
         "1._5", "++1", "- 1", "True", "yes", "Inf", "nil", "word",
     ])
     func malformedNumbersAndWords(_ text: String) {
-        #expect(value(text).hasPrefix("1:5: \(text.prefix { $0 != " " }) is not a number, a date, true or false"))
+        #expect(value(text).hasPrefix("1:5: the value is not a number, a date, true or false"))
+    }
+
+    @Test func aSecretWithoutQuotesIsNotRepeatedInTheError() {
+        #expect(value("tiger-4711").hasSuffix("text must stand in quotes") && !value("tiger-4711").contains("tiger"))
     }
 
     @Test func anIntegerHas64Bits() {
@@ -55,7 +59,7 @@ import Testing
         "1979-05-27T07:32:00+0700", "07:32:00Z",
     ])
     func datesThatNoCalendarHas(_ text: String) {
-        #expect(value(text) == "1:5: \(text) is not a number, a date, true or false; text must stand in quotes")
+        #expect(value(text) == "1:5: the value is not a number, a date, true or false; text must stand in quotes")
     }
 
     @Test func stringsOfFourKinds() {

@@ -22,8 +22,8 @@ enum TOMLScalar {
         }
         if isDateOrTime(text) { return .datetime(word) }
         if let content = try integer(text) ?? float(text) { return content }
-        throw Problem(
-            message: "\(word.prefix(40)) is not a number, a date, true or false; text must stand in quotes")
+        // The message leaves the word out, because it may be a password or a token.
+        throw Problem(message: "the value is not a number, a date, true or false; text must stand in quotes")
     }
 
     // MARK: - Numbers
