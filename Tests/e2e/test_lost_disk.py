@@ -56,6 +56,7 @@ def test_acknowledged_writes_outlive_a_lost_disk(cluster):
     two.spawn()
     status, words = last_words(two)
     assert status == 1 and "another data folder" in words
+    assert not re.search(r"\bready\b", two.log_text().split("--- start at")[-1]), "a refused member is never ready"
     command = re.search(r"`(moonctl member replace %x m2 --peer-urls=%s --yes)`" % (lost, two.peer_url), words)
     assert command, words
     one.spawn()

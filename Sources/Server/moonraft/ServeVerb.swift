@@ -60,8 +60,11 @@ enum ServeVerb {
         if flags.forcesNewCluster { try forceNewCluster(settings, logger) }
         let running = try RunningNode(loaded, logger: logger, output: output, facts: facts, fatal: fatal)
         warnOfReaders(settings.member.dataDirectory, logger)
-        running.announce()
-        manager.tell(.ready)
+        // A member that its cluster has refused is about to stop. Start scripts must not take it for ready.
+        if running.expulsion == nil {
+            running.announce()
+            manager.tell(.ready)
+        }
         while true {
             switch signals.wait() {
             case SIGHUP: running.reload()
