@@ -138,11 +138,20 @@ import Wire
             status.pendingBytes.add(300, ordering: .relaxed)
             defer { status.pendingBytes.subtract(300, ordering: .relaxed) }
             #expect(try still.onLoop { $0.context.hasSpace(cost: 100) })
-            #expect(status.queuedBytes.load(ordering: .relaxed) == 0)
             #expect(try still.onLoop { !$0.context.hasSpace(cost: 101) })
-            #expect(status.queuedBytes.load(ordering: .relaxed) > 0, "the alarm is proposed")
             status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
             #expect(try still.onLoop { !$0.context.hasSpace(cost: 1) })
+        }
+    }
+
+    @Test func aMemberThatIsNotUpToDateNeitherRefusesForSpaceNorRaisesTheAlarm() throws {
+        try withStillNode(options: { $0.quotaBytes = 1 }) { still throws in
+            let put = Encoded.put("k")
+            #expect(still.isWaiting(try still.open(.put, put)))
+            #expect(still.node.status.queuedBytes.load(ordering: .relaxed) == 0, "nothing is proposed")
+            #expect(try still.onLoop { $0.context.heldBytes } > put.count)
+            try still.onLoop { $0.context.heldBytes += LoopContext.maximumHeldBytes }
+            #expect(try still.outcome(.put, put) == tooMany)
         }
     }
 
@@ -158,6 +167,7 @@ import Wire
             for lease in [Int64(0), 1] {
                 #expect(try served.outcome(.lock, Encoded.campaign("l", lease: lease)) == RPCStatus(.unknown, text))
             }
+            #expect(try served.onLoop { $0.context.heldBytes } == 0)
             #expect(served.delete("k") == .ok)
             #expect(served.call(.unlock, Encoded.name("l/1")) == .ok)
             #expect(served.call(.txn, Encoded.txn(reading: "k")) == .ok)

@@ -13,6 +13,11 @@ extension Replica {
     /// Whether a commit to the backend is under way.
     package var isCommitting: Bool { backend.isCommitting }
 
+    /// Whether a compaction has deletions that are not committed to the backend yet.
+    package var isCompacting: Bool {
+        backend.isCompacting || backend.isCommittingDeletions || machine.pendingDeletions > 0
+    }
+
     /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the backend
     /// holds in memory until it commits. A large commit would also keep the disk from the log. Under load the
     /// batch grows, so that a compaction deletes faster than clients write.
@@ -78,7 +83,7 @@ extension Replica {
             backend.commitWaiters.removeAll()
             return false
         }
-        backend.frozen()
+        backend.frozen(withDeletions: !pending.deletedRevisions.isEmpty)
         backend.compaction?.records += pending.deletedRevisions.count
         if !backend.isCompacting {
             backend.compaction?.isCommitting = true

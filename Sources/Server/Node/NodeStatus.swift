@@ -32,6 +32,8 @@ import Synchronization
     let measuredBytesInUse = Atomic<UInt64>(0)
     /// Bytes that are applied but not yet committed to the backend.
     package let pendingBytes = Atomic<UInt64>(0)
+    /// Whether a compaction has yet to free its space. It turns false after `backendBytesInUse` has its new value.
+    package let isCompacting = Atomic<Bool>(false)
     /// Bytes of the proposals in the mailbox.
     package let queuedBytes = Atomic<UInt64>(0)
     package let pendingProposals = Atomic<UInt64>(0)
@@ -90,6 +92,8 @@ import Synchronization
         commitIndex.store(replica.commitIndex, ordering: .relaxed)
         appliedIndex.store(replica.machine.appliedIndex, ordering: .relaxed)
         pendingBytes.store(UInt64(replica.pendingBytes), ordering: .relaxed)
+        backendBytesInUse.store(UInt64(clamping: replica.machine.storageBytes), ordering: .relaxed)
+        isCompacting.store(replica.isCompacting, ordering: .releasing)
         pendingProposals.store(UInt64(replica.pendingRequests), ordering: .relaxed)
         failedProposals.store(statistics.failedProposals, ordering: .relaxed)
         leaderChanges.store(statistics.leaderChanges, ordering: .relaxed)

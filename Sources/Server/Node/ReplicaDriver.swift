@@ -94,11 +94,9 @@ final class ReplicaDriver {
         let status = parts.status
         // The quota uses the backend's current size. That size decides only this member's answer, never the
         // replicated state.
-        let bytesInUse =
-            replica.isCommitting
-            ? status.backendBytesInUse.load(ordering: .relaxed)
-            : status.measuredBytesInUse.load(ordering: .relaxed)
-        replica.machine.storageBytes = Int64(clamping: bytesInUse)
+        if !replica.isCommitting {
+            replica.machine.storageBytes = Int64(clamping: status.measuredBytesInUse.load(ordering: .relaxed))
+        }
         while replica.hasEffects {
             let start = monotonicNanoseconds()
             let effects = replica.takeEffects(now: now)
@@ -110,7 +108,6 @@ final class ReplicaDriver {
             perform(effects, now)
         }
         status.publish(replica)
-        status.backendBytesInUse.store(bytesInUse, ordering: .relaxed)
     }
 
     private func slowApply(_ entries: Int, _ index: LogIndex, _ took: UInt64) {

@@ -8,6 +8,8 @@ struct BackendSchedule {
     /// Bytes handed to the backend but not yet committed.
     private(set) var frozenBytes = 0
     private(set) var isCommitting = false
+    /// Whether the commit under way deletes records.
+    private(set) var isCommittingDeletions = false
     var nextCommit: UInt64 = 0
     /// The backend holds everything up to this index.
     var releasedIndex: LogIndex
@@ -32,7 +34,8 @@ struct BackendSchedule {
         unfrozenBytes += bytes
     }
 
-    mutating func frozen() {
+    mutating func frozen(withDeletions: Bool) {
+        isCommittingDeletions = withDeletions
         frozenBytes = unfrozenBytes
         unfrozenBytes = 0
         unfrozenEntries = 0
@@ -42,6 +45,7 @@ struct BackendSchedule {
     mutating func committed() {
         frozenBytes = 0
         isCommitting = false
+        isCommittingDeletions = false
     }
 
     /// A snapshot has replaced the state, so nothing in memory waits for a commit any more.

@@ -26,7 +26,7 @@ final class LoopContext {
     private static let scratchLimit = 1 << 20
     /// Bytes of writes that wait for their result (``PendingWrite``).
     var waitingWriteBytes = 0
-    /// Bytes of the messages that wait for a read index.
+    /// Bytes of the messages that wait for a read index or for space.
     var heldBytes = 0
 
     init(
@@ -142,21 +142,6 @@ final class LoopContext {
             return .tooManyRequests
         }
         return node.propose(entry, waiter: waiter, turns) ? nil : .tooManyRequests
-    }
-
-    /// Whether the quota allows a write that adds `cost` bytes. If not, raises the NOSPACE alarm (etcd
-    /// api/v3rpc/quota.go).
-    func hasSpace(cost: Int64) -> Bool {
-        guard let quota = options.quotaBytes else { return true }
-        if status.hasNoSpaceAlarm { return false }
-        let used =
-            Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
-            &+ Int64(clamping: status.pendingBytes.load(ordering: .relaxed))
-        if used &+ cost <= quota { return true }
-        _ = node.propose(
-            Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core),
-            waiter: nil)
-        return false
     }
 
     // MARK: Reads

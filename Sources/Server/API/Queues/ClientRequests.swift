@@ -136,9 +136,6 @@ extension RequestPath {
             then(.refused(trail?.shown(status, on: client.call) ?? status))
             trail?.completed(status, revision: 0, index: 0, term: 0)
         }
-        // Commands without a cost, such as an unlock, are allowed even if there is no space.
-        let cost = cost(kind, message)
-        if cost > 0 && !context.hasSpace(cost: cost) { return refuse(Self.asClientsSee(.noSpace)) }
         let waiter = PendingQuery(loopIndex: context.loop.index) { answer in
             switch answer {
             case .applied(let result, let index, let term):
@@ -153,8 +150,20 @@ extension RequestPath {
         let command = message.withUnsafeBytes {
             Command.encode(kind: kind, body: $0, caller: user?.caller, activation: activation)
         }
-        if let error = context.offer(trail?.withRequirements(command) ?? command, waiter) {
-            refuse(RPCStatus(error))
+        func offer() {
+            if let error = context.offer(trail?.withRequirements(command) ?? command, waiter) {
+                refuse(RPCStatus(error))
+            }
+        }
+        // Commands without a cost, such as an unlock, are allowed even if there is no space.
+        let cost = cost(kind, message)
+        if cost == 0 || context.hasSpace(cost: cost) { return offer() }
+        context.waitForSpace(cost: cost, holding: command.count) { verdict in
+            switch verdict {
+            case .fits: offer()
+            case .full: refuse(Self.asClientsSee(.noSpace))
+            case .unknown(let error): refuse(RPCStatus(error))
+            }
         }
     }
 

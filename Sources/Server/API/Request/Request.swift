@@ -160,16 +160,29 @@ struct Request {
     ///   - cost: the most bytes that the command adds to the database; 0 for commands that are allowed without space.
     ///   - asker: the client, for changes that are logged with their author.
     func propose(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer, cost: Int64 = 0, asker: String? = nil) {
-        if cost > 0 && !context.hasSpace(cost: cost) { return refuse(RPCStatus(ApplyError.noSpace)) }
-        propose(judged: Command.encode(kind: kind, body: body, caller: caller, activation: activation), asker: asker)
+        let command = Command.encode(kind: kind, body: body, caller: caller, activation: activation)
+        propose(judged: command, cost: cost, showsRevision: true, asker: asker)
     }
 
     /// - Parameter showsRevision: whether the reply's header contains the store's revision.
-    func propose(_ command: [UInt8], showsRevision: Bool = true, asker: String? = nil) {
-        propose(judged: Command.judged(command, under: activation), showsRevision: showsRevision, asker: asker)
+    func propose(_ command: [UInt8], cost: Int64 = 0, showsRevision: Bool = true, asker: String? = nil) {
+        let command = Command.judged(command, under: activation)
+        propose(judged: command, cost: cost, showsRevision: showsRevision, asker: asker)
     }
 
-    private func propose(judged command: [UInt8], showsRevision: Bool = true, asker: String?) {
+    @inline(__always)
+    private func propose(judged command: [UInt8], cost: Int64, showsRevision: Bool, asker: String?) {
+        if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, asker) }
+        context.waitForSpace(cost: cost, holding: command.count) { verdict in
+            switch verdict {
+            case .fits: offer(command, showsRevision, asker)
+            case .full: refuse(RPCStatus(ApplyError.noSpace))
+            case .unknown(let error): refuse(RPCStatus(error))
+            }
+        }
+    }
+
+    private func offer(_ command: [UInt8], _ showsRevision: Bool, _ asker: String?) {
         let entry = trail?.withRequirements(command) ?? command
         // A single write may exceed the limit. Otherwise a long one could never run.
         let context = context

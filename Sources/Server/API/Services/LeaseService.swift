@@ -18,12 +18,11 @@ final class LeaseService {
     func grant(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (seconds, wanted) = try LeaseNumbers.decode(message)
         if wanted == Command.neverGrantedLease { throw ApplyError.leaseExists }
-        if !context.hasSpace(cost: QuotaCost.lease) { throw ApplyError.noSpace }
         var id = wanted
         while id == 0 { id = Int64.random(in: 1 ... .max, using: &generator) }
         let ttl = max(seconds, context.options.minimumLeaseTTLSeconds)
         request.admit(.leaseGrant, message) { request, _ in
-            request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller))
+            request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller), cost: QuotaCost.lease)
         }
     }
 
