@@ -139,6 +139,8 @@ import Wire
             defer { status.pendingBytes.subtract(300, ordering: .relaxed) }
             #expect(try still.onLoop { $0.context.hasSpace(cost: 100) })
             #expect(try still.onLoop { !$0.context.hasSpace(cost: 101) })
+            try still.onLoop { $0.context.waitingWriteBytes = 40 }
+            #expect(try still.onLoop { $0.context.hasSpace(cost: 60) && !$0.context.hasSpace(cost: 61) })
             status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
             #expect(try still.onLoop { !$0.context.hasSpace(cost: 1) })
         }
@@ -152,6 +154,13 @@ import Wire
             #expect(try still.onLoop { $0.context.heldBytes } > put.count)
             try still.onLoop { $0.context.heldBytes += LoopContext.maximumHeldBytes }
             #expect(try still.outcome(.put, put) == tooMany)
+        }
+    }
+
+    @Test func aWriteThatFindsNoSpaceAtApplyRaisesTheAlarm() throws {
+        try withNode(quotaAtApply: 1, options: { $0.quotaBytes = 1 << 20 }) { served in
+            #expect(served.write("k", String(repeating: "x", count: 600_000)).code == .resourceExhausted)
+            #expect(eventually { served.node.status.hasNoSpaceAlarm })
         }
     }
 

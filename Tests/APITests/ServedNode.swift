@@ -28,7 +28,7 @@ final class ServedNode {
     ///   - plugin: the source of a plugin with these hooks; none when nil.
     ///   - slow: requests that take longer are reported; 0 reports all.
     init(
-        plugin: (hooks: [String], lua: String)? = nil, slowNanoseconds: UInt64 = 0,
+        plugin: (hooks: [String], lua: String)? = nil, slowNanoseconds: UInt64 = 0, quotaAtApply: Int64 = 0,
         options change: (inout APIOptions) -> Void = { _ in }
     ) throws {
         directory = NSTemporaryDirectory() + "moonraft-api-" + UUID().uuidString
@@ -42,6 +42,7 @@ final class ServedNode {
         options.wal.segmentBytes = 1 << 20
         options.replica.tickMilliseconds = 10
         options.replica.backendIntervalMilliseconds = 10
+        options.machine.quotaBytes = quotaAtApply
         let facts = Facts()
         self.facts = facts
         node = try Node(options: options, report: { fact in facts.all.withLock { $0.append(fact) } }) { fatalError($0) }
@@ -146,10 +147,11 @@ final class ServedNode {
 
 /// Runs `body` with a served node and stops it.
 func withNode(
-    plugin: (hooks: [String], lua: String)? = nil, slowNanoseconds: UInt64 = 0,
+    plugin: (hooks: [String], lua: String)? = nil, slowNanoseconds: UInt64 = 0, quotaAtApply: Int64 = 0,
     options: (inout APIOptions) -> Void = { _ in }, _ body: (ServedNode) throws -> Void
 ) throws {
-    let served = try ServedNode(plugin: plugin, slowNanoseconds: slowNanoseconds, options: options)
+    let served = try ServedNode(
+        plugin: plugin, slowNanoseconds: slowNanoseconds, quotaAtApply: quotaAtApply, options: options)
     do {
         try body(served)
     } catch {

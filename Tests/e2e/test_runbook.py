@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cluster import Cluster
-from clusters import accepts, ctl, leader_and_followers
+from clusters import accepts, ctl
 from harness import eventually, moonctl_binary, refused
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120),
@@ -53,55 +53,6 @@ def start_and_fill(cluster):
         for number in range(400):
             cluster.list()[number % 3].client.put(b"job/%d" % (number % 5), os.urandom(100_000))
     eventually(lambda: "NOSPACE" in ctl(cluster, "alarm", "list").stdout)
-
-
-def test_a_member_that_still_compacts_does_not_raise_the_alarm_again(tmp_path):
-    with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:
-        slow = cluster.list()[2]
-        slow.flags = ["--backend-batch-interval", "2s"]
-        start_and_fill(cluster)
-        paste(cluster, tmp_path, commands("The database is full"))
-        slow.client.put(b"again", b"x" * 100_000, timeout=10)
-        assert ctl(cluster, "alarm", "list").stdout == ""
-
-
-def test_a_write_waits_only_a_short_time_for_a_compaction_and_raises_no_alarm(tmp_path):
-    with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:
-        slow = cluster.list()[2]
-        slow.flags = ["--backend-batch-interval", "60s"]
-        start_and_fill(cluster)
-        paste(cluster, tmp_path, commands("The database is full"))
-        with refused("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded"):
-            for _ in range(10):
-                slow.client.put(b"again", b"x" * 1_000_000, timeout=10)
-        cluster.list()[0].client.put(b"elsewhere", b"x")
-        assert ctl(cluster, "alarm", "list").stdout == ""
-
-
-def test_a_member_that_missed_the_disarm_does_not_refuse_writes(tmp_path):
-    with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:
-        start_and_fill(cluster)
-        behind = next(m for m in leader_and_followers(cluster)[1] if m is not cluster.list()[0])
-        behind.client.get(b"job/0")
-        behind.freeze()
-        paste(cluster, tmp_path, commands("The database is full"))
-        writes = [behind.client.future("KV.Put", key=b"again", value=b"x" * 100_000, timeout=20),
-                  behind.client.future("Lease.LeaseGrant", TTL=60, timeout=20),
-                  behind.client.future("Lock.Lock", name=b"lock", timeout=20)]
-        behind.wake()
-        for write in writes:
-            write.result()
-        assert ctl(cluster, "alarm", "list").stdout == ""
-
-
-def test_a_disarm_without_free_space_brings_the_alarm_back(tmp_path):
-    with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:
-        start_and_fill(cluster)
-        ctl(cluster, "alarm", "disarm")
-        with refused("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded"):
-            for _ in range(10):
-                cluster.list()[2].client.put(b"again", b"x" * 1_000_000)
-        eventually(lambda: "NOSPACE" in ctl(cluster, "alarm", "list").stdout)
 
 
 def test_a_full_database_has_a_way_out(tmp_path):

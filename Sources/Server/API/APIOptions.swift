@@ -14,8 +14,9 @@ package struct APIOptions: Sendable {
     package var minimumLeaseTTLSeconds: Int64 = 2
     /// Nil: no quota (`storage.quota`).
     package var quotaBytes: Int64?
-    /// How long a write waits for a compaction to free its space. It is below the 5 s that etcdctl waits for an answer.
-    package var maxCompactionWait = Duration.seconds(3)
+    /// How long a write waits for a compaction or for earlier writes if it does not fit into the quota. It is below the
+    /// 5 s that etcdctl waits for an answer.
+    package var maxSpaceWait = Duration.seconds(3)
     /// Idle time after which a watcher gets a progress notification, if its client asked for them
     /// (`watch.progress-notify-interval`).
     package var progressNotifyNanoseconds: UInt64 = 600_000_000_000

@@ -128,6 +128,11 @@ package final class APIServer: Sendable {
     package func drain() throws {
         try metricsServer.withLock { $0 }?.close()
         try rpc.drainAndClose()
+        for loop in rpc.loops {
+            try loop.eventLoop.submit { [loops] in
+                loop.batch { loops.all.first { $0.context.loop === loop }?.context.stopWaitingForSpace() }
+            }.wait()
+        }
         console?.stop()
         rangeThread.stop()
         rangeThreadHandle.join()

@@ -17,17 +17,27 @@ extension LoopContext {
         case unknown(NodeError)
     }
 
-    /// How long a write pauses before it checks the progress of a compaction again.
-    private static let compactionPause = TimeAmount.milliseconds(20)
+    /// A write that waits for a compaction, or for the results of earlier writes.
+    struct SpaceWaiter {
+        let cost: Int64
+        let deadline: NIODeadline
+        let finish: (SpaceVerdict) -> Void
+    }
 
-    /// Whether a write that adds `cost` bytes fits, as far as this member knows now.
-    func hasSpace(cost: Int64) -> Bool {
+    /// The time between two checks of the waiting writes.
+    private static let spacePause = TimeAmount.milliseconds(20)
+
+    /// Whether a write that adds `cost` bytes fits, as far as this member knows now. Writes of this loop that have no
+    /// result yet count too. Otherwise any number of them could claim the same free space.
+    func hasSpace(cost: Int64) -> Bool { quotaAllows(cost &+ Int64(waitingWriteBytes)) }
+
+    private func quotaAllows(_ bytes: Int64) -> Bool {
         guard let quota = options.quotaBytes else { return true }
         if status.hasNoSpaceAlarm { return false }
         let used =
             Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
             &+ Int64(clamping: status.pendingBytes.load(ordering: .relaxed))
-        return used &+ cost <= quota
+        return used &+ bytes <= quota
     }
 
     /// Decides about a write for which ``hasSpace(cost:)`` is false. Raises the NOSPACE alarm if the database is really
@@ -43,23 +53,46 @@ extension LoopContext {
         }
         whenReadIndexIsApplied { [self] error in
             if let error { return finish(.unknown(error)) }
-            decideSpace(cost: cost, deadline: .now() + TimeAmount(options.maxCompactionWait), finish)
+            decide(SpaceWaiter(cost: cost, deadline: .now() + TimeAmount(options.maxSpaceWait), finish: finish))
         }
     }
 
-    private func decideSpace(cost: Int64, deadline: NIODeadline, _ finish: @escaping (SpaceVerdict) -> Void) {
+    /// Call it when a write was answered with `noSpace` at apply, because the database had grown since its check. As in
+    /// etcd, the operator then gets the alarm without waiting for the next write.
+    func raiseAlarmIfFull(cost: Int64) {
+        if !status.hasNoSpaceAlarm { waitForSpace(cost: cost, holding: Int(cost)) { _ in } }
+    }
+
+    /// Ends all waits for space, also later ones, so that their audit records are written before the plugins stop.
+    func stopWaitingForSpace() {
+        isStopping = true
+        checkSpaceWaiters()
+    }
+
+    private func checkSpaceWaiters() {
+        let waiters = spaceWaiters
+        spaceWaiters = []
+        for waiter in waiters { decide(waiter) }
+    }
+
+    private func decide(_ waiter: SpaceWaiter) {
+        if isStopping { return waiter.finish(.unknown(.stopped)) }
         // Read first: if the compaction has ended, the sizes below are those after it.
         let isCompacting = status.isCompacting.load(ordering: .acquiring)
-        if hasSpace(cost: cost) { return finish(.fits) }
-        if status.hasNoSpaceAlarm { return finish(.full) }
-        guard isCompacting else {
+        if hasSpace(cost: waiter.cost) { return waiter.finish(.fits) }
+        if status.hasNoSpaceAlarm { return waiter.finish(.full) }
+        // Earlier writes may still fail, or count twice for a moment. They are no reason for an alarm.
+        let fitsAlone = quotaAllows(waiter.cost)
+        if !fitsAlone && !isCompacting {
             _ = node.propose(
                 Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core), waiter: nil)
-            return finish(.full)
+            return waiter.finish(.full)
         }
         // No alarm: it would stop all members until an operator clears it, although space may be free in a moment.
-        if .now() >= deadline { return finish(.full) }
-        let again = LoopReturn { [self] (_: Void) in decideSpace(cost: cost, deadline: deadline, finish) }
-        loop.eventLoop.scheduleTask(in: Self.compactionPause) { [loop] in loop.batch { again.body(()) } }
+        if .now() >= waiter.deadline { return waiter.finish(fitsAlone ? .unknown(.tooManyRequests) : .full) }
+        spaceWaiters.append(waiter)
+        guard spaceWaiters.count == 1 else { return }
+        let again = LoopReturn { [self] (_: Void) in checkSpaceWaiters() }
+        loop.eventLoop.scheduleTask(in: Self.spacePause) { [loop] in loop.batch { again.body(()) } }
     }
 }

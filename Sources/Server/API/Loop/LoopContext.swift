@@ -28,6 +28,10 @@ final class LoopContext {
     var waitingWriteBytes = 0
     /// Bytes of the messages that wait for a read index or for space.
     var heldBytes = 0
+    /// Writes that wait for space, oldest first. ``heldBytes`` limits them.
+    var spaceWaiters: [SpaceWaiter] = []
+    /// Whether all connections are closed, because the member stops.
+    var isStopping = false
 
     init(
         node: Node, loop: ServerLoop, options: APIOptions, reader: LMDBRecordReader, observer: RequestObserver,

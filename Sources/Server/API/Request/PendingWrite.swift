@@ -55,6 +55,7 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
                 Command.body(of: entry).withUnsafeBytes { request.judgeAgain($0, at: position) }
             } else if let error = result.error {
                 if error == .permissionDenied { request.reportRefusal() }
+                if error == .noSpace { request.context.raiseAlarmIfFull(cost: Int64(entry.count)) }
                 request.refuse(denial ?? RPCStatus(error), at: position, about: description())
             } else {
                 request.reply(

@@ -175,7 +175,8 @@ struct Request {
         if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, asker) }
         context.waitForSpace(cost: cost, holding: command.count) { verdict in
             switch verdict {
-            case .fits: offer(command, showsRevision, asker)
+            // A client that has given up may have written a newer value by now.
+            case .fits: call.isOpen ? offer(command, showsRevision, asker) : refuse(call.status)
             case .full: refuse(RPCStatus(ApplyError.noSpace))
             case .unknown(let error): refuse(RPCStatus(error))
             }
