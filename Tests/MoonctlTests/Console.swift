@@ -49,6 +49,8 @@ final class Console {
         let program = tests.deletingLastPathComponent().appending(path: "moonctl").path
         try write(input, to: ".in")
         try write("", to: ".code")
+        // The shell of the last command reads its script once more after it has written the code. It must not see this one.
+        try? FileManager.default.removeItem(atPath: "\(folder)/.script")
         try write(
             """
             export HOME="$PWD" TMPDIR="$PWD" ETCDCTL_COMMAND_TIMEOUT=50s ETCDCTL_DIAL_TIMEOUT=50s
