@@ -73,6 +73,13 @@ def free_port():
     raise RuntimeError("no free port from %d to 23999" % FIRST_PORT)
 
 
+def send_signal(process, number):
+    """After SIGSTOP, waits until the whole process has stopped. Until then its threads can still answer requests."""
+    os.kill(process.pid, number)
+    if number == signal.SIGSTOP:
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
 class Server:
     """One member started with etcd's own flags; the same ports and data directory over all its restarts."""
 
@@ -161,7 +168,7 @@ class Server:
             self.kill()
 
     def signal(self, number):
-        os.kill(self.process.pid, number)
+        send_signal(self.process, number)
 
     def alive(self):
         return self.process.poll() is None

@@ -46,7 +46,6 @@ def end_between_backups(server, folder, condition=lambda kept: True):
     """
     def look():
         server.signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, server.process.pid, os.WSTOPPED)
         kept = backups(folder)
         if len(kept) == 3 and not list(folder.glob("*.part")) and condition(kept):
             server.kill()

@@ -16,7 +16,7 @@ import grpc
 import pytest
 
 from harness import (
-    ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, Server, eventually, free_port, moonctl_binary, run)
+    ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, Server, eventually, free_port, moonctl_binary, run, send_signal)
 from monitoring import scrape
 
 pytestmark = pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")
@@ -173,7 +173,7 @@ def test_a_watch_without_an_event_so_far_misses_none(tmp_path, binary):
     try:
         eventually(lambda: scrape(server)[1]["etcd_debugging_mvcc_watcher_total"] == 1)
         time.sleep(0.2)  # For the answer to reach the client.
-        command.process.send_signal(signal.SIGSTOP)
+        send_signal(command.process, signal.SIGSTOP)
         server.kill()
         server.start()
         with server.client() as client:

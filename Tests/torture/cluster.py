@@ -89,7 +89,7 @@ class Member:
 
     def signal(self, number):
         if self.alive:
-            os.kill(self.process.pid, number)
+            harness.send_signal(self.process, number)
 
     def kill(self):
         """kill -9, and wait until the process is gone."""
