@@ -43,6 +43,7 @@ simulate || failed+=(simulation)
 # Said before the last stage, so that the output ends with the test runner's own line.
 [ ${#failed[@]} -gt 0 ] && echo "failed so far: ${failed[*]}"
 
-scripts/venv.sh >/dev/null && Tests/e2e/run.sh || failed+=(end-to-end)
+# These tests mostly wait, so two files run at a time. More workers would leave tests with deadlines too little CPU time.
+scripts/venv.sh >/dev/null && Tests/e2e/run.sh -n 2 || failed+=(end-to-end)
 
 [ ${#failed[@]} -eq 0 ]

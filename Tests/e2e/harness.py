@@ -56,13 +56,20 @@ ETCDCTL_34 = os.environ.get("ETCDCTL_34", "/usr/bin/etcdctl")
 # Ports and processes
 
 
-FIRST_PORT = int(os.environ.get("E2E_FIRST_PORT", "23000"))
-_ports = itertools.cycle(range(FIRST_PORT, 24000))
+def own_ports():
+    """The ports up to 23999. Each worker has its own, because a stopped member needs its ports again."""
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    return range(int(os.environ.get("E2E_FIRST_PORT", "23000")) + worker, 24000, workers)
+
+
+PORTS = own_ports()
+_ports = itertools.cycle(PORTS)
 
 
 def free_port():
-    """The next port up to 23999 on which nothing listens; a long run comes back to the first ones."""
-    for port in itertools.islice(_ports, 24000 - FIRST_PORT):
+    """The next port on which nothing listens; a long run comes back to the first ones."""
+    for port in itertools.islice(_ports, len(PORTS)):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
@@ -70,7 +77,7 @@ def free_port():
                 return port
             except OSError:
                 continue
-    raise RuntimeError("no free port from %d to 23999" % FIRST_PORT)
+    raise RuntimeError("no free port in %s" % (PORTS,))
 
 
 def send_signal(process, number):
