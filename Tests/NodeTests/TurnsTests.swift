@@ -49,7 +49,8 @@ private final class CountingSink: AnswerSink {
 /// Stands for the only event loop. The test's thread runs its turns.
 private final class TestLoop: TurnLoop {
     let wakes = Atomic<Int>(0)
-    var isCurrent: Bool { false }
+    let isCurrent: Bool
+    init(isCurrent: Bool = false) { self.isCurrent = isCurrent }
     func wakeForTurn() { wakes.add(1, ordering: .releasing) }
 }
 
@@ -129,6 +130,21 @@ private func put(_ key: String) -> [UInt8] {
         // Not all answers: after a slow sync, the log's thread continues the work.
         #expect(own > 0, "every answer came from another thread")
     }
+}
+
+@Test func onlyThePeerLoopOfAFollowerLetsOtherWorkWaitForTheDisk() {
+    let onPeerLoop = TurnLoops(clients: TestLoop(), peers: TestLoop(isCurrent: true))
+    let onClientLoop = TurnLoops(clients: TestLoop(isCurrent: true), peers: TestLoop())
+    #expect(onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasOtherWork: true))
+    #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasOtherWork: true))
+    #expect(!onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .follower, hasOtherWork: true))
+    #expect(onClientLoop.mayWaitForDisk(isLogIdleAndQuick: true, role: .leader, hasOtherWork: false))
+}
+
+/// The batch could overtake those at the log's thread, or a stalled disk could stop ticks and reads.
+@Test(arguments: [false, true]) func noTurnWaitsForABusyOrSlowLog(hasOtherWork: Bool) {
+    let onPeerLoop = TurnLoops(peers: TestLoop(isCurrent: true))
+    #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: false, role: .follower, hasOtherWork: hasOtherWork))
 }
 
 /// The loop must wake up to send the answers, so it also applies the entries.

@@ -1,7 +1,7 @@
 // Makes persist batches durable, on the log thread or directly on the caller's thread.
 //
 // Waking a thread costs a lone client's put 25–35 µs. The thread that runs the replica's turn therefore writes the
-// log itself when it can afford to wait (`ReplicaDriver.mayWaitForDisk`). It does so only while the disk is quick: after
+// log itself when it can afford to wait (`TurnLoops.mayWaitForDisk`). It does so only while the disk is quick: after
 // a slow sync, batches go to the log thread, so a stalled disk cannot stop ticks and reads.
 
 import CSupport

@@ -184,13 +184,10 @@ final class ReplicaDriver {
         parts.expelled(reason)
     }
 
-    /// Whether this thread may write the log itself, which saves two wake-ups. It can do nothing else meanwhile.
     private var mayWaitForDisk: Bool {
-        guard parts.log.isIdleAndQuick else { return false }
-        if replica.pendingRequests <= 1 && parts.mailbox.isEmpty { return true }
-        // A follower's peer loop has no clients, and the leader waits for this sync before it sends more. A leader must
-        // keep its heartbeats going.
-        return replica.role == .follower && parts.loops.peers?.isCurrent == true
+        parts.loops.mayWaitForDisk(
+            isLogIdleAndQuick: parts.log.isIdleAndQuick, role: replica.role,
+            hasOtherWork: replica.pendingRequests > 1 || !parts.mailbox.isEmpty)
     }
 
     private func persistNow(_ batch: PersistBatch, _ now: UInt64) {

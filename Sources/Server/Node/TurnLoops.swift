@@ -1,3 +1,5 @@
+import RaftCore
+
 /// An event loop that can run turns. Any thread.
 package protocol TurnLoop: AnyObject, Sendable {
     /// Whether the caller runs on this loop.
@@ -17,5 +19,15 @@ package struct TurnLoops: Sendable {
     package init(clients: (any TurnLoop)? = nil, peers: (any TurnLoop)? = nil) {
         self.clients = clients
         self.peers = peers
+    }
+
+    /// Whether the calling thread may write the log itself, which saves two wake-ups. It can do nothing else meanwhile.
+    ///
+    /// - Parameter hasOtherWork: whether other requests or inputs are waiting.
+    func mayWaitForDisk(isLogIdleAndQuick: Bool, role: Role, hasOtherWork: Bool) -> Bool {
+        guard isLogIdleAndQuick else { return false }
+        // A follower's peer loop has no clients, and the leader waits for this sync before it sends more. A leader must
+        // keep its heartbeats going.
+        return !hasOtherWork || role == .follower && peers?.isCurrent == true
     }
 }
