@@ -5,11 +5,7 @@ package enum JSONText {
     /// Whether the bytes are exactly one JSON value, so that they can stand inside other JSON text.
     package static func isValue(_ bytes: UnsafeRawBufferPointer) -> Bool {
         var scanner = Scanner(bytes: bytes)
-        return scanner.value(depth: 0) && scanner.next() == nil && isUTF8(bytes)
-    }
-
-    private static func isUTF8(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        bytes.allSatisfy { $0 < 0x80 } || String(validating: bytes, as: UTF8.self) != nil
+        return scanner.value(depth: 0) && scanner.next() == nil && bytes.isUTF8
     }
 
     private struct Scanner {

@@ -224,11 +224,16 @@
     }
 }
 
-extension [UInt8] {
+extension UnsafeRawBufferPointer {
     /// Whether the bytes are well-formed UTF-8; plain ASCII is decided without a decoder.
     package var isUTF8: Bool {
         allSatisfy { $0 < 0x80 } || String(validating: self, as: UTF8.self) != nil
     }
+}
+
+extension [UInt8] {
+    /// Whether the bytes are well-formed UTF-8.
+    package var isUTF8: Bool { withUnsafeBytes { $0.isUTF8 } }
 }
 
 extension String {

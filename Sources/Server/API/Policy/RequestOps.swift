@@ -124,7 +124,7 @@ enum RequestOps {
 
     // MARK: Single operations
 
-    private static func op(_ put: PutRequestView) -> PluginOp {
+    static func op(_ put: PutRequestView) -> PluginOp {
         var op = PluginOp(kind: .put, key: put.key.array, value: put.value.array)
         set(&op, put)
         return op
@@ -137,7 +137,7 @@ enum RequestOps {
         op.ignoreLease = put.ignoreLease
     }
 
-    private static func op(_ range: RangeRequestView) -> PluginOp {
+    static func op(_ range: RangeRequestView) -> PluginOp {
         var op = PluginOp(
             kind: .range, key: range.key.array, rangeEnd: range.rangeEnd.array)
         op.limit = range.limit
@@ -148,14 +148,14 @@ enum RequestOps {
         return op
     }
 
-    private static func op(_ delete: DeleteRangeRequestView) -> PluginOp {
+    static func op(_ delete: DeleteRangeRequestView) -> PluginOp {
         var op = PluginOp(
             kind: .deleteRange, key: delete.key.array, rangeEnd: delete.rangeEnd.array)
         op.previousKV = delete.prevKV
         return op
     }
 
-    private static func op(_ compare: CompareView) -> PluginOp {
+    static func op(_ compare: CompareView) -> PluginOp {
         var op = PluginOp(
             kind: .compare, key: compare.key.array, rangeEnd: compare.rangeEnd.array,
             value: compare.value.array)
@@ -166,145 +166,11 @@ enum RequestOps {
     }
 
     /// Uses the same key as the watch hub: an empty key means the first key.
-    private static func op(_ watch: WatchCreateRequest) -> PluginOp {
+    static func op(_ watch: WatchCreateRequest) -> PluginOp {
         var op = PluginOp(
             kind: .watch, key: watch.key.isEmpty ? [0] : watch.key, rangeEnd: watch.rangeEnd)
         op.revision = watch.startRevision
         op.previousKV = watch.variant.withPrevious
         return op
-    }
-
-    // MARK: Transactions
-
-    private static func flatten(
-        _ message: UnsafeRawBufferPointer, path: String, depth: Int = 0, into ops: inout [PluginOp]
-    ) throws(DecodeError) {
-        if depth > maximumTxnNesting { throw .nestingTooDeep }
-        var counts = (compare: 0, success: 0, failure: 0)
-        var reader = ProtoReader(message)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1:
-                var op = op(try CompareView(try reader.slice(tag)))
-                op.path = "\(path)compare.\(counts.compare)"
-                counts.compare += 1
-                ops.append(op)
-            case 2:
-                let here = "\(path)success.\(counts.success)"
-                counts.success += 1
-                try flattenOp(try reader.slice(tag), path: here, depth: depth, into: &ops)
-            case 3:
-                let here = "\(path)failure.\(counts.failure)"
-                counts.failure += 1
-                try flattenOp(try reader.slice(tag), path: here, depth: depth, into: &ops)
-            default: try reader.skip(tag)
-            }
-        }
-    }
-
-    private static func flattenOp(
-        _ message: UnsafeRawBufferPointer, path: String, depth: Int, into ops: inout [PluginOp]
-    ) throws(DecodeError) {
-        guard let (method, inner) = try member(message) else { return }
-        var op: PluginOp
-        switch method {
-        case .range: op = self.op(try RangeRequestView(inner))
-        case .put: op = self.op(try PutRequestView(inner))
-        case .deleteRange: op = self.op(try DeleteRangeRequestView(inner))
-        default:
-            return try flatten(inner, path: path + ".", depth: depth + 1, into: &ops)
-        }
-        op.path = path
-        ops.append(op)
-    }
-
-    /// The operation in a RequestOp. If it contains several, the last one counts.
-    private static func member(
-        _ message: UnsafeRawBufferPointer
-    ) throws(DecodeError) -> (Method, UnsafeRawBufferPointer)? {
-        var found: (Method, UnsafeRawBufferPointer)?
-        var reader = ProtoReader(message)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1: found = (.range, try reader.slice(tag))
-            case 2: found = (.put, try reader.slice(tag))
-            case 3: found = (.deleteRange, try reader.slice(tag))
-            case 4: found = (.txn, try reader.slice(tag))
-            default: try reader.skip(tag)
-            }
-        }
-        return found
-    }
-
-    private static func rewrite(
-        _ message: UnsafeRawBufferPointer, _ ops: inout ArraySlice<PluginOp>,
-        into writer: inout ByteWriter
-    ) throws(DecodeError) {
-        var reader = ProtoReader(message)
-        while let tag = try reader.next() {
-            switch tag.field {
-            case 1:
-                // Plugins cannot change compares.
-                _ = ops.popFirst()
-                writer.message(1, try reader.slice(tag))
-            case 2, 3:
-                guard let (method, inner) = try member(try reader.slice(tag)) else { continue }
-                var body = ByteWriter(capacity: inner.count + 32)
-                if method == .txn {
-                    try rewrite(inner, &ops, into: &body)
-                } else {
-                    try rewriteOne(method, inner, &ops, into: &body)
-                }
-                writer.nested(tag.field) { $0.message(Self.field(method), body.bytes) }
-            default: try reader.skip(tag)
-            }
-        }
-    }
-
-    private static func field(_ method: Method) -> UInt32 {
-        switch method {
-        case .range: 1
-        case .put: 2
-        case .deleteRange: 3
-        default: 4
-        }
-    }
-
-    private static func rewriteOne(
-        _ method: Method, _ message: UnsafeRawBufferPointer, _ ops: inout ArraySlice<PluginOp>,
-        into writer: inout ByteWriter
-    ) throws(DecodeError) {
-        guard let op = ops.popFirst() else {
-            preconditionFailure("a plugin request lost operations")
-        }
-        switch method {
-        case .put:
-            let original = try PutRequestView(message)
-            writer.data(1, op.key)
-            writer.data(2, op.value)
-            writer.int64(3, op.lease)
-            writer.bool(4, original.prevKV)
-            writer.bool(5, original.ignoreValue)
-            writer.bool(6, original.ignoreLease)
-        case .deleteRange:
-            writer.data(1, op.key)
-            writer.data(2, op.rangeEnd)
-            writer.bool(3, op.previousKV)
-        default:
-            let original = try RangeRequestView(message)
-            writer.data(1, op.key)
-            writer.data(2, op.rangeEnd)
-            writer.int64(3, op.limit)
-            writer.int64(4, original.revision)
-            writer.int64(5, Int64(original.sortOrder))
-            writer.int64(6, Int64(original.sortTarget))
-            writer.bool(7, original.serializable)
-            writer.bool(8, original.keysOnly)
-            writer.bool(9, original.countOnly)
-            writer.int64(10, original.minModRevision)
-            writer.int64(11, original.maxModRevision)
-            writer.int64(12, original.minCreateRevision)
-            writer.int64(13, original.maxCreateRevision)
-        }
     }
 }

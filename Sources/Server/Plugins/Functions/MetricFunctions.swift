@@ -1,4 +1,5 @@
 import CLua
+import Text
 
 /// The methods of metrics. Confined to the VM's thread.
 final class MetricFunctions {
@@ -42,7 +43,7 @@ final class MetricFunctions {
                 let bytes = UnsafeRawBufferPointer(
                     rebasing: try call.bytes(i + 2, "label").prefix(MetricRegistry.maximumLabelBytes))
                 // Labels are UTF-8; 0xff separates them in the key.
-                if bytes.allSatisfy({ $0 < 0x80 }) {
+                if bytes.isUTF8 {
                     key.append(contentsOf: bytes)
                 } else {
                     key.append(contentsOf: String(decoding: bytes, as: UTF8.self).utf8)

@@ -1,0 +1,87 @@
+// The leader takes the requests that followers forward. Replica+Proposals.swift has the side of the follower.
+
+import RaftCore
+import StateMachine
+
+extension Replica {
+    /// Handles a follower's request. The leader accepts each request number of a run at most once.
+    func take(_ request: PeerRequest, now: UInt64) {
+        // Do not answer requests of forgotten terms. The sender would propose a refused request again, and if this
+        // member had accepted it, there would be two entries. The sender learns the outcome from the first entry of
+        // a later term.
+        guard request.term <= raft.term, request.term > uncertainTerm else { return }
+        var count: UInt64 = 1
+        if case .propose(let entries) = request.body { count = UInt64(entries.count) }
+        guard count > 0, request.number <= .max - count,
+            noteTaken(request.run, through: request.number + count - 1, first: request.number)
+        else { return }
+        guard request.term == raft.term, raft.role == .leader else {
+            return reply(to: request, count: count, .refused(.leaderChanged))
+        }
+        let requester = Requester.peer(request.from, run: request.run, number: request.number)
+        switch request.body {
+        case .propose(let entries): take(entries, of: request, count: count)
+        case .changeMembership(let bytes):
+            guard let changes = ChangeList(decoding: bytes) else {
+                return reply(to: request, count: 1, .refused(.unhealthyCluster))
+            }
+            changeMembership(changes.changes, requester, since: now)
+        case .renewLease(let id): ask(.renew(id), requester, since: now)
+        case .leaseTimeToLive(let id, let withKeys):
+            ask(.timeToLive(id, withKeys: withKeys), requester, since: now)
+        }
+    }
+
+    private func take(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64) {
+        for (position, entry) in entries.enumerated() {
+            let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
+            guard EntryTag(command: entry) == tag else {
+                effects.complaint =
+                    "member \(String(request.from, radix: 16)) forwarded a command with a wrong tag"
+                return reply(to: request, count: count, .refused(.requestTooLarge))
+            }
+        }
+        guard backend.pendingBytes <= configuration.maxPendingBytes else {
+            return reply(to: request, count: count, .refused(.tooManyRequests))
+        }
+        do throws(ProposalError) {
+            _ = try raft.propose(entries)
+        } catch {
+            switch error {
+            case .notLeader, .transferring:
+                reply(to: request, count: count, .refused(.leaderChanged))
+            case .payloadTooLarge, .emptyPayload:
+                reply(to: request, count: count, .refused(.requestTooLarge))
+            case .uncommittedFull, .configChangePending, .notCommittedInTerm, .configChangeRefused:
+                reply(to: request, count: count, .refused(.tooManyRequests))
+            }
+        }
+    }
+
+    private func reply(to request: PeerRequest, count: UInt64, _ body: PeerReply.Body) {
+        effects.messages.append(
+            .reply(
+                PeerReply(
+                    from: raft.id, to: request.from, run: request.run, number: request.number,
+                    count: count, body: body)))
+    }
+
+    /// Records request numbers as taken.
+    ///
+    /// - Returns: whether they are new. Numbers ascend within a run. A request that arrives after a later one is
+    ///   dropped, and its sender times out.
+    private func noteTaken(_ run: UInt64, through last: UInt64, first: UInt64) -> Bool {
+        if let known = takenRequests[run] {
+            guard first > known.number else { return false }
+        } else if takenRequests.count >= configuration.maxKnownRuns {
+            // Requests of earlier terms are refused anyway, so their runs may be forgotten.
+            let term = raft.term
+            takenRequests = takenRequests.filter { $0.value.term == term }
+            // This also forgets whether their requests were taken.
+            uncertainTerm = max(uncertainTerm, term - 1)
+            if takenRequests.count >= configuration.maxKnownRuns { return false }
+        }
+        takenRequests[run] = (last, raft.term)
+        return true
+    }
+}

@@ -1,0 +1,176 @@
+// Loads the state machine from the backend, at a start or from the snapshot of another member.
+
+import KVCodec
+import MVCC
+import Sorting
+
+/// Why the state cannot be restored: the backend holds something that this version does not write.
+package enum RestoreError: Error, Equatable, Sendable {
+    case badBucket(StateBucket, key: [UInt8])
+    case badRecord(Revision)
+    /// The records contradict the revisions in `meta`.
+    case badRevisions
+}
+
+extension StateMachine {
+    /// Empties the state machine, so that `restore(from:)` can load another member's snapshot. No lease expires
+    /// afterwards. The store keeps its contents until that restore replaces them, so readers never see an empty
+    /// store.
+    ///
+    /// Before this call, the caller must have written or dropped what `freeze` returned, and must not release its
+    /// records afterwards. Changes that were not frozen are lost.
+    package func reset() {
+        lessor = Lessor(configuration: configuration)
+        alarmSet = AlarmSet()
+        memberByID = [:]
+        removedIDs = []
+        clusterVersion = nil
+        auth = AuthState()
+        plugins = PluginState()
+        newestCommand = 0
+        appliedIndex = 0
+        appliedTerm = 0
+        confState = []
+        forcedMembershipIndex = 0
+        importing = nil
+        importedFrom = 0
+        persistence = PersistenceState()
+    }
+
+    /// Loads the state machine and its store from the backend. The state machine must be new or just reset. Leases
+    /// do not expire until `promote`.
+    ///
+    /// - Parameters:
+    ///   - contents: the records that belong to the buckets, if they have already been read.
+    ///   - activate: makes readers see these records. Called at the moment when the store changes.
+    /// - Throws: `RestoreError` when the backend holds something that this version does not write.
+    package func restore(
+        from buckets: some StateReader, contents: StoreContents? = nil, activate: () -> Void = {}
+    ) throws(RestoreError) {
+        precondition(appliedIndex == 0, "restore into a state machine at \(appliedIndex)")
+        var failure: RestoreError?
+        func read(
+            _ bucket: StateBucket,
+            _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
+        ) throws(RestoreError) {
+            buckets.forEach(in: bucket) { key, value in
+                if failure == nil, !body(key, value) {
+                    failure = .badBucket(bucket, key: [UInt8](key))
+                }
+            }
+            if let failure { throw failure }
+        }
+
+        var currentRevision: Int64 = 1
+        var scheduledCompactRevision: Int64 = -1
+        var finishedCompactRevision: Int64 = -1
+        try read(.meta) { key, value in
+            switch String(decoding: key, as: UTF8.self) {
+            case StateKey.appliedIndex:
+                guard let number = StateBytes.number(value) else { return false }
+                appliedIndex = number
+            case StateKey.appliedTerm:
+                guard let number = StateBytes.number(value) else { return false }
+                appliedTerm = number
+            case StateKey.confState:
+                confState = [UInt8](value)
+            case StateKey.forcedMembershipIndex:
+                guard let number = StateBytes.number(value) else { return false }
+                forcedMembershipIndex = number
+            case StateKey.currentRevision:
+                guard let number = StateBytes.number(value), number <= UInt64(Int64.max) else {
+                    return false
+                }
+                currentRevision = Int64(number)
+            case StateKey.scheduledCompactRevision:
+                guard let revision = StateBytes.revision(from: value), revision >= 0 else {
+                    return false
+                }
+                scheduledCompactRevision = revision
+            case StateKey.finishedCompactRevision:
+                guard let revision = StateBytes.revision(from: value), revision >= 0 else {
+                    return false
+                }
+                finishedCompactRevision = revision
+            case StateKey.leaseClock:
+                guard let clock = StateBytes.number(value).flatMap({ Int64(exactly: $0) }) else { return false }
+                lessor = Lessor(configuration: configuration, clock: clock)
+            case StateKey.newestCommand:
+                guard value.count == 1 else { return false }
+                newestCommand = value[0]
+            case StateKey.importing:
+                guard let state = ImportState(stored: value) else { return false }
+                importing = state
+            case StateKey.importedFrom:
+                guard let number = StateBytes.number(value) else { return false }
+                importedFrom = number
+            default: break
+            }
+            return true
+        }
+        try read(.lease) { _, value in
+            guard let record = try? LeaseRecord(value) else { return false }
+            lessor.restore(record)
+            return true
+        }
+        try read(.alarm) { key, _ in
+            guard let alarm = try? Alarm(key) else { return false }
+            _ = alarmSet.insert(alarm)
+            return true
+        }
+        try read(.members) { _, value in
+            guard let member = try? Member(value) else { return false }
+            memberByID[member.id] = member
+            return true
+        }
+        try read(.membersRemoved) { key, _ in
+            guard let id = StateBytes.id(fromHex: key) else { return false }
+            removedIDs.insert(id)
+            return true
+        }
+        try read(.cluster) { key, value in
+            if String(decoding: key, as: UTF8.self) == StateKey.clusterVersion {
+                guard let version = Self.checkedVersion(value) else { return false }
+                clusterVersion = version
+            }
+            return true
+        }
+        try read(.auth) { key, value in auth.read(key, value) }
+        try read(.authRoles) { _, value in
+            guard let role = try? AuthRole(value) else { return false }
+            auth.set(role)
+            return true
+        }
+        try read(.authUsers) { _, value in
+            guard let user = try? AuthUser(value) else { return false }
+            auth.set(user)
+            return true
+        }
+        persistence.frozenAuth = auth
+        try read(.plugins) { key, value in plugins.read(key, value) }
+        persistence.frozenPlugins = plugins
+        persistence.frozenImport = importing
+        // Sealed before the records can be read, and opened after they have been replaced.
+        if importing != nil { store.seal(true) }
+        defer { if importing == nil, store.isSealed { store.seal(false) } }
+        do throws(MVCCError) {
+            let lessor = self.lessor
+            let records: StoreContents
+            if let contents {
+                records = contents
+            } else {
+                records = try StoreContents(of: reader, configuration: store.configuration)
+            }
+            store.restore(
+                records, lastRevision: currentRevision, compactRevision: finishedCompactRevision,
+                scheduledCompactRevision: scheduledCompactRevision, activate: activate,
+                lease: { key, lease in lessor.attach(key, to: lease) })
+        } catch {
+            guard case .corruptRecord(let revision) = error else { throw .badRevisions }
+            throw .badRecord(revision)
+        }
+        persistence.frozenIndex = appliedIndex
+        persistence.frozenConfState = confState
+        persistence.frozenFinishedCompactRevision = store.finishedCompactRevision
+    }
+}

@@ -1,0 +1,190 @@
+// Builds the parts of a member, starts them, and stops them in order.
+
+import API
+import Configuration
+import CSupport
+import FoundationEssentials
+import Logging
+import Events
+import Node
+import Plugins
+import RPC
+import Storage
+import Synchronization
+
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// A node and its API server.
+final class RunningNode {
+    private let node: Node
+    private let server: APIServer
+    private let logger: Logger
+    private let facts: FactLog
+    private let loaded: LoadedConfiguration
+    private let policy: PolicyEngine
+    private let plugins: LoadedPlugins
+    private let sharedPlugins: SharedPlugins
+    private let reloader: Reloader
+    private let peers: PeerWiring
+    private let tls: ClientTLS?
+    private let peerTLS: PeerTLS
+    private let expelled: Expulsion
+    private let backups: ScheduledBackups?
+
+    init(
+        _ loaded: LoadedConfiguration, logger: Logger, output: LogOutput, facts: FactLog,
+        fatal: @escaping FatalHandler
+    ) throws {
+        self.loaded = loaded
+        self.facts = facts
+        self.logger = logger
+        expelled = Expulsion()
+        let settings = loaded.configuration
+        plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
+        let cores = settings.transport.eventLoops
+        // One core is left for the log, the database and the peers. They delay every write if they have to wait for it.
+        let loops = cores > 0 ? cores : min(4, max(1, ProcessInfo.processInfo.activeProcessorCount - 1))
+        // The other half of the processors is for the clients that are connected.
+        tls = try ClientTLS(loaded, threadCount: max(1, loops / 2), logger: logger)
+        peerTLS = try PeerTLS(loaded, logger: logger)
+        var options = NodeOptions(settings)
+        options.askOthers(settings, plugins: plugins.set, tls: peerTLS)
+        node = try Node(options: options, report: facts.report, fatal: fatal)
+        peers = try PeerWiring(
+            node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger
+        ) { [expelled] text in
+            expelled.leave("this member has been removed from the cluster: \(text)", logger)
+        }
+        let wiring = peers
+        policy = PolicyEngine(
+            set: plugins.set, folder: plugins.folder, environment: plugins.environment,
+            node: node, sharedFeeds: wiring.feeds, logger: logger, fatal: fatal)
+        try policy.start()
+        reloader = Reloader(policy, file: loaded.file, logger: logger, bus: node.bus) { set in
+            wiring.setPlugins(set)
+        }
+        sharedPlugins = SharedPlugins(policy, node, logger: logger) { wiring.setPlugins($0) }
+        sharedPlugins.start()
+        var serving = APIOptions(settings)
+        serving.droppedLogLines = { output.droppedRecords }
+        serving.signedTokens = try SignedTokens(loaded)
+        let backups = ScheduledBackups(settings, node, peers)
+        self.backups = backups
+        serving.otherMetrics = { [tls, peerTLS] out in
+            backups?.writeMetrics(to: &out)
+            TLSMetrics.write([(.client, tls.map { [$0.credentials] } ?? []), (.peer, peerTLS.credentials)], to: &out)
+            tls?.writeMetrics(to: &out)
+        }
+        server = try APIServer(
+            node: node, options: serving,
+            configuration: RPCServerConfiguration(settings), loopCount: loops, policy: policy,
+            admin: reloader.administration, peers: { wiring.counters },
+            agreement: wiring.agreement, logger: logger, fatal: fatal)
+        node.start(
+            sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
+            pluginsChanged: sharedPlugins.follow,
+            expelled: { [expelled] reason in expelled.leave(reason, logger) })
+        if node.isSoleVoter, !node.waitUntilReady(seconds: 60) {
+            logger.warning("still applying the log; requests will wait")
+        }
+        // As in etcd, the port opens when the member list contains this member's client URLs. A member that cannot
+        // publish itself yet opens the port anyway, because it can serve requests that need no quorum.
+        let expelled = expelled
+        if !node.waitUntilPublished(seconds: 5, unless: { expelled.reason != nil }), expelled.reason == nil {
+            logger.warning("this member is not published yet; without a quorum it only serves serializable reads")
+        }
+        // A member that was away learns first which plugins the cluster has now.
+        if !node.isSoleVoter, !server.waitUntilCaughtUp(seconds: 3), expelled.reason == nil {
+            logger.warning("no leader yet; serializable reads are judged by the plugins that this member knows")
+        }
+        if !sharedPlugins.waitUntilLoaded(seconds: 30) {
+            logger.warning("the plugins of the cluster are not loaded yet; requests will wait")
+        }
+        let clients = server.rpc
+        tls?.watchFiles(on: clients.loops[0].eventLoop)
+        try Listening.serve(on: "clients.listen", settings.clients.listen, of: loaded, clients, tls)
+        try Listening.serve(on: "clients.listen-http", settings.clients.listenHTTP, of: loaded, clients, tls)
+        if !settings.metrics.listen.isEmpty {
+            let metrics = try server.makeMetricsServer()
+            try Listening.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
+        }
+        backups?.start()
+    }
+
+    /// Why this member no longer belongs to its cluster; nil when it does.
+    var expulsion: String? { expelled.reason }
+
+    /// Logs one line that sums up the start.
+    func announce() {
+        let settings = loaded.configuration
+        facts.started(as: node.memberID)
+        let leader = node.status.leader.load(ordering: .relaxed)
+        logger.info(
+            "ready",
+            metadata: [
+                "version": "\(ProductVersion.moonraft)", "api": "\(ProductVersion.server)",
+                "name": "\(settings.member.name)",
+                "member": "\(String(node.memberID, radix: 16))",
+                "cluster": "\(String(node.clusterID, radix: 16))",
+                "leader": "\(leader == 0 ? "none" : String(leader, radix: 16))",
+                "term": "\(node.status.term.load(ordering: .relaxed))",
+                "clients": "\(settings.clients.listen.map(\.description).joined(separator: ","))",
+                "data": "\(settings.member.dataDirectory)",
+                "revision": "\(node.store.currentRevision)",
+                "replayed": "\(node.replayedEntries)",
+                "index": node.usesSavedIndex ? "saved" : "rebuilt",
+                "plugins": "\(plugins.set.plugins.map { "\($0.id):\($0.mode.rawValue)" }.joined(separator: ","))",
+            ])
+    }
+
+    /// Loads the plugins from the file again. If anything is wrong, the old set stays.
+    func reload() {
+        if !reloader.hasBindings { return logger.warning("nothing to reload: no plugin is bound") }
+        _ = reloader.reload()
+    }
+
+    private static func log(_ entry: PluginLogEntry, to logger: Logger) {
+        let level: Logger.Level
+        switch entry.level {
+        case .debug: level = .debug
+        case .info: level = .info
+        case .warning: level = .warning
+        case .error: level = .error
+        }
+        var metadata: Logger.Metadata = ["plugin": "\(entry.plugin)"]
+        for field in entry.fields { metadata[field.name] = "\(field.value)" }
+        logger.log(level: level, "\(entry.message)", metadata: metadata)
+    }
+
+    /// Closes connections gracefully, then stops the node. Afterwards everything applied is durable.
+    func stop() throws {
+        backups?.stop()
+        try server.drain()
+        tls?.stop()
+        node.stop()
+        peers.close()
+        peerTLS.stop()
+        sharedPlugins.stop()
+        policy.stop()
+        try server.stop()
+    }
+}
+
+/// Stops the node once, as if it had received SIGTERM. Another thread sets the reason; it is read after the node
+/// has stopped.
+private final class Expulsion: Sendable {
+    private let text = Mutex<String?>(nil)
+    var reason: String? { text.withLock { $0 } }
+
+    func leave(_ reason: String, _ logger: Logger) {
+        let isFirst = text.withLock { text -> Bool in
+            defer { text = text ?? reason }
+            return text == nil
+        }
+        guard isFirst else { return }
+        logger.error("\(reason)")
+        kill(getpid(), SIGTERM)
+    }
+}

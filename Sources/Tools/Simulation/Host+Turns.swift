@@ -1,0 +1,165 @@
+// A turn feeds the replica and carries out its effects, as the node does with threads and files.
+
+import MVCC
+import RaftCore
+import Replica
+import StateMachine
+import Storage
+
+extension Simulation {
+    /// Far more rounds than a turn can need: all entries of a run, one per round.
+    private static let maxRoundsOfTurn = 20_000
+
+    func post(_ input: ReplicaInput, to member: SimulatedMember) {
+        guard let process = member.process else { return }
+        process.mailbox.append(input)
+        scheduleTurn(member, process)
+    }
+
+    func scheduleTurn(_ member: SimulatedMember, _ process: MemberProcess) {
+        if process.isTurnScheduled || process.isPaused { return }
+        process.isTurnScheduled = true
+        schedule(.turn(member.id, run: member.run), after: hostRandom.within(knobs.turnDelay))
+    }
+
+    func wake(_ id: NodeID, _ run: Int) {
+        guard let (member, process) = process(id, run), process.scheduledWake <= now else { return }
+        process.scheduledWake = .max
+        scheduleTurn(member, process)
+    }
+
+    func clock(_ process: MemberProcess) -> Nanoseconds { now + process.clockOffset }
+
+    /// Runs one turn of the replica.
+    func turn(_ id: NodeID, _ run: Int) {
+        guard let (member, process) = process(id, run) else { return }
+        process.isTurnScheduled = false
+        if process.isPaused { return }
+        let replica = process.replica
+        let inputs = process.mailbox
+        process.mailbox.removeAll(keepingCapacity: true)
+        let time = clock(process)
+        for input in inputs { replica.handle(input, now: time) }
+        if time >= replica.nextWake { replica.tick(now: time) }
+        var rounds = 0
+        while replica.hasEffects, member.process === process {
+            carryOut(replica.takeEffects(now: time), member, process)
+            if checker.failure != nil { return }
+            rounds += 1
+            if rounds > Self.maxRoundsOfTurn {
+                return checker.fail("member \(id) finds no end in one turn: \(replica.takeEffects(now: time))")
+            }
+        }
+        guard member.process === process else { return }
+        let wake = max(replica.nextWake, time) - process.clockOffset
+        if wake < process.scheduledWake || process.scheduledWake <= now {
+            process.scheduledWake = wake
+            queue.schedule(.wake(id, run: run), at: wake)
+        }
+    }
+
+    /// Carries out the replica's effects in the order that Effects.swift requires.
+    private func carryOut(_ effects: Effects, _ member: SimulatedMember, _ process: MemberProcess) {
+        if let reason = effects.fatal {
+            checker.fail("member \(member.id) stops itself: \(reason)")
+            return
+        }
+        for effect in effects.handshakes where member.process === process { perform(effect, member, process) }
+        guard member.process === process else { return }
+        if let peers = effects.peers {
+            process.refusedPeers = effects.removedPeers
+            if !peers.isEmpty { connect(member, process, to: peers) }
+        }
+        if let batch = effects.persist { handOut(batch, member, process) }
+        observe(effects, member, process)
+        for message in effects.messages { send(message, from: member) }
+        if effects.persist != nil { startLog(member, process) }
+        // Publish an installed snapshot before the entries applied on top of it.
+        if let revision = effects.restoredRevision { restored(revision, member, process) }
+        for applied in effects.applied {
+            checker.applied(applied, by: member.id)
+            trace.note(now, 3, member.id, applied.index, applied.term)
+            if let batch = applied.result.events { publish(batch, member, process) }
+        }
+        for pending in effects.answers {
+            guard let waiter = pending.waiter as? OperationWaiter else { continue }
+            checker.require(!waiter.isAnswered, "operation \(waiter.number) is answered twice")
+            waiter.isAnswered = true
+            answered(waiter.number, pending.answer, member, process)
+        }
+        if let pending = effects.commit { enqueue(.commit(pending), member, process) }
+        for request in effects.snapshots { enqueue(.copy(request), member, process) }
+        if let metadata = effects.install { enqueue(.install(metadata), member, process) }
+        if let revision = effects.hashCompaction {
+            enqueue(.hash(compactRevision: revision), member, process)
+        }
+        if let release = effects.release {
+            process.logQueue.append((.release(release), .max))
+            startLog(member, process)
+        }
+        if let unused = effects.unusedSnapshot {
+            member.snapshots.removeAll { $0.metadata == unused }
+        }
+        if effects.isRemoved {
+            member.fate = .removed
+            stop(member, losesPower: false)
+        } else if effects.isStopped {
+            stop(member, losesPower: false)
+        }
+    }
+
+    /// Passes a member's state to the checker after each step.
+    private func observe(_ effects: Effects, _ member: SimulatedMember, _ process: MemberProcess) {
+        let replica = process.replica
+        if let soft = effects.softState {
+            trace.note(now, 4, member.id, soft.term, UInt64(soft.role.rawValue))
+            trace.write(now, "m\(member.id) \(soft.role) in term \(soft.term), leader \(soft.leader ?? 0)")
+            if soft.role == .leader {
+                checker.becameLeader(
+                    member.id, term: soft.term, log: member.mirror,
+                    memberships: [process.confState, replica.raft.confState])
+            }
+        }
+        checker.require(
+            replica.raft.log.stableIndex <= member.mirror.durableLast,
+            "member \(member.id) takes entry \(replica.raft.log.stableIndex) for durable, but "
+                + "\(member.mirror.durableLast) is")
+        let commit = min(replica.commitIndex, member.mirror.lastIndex)
+        if commit != process.commitIndex {
+            if replica.role == .leader, process.leadsTerm == replica.term, commit > process.commitIndex {
+                checker.require(
+                    member.mirror.term(at: commit) == replica.term,
+                    "leader \(member.id) of term \(replica.term) commits entry \(commit) of term "
+                        + "\(member.mirror.term(at: commit) ?? 0) by counting")
+                checker.counted(
+                    index: commit, term: replica.term, leader: member.id,
+                    memberships: [process.confState, replica.raft.confState]
+                ) { holds($0, index: commit, term: replica.term) }
+            }
+            checker.committed(
+                through: max(commit, min(process.commitIndex, replica.commitIndex)), after: process.commitIndex,
+                by: member.id, log: member.mirror, mayExtend: replica.role == .leader || process.leadsTerm > 0)
+            process.commitIndex = max(commit, process.commitIndex)
+        }
+        process.leadsTerm = replica.role == .leader ? replica.term : 0
+        if replica.raft.snapshotBeingInstalled == nil, replica.machine.appliedIndex > 0 {
+            checker.membership(
+                replica.raft.confState, listed: replica.machine.members, by: member.id)
+        }
+        if process.confState != replica.raft.confState {
+            process.confState = replica.raft.confState
+            trace.write(now, "m\(member.id) membership \(process.confState)")
+        }
+        checker.require(
+            replica.machine.appliedIndex <= max(replica.commitIndex, process.commitIndex),
+            "member \(member.id) has applied \(replica.machine.appliedIndex), committed is \(replica.commitIndex)")
+    }
+
+    private func holds(_ id: NodeID, index: LogIndex, term: Term) -> Bool {
+        guard let member = member(id) else { return false }
+        return [member.mirror, member.lostLog].contains { log in
+            guard let log, log.durableLast >= index else { return false }
+            return index <= log.snapshotIndex || log.term(at: index) == term
+        }
+    }
+}
