@@ -73,13 +73,13 @@ import Testing
     ///
     /// - Returns: how many reads saw the old state, and how many the new one.
     private func readAll(
-        _ store: MVCCStore, _ backend: Backend, _ stop: borrowing Atomic<Bool>
+        _ store: MVCCStore, _ backend: Backend, _ readers: Readers
     ) throws -> (old: Int, new: Int) {
         let reader = try LMDBRecordReader(backend, fatal: { fatalError($0) })
         var seen = (old: 0, new: 0)
         let all: [UInt8] = [0]
         while true {
-            let isLast = stop.load(ordering: .acquiring)
+            let isLast = readers.isStopped.load(ordering: .acquiring)
             var writer = ByteWriter()
             do {
                 _ = try all.withUnsafeBytes { all in
@@ -96,6 +96,7 @@ import Testing
             // Key and value of each record.
             #expect((old, new) == (600, 0) || (old, new) == (0, 1000))
             if old > 0 { seen.old += 1 } else { seen.new += 1 }
+            if seen == (1, 0) { readers.started.add(1, ordering: .releasing) }
             if isLast { return seen }
         }
     }
@@ -119,15 +120,15 @@ import Testing
         try fill(follower, followerMachine, "old-", count: 300)
         let thread = thread(follower)
         thread.start()
-        let stop = StopFlag()
+        let progress = Readers()
         let results = Mailbox<(old: Int, new: Int)>(capacity: 4)
         let store = followerMachine.store
         let readers = (0..<2).map { number in
             OwnedThread(name: "reader \(number)") {
-                do { results.post(try readAll(store, follower, stop.flag)) } catch { Issue.record(error) }
+                do { results.post(try readAll(store, follower, progress)) } catch { Issue.record(error) }
             }
         }
-        usleep(50_000)
+        try waitFor { progress.started.load(ordering: .acquiring) == 2 }
         let installed = Mailbox<InstalledSnapshot>(capacity: 1)
         thread.install(file: file, store: store.configuration) { installed.post($0) }
         var arrived: [InstalledSnapshot] = []
@@ -140,7 +141,7 @@ import Testing
         try followerMachine.restore(
             from: taken.state, contents: taken.contents, activate: taken.activate)
         usleep(50_000)
-        stop.flag.store(true, ordering: .releasing)
+        progress.isStopped.store(true, ordering: .releasing)
         for reader in readers { reader.join() }
         var seen: [(old: Int, new: Int)] = []
         results.take(into: &seen, deadline: 0)
@@ -160,6 +161,8 @@ import Testing
 }
 
 /// Shared with threads.
-private final class StopFlag: Sendable {
-    let flag = Atomic(false)
+private final class Readers: Sendable {
+    /// How many have read the old state.
+    let started = Atomic(0)
+    let isStopped = Atomic(false)
 }

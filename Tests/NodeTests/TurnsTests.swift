@@ -76,7 +76,11 @@ private func withNode(
     let node = try Node(options: options) { message in fatalError(message) }
     node.start(sinks: sinks, loops: TurnLoops(clients: loop))
     defer { node.stop() }
-    #expect(node.waitUntilReady(seconds: 60))
+    // After a slow sync, the start needs turns of the loop too.
+    try waitFor {
+        node.runTurns()
+        return node.status.isPublished.load(ordering: .acquiring)
+    }
     try body(node)
 }
 
@@ -118,17 +122,15 @@ private func put(_ key: String) -> [UInt8] {
     let sink = CountingSink()
     try withNode([sink], { $0.replica.tickMilliseconds = 60_000 }) { node in
         let round = Round()
-        var own = 0
-        for number in 0..<50 {
+        // After a slow sync, the log's thread continues the work. So this tries until the disk is quick.
+        try waitFor {
             let before = sink.count.load(ordering: .acquiring)
-            #expect(node.propose(put("k\(number)"), waiter: Nobody(0), round))
+            #expect(node.propose(put("k"), waiter: Nobody(0), round))
             #expect(sink.count.load(ordering: .acquiring) == before, "nothing happens before the round ends")
             round.end(node)
             #expect(sink.wait(for: before + 1, seconds: 5))
-            if sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) { own += 1 }
+            return sink.thread.load(ordering: .relaxed) == UInt(pthread_self())
         }
-        // Not all answers: after a slow sync, the log's thread continues the work.
-        #expect(own > 0, "every answer came from another thread")
     }
 }
 
@@ -163,8 +165,11 @@ private func put(_ key: String) -> [UInt8] {
             for key in ["a", "b"] { #expect(node.propose(put(key), waiter: Nobody(0), round)) }
             round.end(node)
             try waitFor { loop.wakes.load(ordering: .acquiring) > wakes }
-            node.runTurns()
-            #expect(sink.wait(for: 2 * number, seconds: 5))
+            // The first wake-up can belong to an earlier batch.
+            try waitFor {
+                node.runTurns()
+                return sink.count.load(ordering: .acquiring) == 2 * number
+            }
             if sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) { own += 1 }
         }
         // Not all answers: the replica's thread runs a turn after a commit of the backend.

@@ -119,7 +119,7 @@ func quickConfiguration() -> PeerConfiguration {
     var configuration = PeerConfiguration()
     configuration.retryMinimum = .milliseconds(10)
     configuration.retryMaximum = .milliseconds(50)
-    configuration.handshakeTimeout = .milliseconds(400)
+    configuration.handshakeTimeout = .seconds(1)
     configuration.removalGrace = .milliseconds(300)
     configuration.pingInterval = .milliseconds(100)
     configuration.firstContactGrace = .milliseconds(200)
@@ -128,9 +128,10 @@ func quickConfiguration() -> PeerConfiguration {
 
 let clusterID: UInt64 = 0xcdf8_1819_4e3a_8c32
 
+/// Nothing listens at its URL. A name instead of the address would make tests wait for DNS.
 func identity(_ id: NodeID) -> PeerIdentity {
     PeerIdentity(
-        clusterID: clusterID, memberID: id, name: "n\(id)", peerURLs: ["http://n\(id):2380"],
+        clusterID: clusterID, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"],
         productVersion: "0.2.0", lowestVersion: "0.1.0", clusterToken: "token", pluginDigest: "digest")
 }
 
@@ -155,7 +156,7 @@ final class TestPeer {
                 clusterID: clusterID,
                 members: [
                     Member(
-                        id: id, name: "n\(id)", peerURLs: ["http://n\(id):2380"],
+                        id: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"],
                         clientURLs: ["http://n\(id):2379"], isLearner: true)
                 ], version: "0.2.0"))
         directory = try TemporaryDirectory()

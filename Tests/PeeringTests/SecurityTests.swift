@@ -169,7 +169,9 @@ import Testing
             Member(id: 2, name: "b", peerURLs: ["https://b.test:1"], clientURLs: []),
         ])
         func isAdmitted(_ purpose: PeerPurpose, as id: NodeID, certificate host: String) -> Bool {
-            let hello = Greeting(purpose: purpose, sender: identity(id), targetID: 3)
+            var sender = identity(id)
+            sender.peerURLs = ["https://n\(id):2380"]
+            let hello = Greeting(purpose: purpose, sender: sender, targetID: 3)
             do throws(Refusal) {
                 try Admission.certificate(hello, at: "10.0.0.9", directory: directory) { $0 == host }
                 return true

@@ -189,7 +189,7 @@ import Testing
         let table: [((inout PeerIdentity) -> Void, Bool, String)] = [
             (
                 { $0.clusterID = 0x7e27_6521_22e8_b2ae }, true,
-                "cluster id mismatch: member 1 (n1) at http://n1:2380 has cluster 7e27652122e8b2ae, this member (n2) has cdf818194e3a8c32"
+                "cluster id mismatch: member 1 (n1) at http://127.0.0.1:1 has cluster 7e27652122e8b2ae, this member (n2) has cdf818194e3a8c32"
             ),
             (
                 {
@@ -199,17 +199,17 @@ import Testing
             ),
             (
                 { $0.clusterToken = "other" }, true,
-                "cluster token mismatch: member 1 (n1) at http://n1:2380 has \"other\", this member (n2) has \"token\""
+                "cluster token mismatch: member 1 (n1) at http://127.0.0.1:1 has \"other\", this member (n2) has \"token\""
             ),
             (
                 { $0.productVersion = "0.0.9" }, true,
-                "product version mismatch: member 1 (n1) at http://n1:2380 has 0.0.9 and needs at least 0.1.0, this member (n2) has 0.2.0 and needs at least 0.1.0"
+                "product version mismatch: member 1 (n1) at http://127.0.0.1:1 has 0.0.9 and needs at least 0.1.0, this member (n2) has 0.2.0 and needs at least 0.1.0"
             ),
             ({ $0.lowestVersion = "0.3.0" }, true, "needs at least 0.3.0, this member (n2) has 0.2.0"),
             ({ $0.productVersion = "new" }, true, "product version mismatch"),
             (
                 { _ in }, false,
-                "member 1 (n1) at http://n1:2380 is not a member of the cluster cdf818194e3a8c32 as far as member 2 (n2) at http://n2:2380 knows"
+                "member 1 (n1) at http://127.0.0.1:1 is not a member of the cluster cdf818194e3a8c32 as far as member 2 (n2) at http://127.0.0.1:2 knows"
             ),
         ]
         for (change, known, text) in table {
@@ -266,7 +266,8 @@ import Testing
         try #require(eventually { one.inbox.now.removal.count == 1 })
         #expect(
             one.inbox.now.removal[0].contains(
-                "member 1 (n1) at http://n1:2380 was removed from the cluster cdf818194e3a8c32; told by member 2 (n2)"))
+                "member 1 (n1) at http://127.0.0.1:1 was removed from the cluster cdf818194e3a8c32; told by member 2 (n2)"
+            ))
         usleepMilliseconds(100)
         #expect(one.inbox.now.removal.count == 1)
     }

@@ -80,7 +80,7 @@ import Testing
             }
         }
         #expect(calls(always) == 6000 && calls(pure) == 6000)
-        #expect(allowed > 500 && recalled > 0)
+        #expect(allowed > 500 && recalled > 100)
     }
 
     @Test func rulesByPrefixAndSizeRunOnce() throws {

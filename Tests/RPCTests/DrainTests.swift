@@ -39,8 +39,6 @@ import Testing
         peer.greet()
         peer.request(1, TestMethod.delayed.path, grpcMessage([7]))
         peer.request(3, TestMethod.stream.path, grpcMessage([1]), ends: false)
-        #expect(peer.find { $0.type == RawFrame.data } != nil)
-        server.server.beginDrain()
         var goAways: [RawFrame] = []
         var statuses: [UInt32: String] = [:]
         var data: [UInt8] = []
@@ -54,6 +52,8 @@ import Testing
             case RawFrame.headers:
                 if let status = peer.decode(frame)["grpc-status"] { statuses[frame.stream] = status }
             case RawFrame.data where frame.stream == 1: data += frame.payload
+            // The stream's echo shows that the server has both requests.
+            case RawFrame.data where frame.stream == 3: server.server.beginDrain()
             default: break
             }
         }

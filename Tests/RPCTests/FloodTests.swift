@@ -80,7 +80,7 @@ import Testing
         cancel(0..<50, after: 200_000)
         peer.request(101, TestMethod.echo.path, grpcMessage([1]))
         #expect(peer.response(101).headers["grpc-status"] == "0")
-        cancel(60..<64, after: 0)
+        peer.together { cancel(60..<64, after: 0) }
         #expect(peer.findGoAway()?.debugText == "too_many_resets")
     }
 

@@ -106,6 +106,8 @@ import Testing
     @Test func callsThatAreCancelledBehindAClosedWindowDoNotHoldUpLaterOnes() throws {
         let peer = try greeted()
         ask(peer, 1, forBytes: 65_535)
+        // The first response must take the whole window, and not share it with the second.
+        _ = frames(peer)
         for stream in stride(from: UInt32(3), to: 400, by: 2) {
             ask(peer, stream, forBytes: 10)
             _ = peer.find { $0.stream == stream }.map(peer.decode)

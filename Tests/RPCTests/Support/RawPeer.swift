@@ -96,6 +96,20 @@ final class RawPeer {
         struct ConnectFailed: Error { let code: Int32 }
         if result != 0 { throw ConnectFailed(code: errno) }
         nghttp2_hd_inflate_new(&inflater)
+        // Otherwise a frame can wait 40 ms for the acknowledgement of the one before it.
+        set(TCP_NODELAY, 1)
+    }
+
+    /// Sends the few frames that `body` writes in one segment, so that the server reads them at the same time.
+    func together(_ body: () -> Void) {
+        set(TCP_CORK, 1)
+        body()
+        set(TCP_CORK, 0)
+    }
+
+    private func set(_ option: Int32, _ value: Int32) {
+        var value = value
+        setsockopt(descriptor, Int32(IPPROTO_TCP), option, &value, socklen_t(MemoryLayout<Int32>.size))
     }
 
     deinit {

@@ -90,21 +90,27 @@ final class TestAuthority: Sendable {
         return Identity(certificate: read(folder + "/\(name).pem"), key: read(folder + "/\(name).key"))
     }
 
-    @discardableResult
-    static func openssl(_ folder: String, _ arguments: String...) -> Int32 { openssl(folder, arguments) }
-
-    @discardableResult
-    private static func openssl(_ folder: String, _ arguments: [String]) -> Int32 {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: "/usr/bin/openssl")
-        process.arguments = arguments
-        process.currentDirectoryURL = URL(fileURLWithPath: folder)
+    /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks and
+    /// listening sockets of other tests for a moment.
+    private static let shell: Mutex<(process: Process, input: Pipe, output: Pipe)> = {
+        let (process, input, output) = (Process(), Pipe(), Pipe())
+        process.executableURL = URL(filePath: "/bin/sh")
+        process.standardInput = input
+        process.standardOutput = output
         process.standardError = FileHandle.nullDevice
-        process.standardOutput = FileHandle.nullDevice
-        do { try process.run() } catch { fatalError("the command openssl is missing: \(error)") }
-        process.waitUntilExit()
-        precondition(process.terminationStatus == 0, "openssl \(arguments.joined(separator: " "))")
-        return process.terminationStatus
+        do { try process.run() } catch { fatalError("/bin/sh: \(error)") }
+        return Mutex((process, input, output))
+    }()
+
+    static func openssl(_ folder: String, _ arguments: String...) { openssl(folder, arguments) }
+
+    private static func openssl(_ folder: String, _ arguments: [String]) {
+        let command = "cd '\(folder)' && openssl " + arguments.map { "'\($0)'" }.joined(separator: " ")
+        let code = shell.withLock {
+            $0.input.fileHandleForWriting.write(Data("\(command) </dev/null >/dev/null; echo $?\n".utf8))
+            return String(decoding: $0.output.fileHandleForReading.availableData, as: UTF8.self)
+        }
+        precondition(code == "0\n", "\(command) ended with \(code)")
     }
 
     static func write(_ text: String, to path: String) {
