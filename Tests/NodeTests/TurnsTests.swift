@@ -122,14 +122,16 @@ private func put(_ key: String) -> [UInt8] {
     let sink = CountingSink()
     try withNode([sink], { $0.replica.tickMilliseconds = 60_000 }) { node in
         let round = Round()
-        // After a slow sync, the log's thread continues the work. So this tries until the disk is quick.
+        // After a slow sync, the log's thread continues the work. So this tries until the disk is quick for a while.
+        var inARow = 0
         try waitFor {
             let before = sink.count.load(ordering: .acquiring)
             #expect(node.propose(put("k"), waiter: Nobody(0), round))
             #expect(sink.count.load(ordering: .acquiring) == before, "nothing happens before the round ends")
             round.end(node)
             #expect(sink.wait(for: before + 1, seconds: 5))
-            return sink.thread.load(ordering: .relaxed) == UInt(pthread_self())
+            inARow = sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) ? inARow + 1 : 0
+            return inARow == 10
         }
     }
 }

@@ -238,7 +238,6 @@ def test_one_member_works_for_all_and_others_take_over(tmp_path):
 
         # Its disk is gone, but it still answers the others. The pause keeps it from making the folder again.
         busy.freeze()
-        os.waitid(os.P_PID, busy.process.pid, os.WSTOPPED)
         folders[busy].rename(tmp_path / "kept")
         folders[busy].write_text("a file where the folder was")
         busy.wake()

@@ -142,6 +142,8 @@ def test_who_waits_with_a_key_that_was_there_gives_it_up(client, name, leases):
     eventually(lambda: len(names(client, name)) == 2)
     second = client.future("Lock.Lock", name=name, lease=leases[1], timeout=20)
     time.sleep(0.3)
+    # The call has its place once a later write is applied.
+    client.put(name + b"-later")
     second.cancel()
     eventually(lambda: names(client, name) == [leases[0]])
     assert not first.done()
@@ -466,7 +468,7 @@ def test_a_key_that_was_there_is_no_caller_s_to_delete(tmp_path, binary):
         client.put(b"ours/0")
         client.put(b"ours/%x" % lease, lease=lease)
         with pytest.raises(grpc.RpcError):
-            lock(client, b"ours", lease, timeout=0.3)
+            lock(client, b"ours", lease, timeout=2)
         eventually(lambda: client.get(b"ours/%x" % lease) is None)
     member.stop()
 

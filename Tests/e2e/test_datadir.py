@@ -183,10 +183,10 @@ def test_bytes_after_the_last_record_are_cut(tmp_path, binary, tail):
 
 def test_torn_last_record_is_cut(tmp_path, binary):
     """The last record was not written whole; everything before it is there."""
-    member = Server(tmp_path).start()
+    # The database must not get the write that the test tears.
+    member = Server(tmp_path, flags=["--backend-batch-interval", "60s"]).start()
     with member.client() as client:
         known = {b"d/%d" % n: client.put(b"d/%d" % n, b"v").header.revision for n in range(20)}
-        time.sleep(0.4)   # the backend has committed all this; the next write is in the log alone
         client.put(b"d/last", b"torn" * 100)
         member.kill()
     segment = segments(member)[-1]

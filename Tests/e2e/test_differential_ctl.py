@@ -4,10 +4,12 @@ Method: one list of command lines, run in order against a fresh server of each k
 servers, times and sizes are taken out before the outputs are compared.
 """
 
+import contextlib
 import os
 import re
 import signal
 import subprocess
+import tempfile
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -205,9 +207,19 @@ class Running:
 
     def __init__(self, shells, *arguments, stdin=None):
         self.shells = shells
-        self.processes = [subprocess.Popen(shell.command(arguments), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                           stderr=subprocess.PIPE, env=environment(), cwd=str(shell.directory))
-                          for shell in shells]
+        self.outputs = [(tempfile.TemporaryFile(), tempfile.TemporaryFile()) for _ in shells]
+        self.processes = [subprocess.Popen(shell.command(arguments), stdin=subprocess.PIPE, stdout=out, stderr=errors,
+                                           env=environment(), cwd=str(shell.directory))
+                          for shell, (out, errors) in zip(shells, self.outputs)]
+
+    def results(self):
+        """For each side: the exit code or None, and both outputs so far."""
+        return [(process.poll(), *(shell.neutral(os.pread(file.fileno(), 1 << 20, 0)) for file in files))
+                for process, shell, files in zip(self.processes, self.shells, self.outputs)]
+
+    def printed(self):
+        eventually(lambda: all(out for _, out, _ in self.results()), 10)
+        return self
 
     def type(self, text):
         for process in self.processes:
@@ -215,19 +227,24 @@ class Running:
             process.stdin.flush()
 
     def finish(self, interrupt=None):
-        results = []
-        for process, shell in zip(self.processes, self.shells):
-            if interrupt is not None and process.poll() is None:
+        # One side may be slower. The last comparison shows a difference that stays.
+        with contextlib.suppress(AssertionError):
+            eventually(lambda: len(set(self.results())) == 1)
+        for process in self.processes:
+            if interrupt is not None:
                 process.send_signal(interrupt)
-            out, errors = process.communicate(timeout=10)
-            results.append((process.returncode, shell.neutral(out), shell.neutral(errors)))
+        for process in self.processes:
+            process.communicate(timeout=10)
+        results = self.results()
         assert results[1] == results[0]
         return results[1]
 
     def close(self):
-        for process in self.processes:
+        for process, files in zip(self.processes, self.outputs):
             process.kill()
-            process.communicate()
+            process.wait()
+            for file in (process.stdin, *files):
+                file.close()
 
 
 @pytest.fixture
@@ -290,14 +307,11 @@ def test_lock_and_elect(alike, start, pair, shells):
     alike("lock", "name", "env", "nonexistent-program")
     alike("lock")
     alike("elect")
-    held = start("lock", "held", "--ttl", "5")
-    time.sleep(0.5)
+    held = start("lock", "held", "--ttl", "5").printed()
     alike("get", "held", "--prefix", "--keys-only")
     held.finish(signal.SIGINT)
-    elected = start("elect", "office", "me")
-    time.sleep(0.5)
-    listening = start("elect", "-l", "office")
-    time.sleep(0.5)
+    elected = start("elect", "office", "me").printed()
+    listening = start("elect", "-l", "office").printed()
     listening.finish(signal.SIGINT)
     elected.finish(signal.SIGINT)
     alike("get", "office", "--prefix")

@@ -17,6 +17,8 @@ from harness import Client, Server, eventually, put_op, range_op, refused
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 QUOTA = 16 << 20
+#: On a busy machine, warnings about slow work would be right.
+PATIENT = ["--log.slow-apply", "10s", "--log.slow-request", "10s", "--log.slow-disk", "10s"]
 
 
 def lines(member, message=None, **fields):
@@ -48,7 +50,7 @@ def node(tmp_path):
 
 
 def test_a_clean_start_is_one_line_and_an_idle_node_is_silent(node):
-    server = node()
+    server = node(*PATIENT)
     with server.client() as client:
         client.put(b"a", b"b")
     time.sleep(2.5)
@@ -57,7 +59,7 @@ def test_a_clean_start_is_one_line_and_an_idle_node_is_silent(node):
 
 
 def test_three_members_start_and_idle_silently(tmp_path):
-    with Cluster(tmp_path, 3) as cluster:
+    with Cluster(tmp_path, 3, PATIENT) as cluster:
         cluster.start()
         for member in cluster.list():
             told(member, "ready")

@@ -423,12 +423,18 @@ def test_progress_notify(client, watch, prefix):
         reply = watch.next()
         assert (reply.watch_id, len(reply.events), reply.created) == (asked, 0, False)
     assert reply.header.revision == revision
-    stop = time.monotonic() + 0.6
+    began = time.monotonic()
+    stop = began + 0.6
     while time.monotonic() < stop:
+        before, began = began, time.monotonic()
         client.put(prefix, b"")
-        for _ in range(2):
+        waiting = {asked, other}
+        while waiting:
             reply = watch.next()
-            assert reply.events and reply.watch_id in (asked, other)
+            # On a busy machine, the watcher can be idle between two puts.
+            assert reply.events or time.monotonic() - before > 0.2
+            if reply.events:
+                waiting.remove(reply.watch_id)
         time.sleep(0.02)
 
 

@@ -1,5 +1,5 @@
 // A member: everything that outlives its process (disk, backend, received snapshots), and the process while it
-// runs. This file holds only data; Host.swift contains the behaviour.
+// runs. This file holds only data; Host.swift and Host+Turns.swift contain the behaviour.
 
 import MVCC
 import RaftCore

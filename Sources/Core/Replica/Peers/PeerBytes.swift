@@ -1,4 +1,4 @@
-// The byte reader and writer for PeerMessage+Codec.swift. The writer uses the caller's memory, usually a socket
+// The byte reader and writer for the messages of members. The writer uses the caller's memory, usually a socket
 // buffer, so a payload is copied once. The reader trusts nothing.
 
 /// Why bytes are not a valid peer message.
