@@ -267,6 +267,24 @@ def test_live_changes_below_a_prefix(client, console):
 # -- Operations
 
 
+@pytest.mark.parametrize("is_yes_at_once", [False, True])
+def test_a_cancelled_question_does_not_mix_with_the_next_one(server, client, console, is_yes_at_once):
+    """One script does it all, so the browser has not yet reported that the first dialog was closed."""
+    revision = client.put(b"cancelled", b"1").header.revision
+    show(console, "operations")
+    console.type("[name=revision]", str(revision))
+    compact, defragment = ("section[aria-labelledby=operation-%s] form" % name for name in ("compact", "defragment"))
+    clicks = [compact + " .row button", "#confirm button[value='']", defragment + " .row button"]
+    console.wait("!document.querySelector(%s).disabled" % json.dumps(clicks[0]))
+    console.run("%s.forEach(s => document.querySelector(s).click())" % json.dumps(clicks + ["#confirm-yes"] * is_yes_at_once))
+    if not is_yes_at_once:
+        console.run("new Promise(done => requestAnimationFrame(() => setTimeout(done)))")
+        console.click("#confirm-yes")
+    console.wait_text("The file has shrunk", defragment)
+    assert console.run("document.querySelector('%s > p[role=status]').textContent" % compact) == ""
+    client.range(b"cancelled", revision=revision - 1)
+
+
 def test_a_compaction_asks_first(server, client, console):
     revision = client.put(b"compact", b"1").header.revision
     show(console, "operations")

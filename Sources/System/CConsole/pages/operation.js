@@ -9,10 +9,10 @@ export function confirm({ title, warning, command, action }) {
   setText(byID("confirm-text"), warning);
   setCommand(byID("confirm-command"), command);
   setText(byID("confirm-yes"), action);
-  dialog.returnValue = "";
   dialog.showModal();
   return new Promise((resolve) => {
-    dialog.addEventListener("close", () => resolve(dialog.returnValue === "yes"), { once: true });
+    // The event "close" comes late, and could mix up two questions. After Escape, this one stays unanswered.
+    dialog.querySelector("form").onsubmit = (event) => resolve(event.submitter?.value === "yes");
   });
 }
 
