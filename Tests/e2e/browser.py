@@ -13,6 +13,24 @@ from pathlib import Path
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 
+#: Returns the middle of an element that can be clicked. The next click sets `isHit`, or is swallowed if it misses.
+AIM = """selector => {
+  const target = document.querySelector(selector);
+  if (!target || !target.getClientRects().length || target.disabled) return null;
+  removeEventListener("click", window.guard, true);
+  window.isHit = false;
+  window.guard = (event) => {
+    window.isHit = event.target.closest(selector) !== null;
+    if (window.isHit) return;
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  addEventListener("click", window.guard, { capture: true, once: true });
+  target.scrollIntoView({ block: "center", behavior: "instant" });
+  const box = target.getBoundingClientRect();
+  return [box.x + box.width / 2, box.y + box.height / 2];
+}"""
+
 
 class Browser:
     """One page. Scripts run in it with `run`; `wait` runs one until its result is true."""
@@ -148,15 +166,16 @@ class Browser:
         return self.wait("document.querySelector(%s).innerText.includes(%s)" % (json.dumps(within), json.dumps(text)),
                          timeout)
 
-    def click(self, selector):
-        """Clicks in the middle of an element with the mouse, as a person would."""
-        self.wait("(e => e && e.getClientRects().length && !e.disabled)(document.querySelector(%s))"
-                  % json.dumps(selector))
-        x, y = self.run("(e => { e.scrollIntoView({block: 'center', behavior: 'instant'}); const r = e.getBoundingClientRect();"
-                        " return [r.x + r.width / 2, r.y + r.height / 2] })(document.querySelector(%s))"
-                        % json.dumps(selector))
-        for kind in ("mousePressed", "mouseReleased"):
-            self.send("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+    def click(self, selector, attempts=5):
+        """Clicks in the middle of an element with the mouse, as a person would. The page can move between the aim and
+        the click. Such a click has no effect, and another one follows."""
+        for _ in range(attempts):
+            x, y = self.wait("(%s)(%s)" % (AIM, json.dumps(selector)))
+            for kind in ("mousePressed", "mouseReleased"):
+                self.send("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+            if self.run("window.isHit"):
+                return
+        raise AssertionError("%d clicks missed %s\n%s" % (attempts, selector, self.text()))
 
     def type(self, selector, text):
         """Replaces the text of a field."""

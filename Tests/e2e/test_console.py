@@ -46,9 +46,10 @@ def page(chromium):
 
 @pytest.fixture
 def console(server, page):
-    """The console of the module's server."""
+    """The console of the module's server. The members come last, and change what the views show."""
     page.open(server.url + "/console")
     page.wait_text("Live", "#connection")
+    page.wait_text(server.name, "#where")
     return page
 
 
@@ -457,6 +458,14 @@ def test_every_view_fits_and_can_be_read(client, console, width, is_dark):
             assert nameless == []
     finally:
         console.use_dark_colours(False)
+
+
+def test_a_click_on_the_open_tab_keeps_the_tabs_in_sight(console):
+    console.resize(400, 300)
+    console.run("document.documentElement.style.scrollBehavior = 'auto'")
+    show(console, "overview")
+    console.wait("location.hash === '#overview'")
+    assert console.run("scrollY") == 0
 
 
 def test_the_keyboard_reaches_everything(console):
