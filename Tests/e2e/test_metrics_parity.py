@@ -31,7 +31,8 @@ def pair(tmp_path_factory):
 
 def exercise(client):
     """A bit of everything that both servers serve, with refusals."""
-    lease = client.grant(60).ID
+    # An id that the server chooses is sometimes a byte shorter, and the received bytes are compared.
+    lease = client.grant(60, ID=77).ID
     for number in range(20):
         client.put(b"k%02d" % number, b"v" * 100, lease=lease if number < 3 else 0)
     client.keep_alive(lease, lease)
