@@ -87,6 +87,8 @@ class Connection:
                     raise ConnectionResetError
                 now = loop.time()
                 if not link.slow and queue.empty() and due <= now and link.open.is_set():
+                    # The last delayed chunk may have left the queue and still be on its way.
+                    await queue.join()
                     await loop.sock_sendall(sink, data)
                     continue
                 wait = random.uniform(*link.delay) if link.delay else 0.0
@@ -115,8 +117,10 @@ class Connection:
                     sink.shutdown(socket.SHUT_WR)
                     return
                 await loop.sock_sendall(sink, data)
+                queue.task_done()
         except OSError:
             self.abort()
+            queue.task_done()
             raise
 
     def abort(self):
