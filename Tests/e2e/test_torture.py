@@ -70,7 +70,8 @@ def test_what_was_acknowledged_outlives_a_power_failure(tmp_path, binary):
             assert {kv.key: kv.mod_revision for kv in member.client.prefix(b"power/", keys_only=True).kvs} == written
         member.disk.lie()
         written = [member.client.put(b"lied/%d" % n).header.revision for n in range(20)]
-        assert member.lose_power(chance) > 0
+        # By chance, all twenty writes could stay.
+        assert member.lose_power(chance=None) > 0
         member.spawn()
         cluster.wait_leader()
         assert member.client.revision() < written[-1], "the shim takes nothing back, so it proves nothing"
@@ -142,7 +143,8 @@ def test_the_judge_finds_what_is_wrong(runs, binary):
     def double_event():
         watcher = run.watchers[0]
         again = M.Event()
-        again.CopyFrom(watcher.events[5])
+        # A second delete could pass for one whose client got no answer.
+        again.CopyFrom(next(e for e in watcher.events[5:] if e.type == 0))
         again.kv.mod_revision = watcher.events[-1].kv.mod_revision + 1
         for watcher in run.watchers:
             watcher.events.append(again)

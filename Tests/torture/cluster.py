@@ -126,7 +126,7 @@ class Member:
     def wipe(self):
         shutil.rmtree(self.data, ignore_errors=True)
 
-    def status(self, timeout=1.0):
+    def status(self, timeout=harness.TIMEOUT):
         """The member's Status, or None when it does not answer."""
         try:
             return self.client.call("Maintenance.Status", timeout=timeout)

@@ -83,6 +83,7 @@ class Control:
 
     def lose_power(self, directory, chance):
         """After a kill: takes back what was not synced, of each file and directory from a random operation on.
+        When `chance` is None, all of it is taken back.
 
         Returns how many operations were taken back, None when the journal had ended before.
         """
@@ -99,11 +100,11 @@ class Control:
         for kinds, undo in (((WROTE, RESIZED), _undo_content), ((CREATED, RENAMED, REMOVED), _undo_name)):
             for inode, operations in pending.items():
                 operations = [o for o in operations if o[0] in kinds]
-                kept = chance.choice((0, chance.randint(0, len(operations))))
+                kept = chance.choice((0, chance.randint(0, len(operations)))) if chance else 0
                 for place in reversed(range(kept, len(operations))):
                     report.append("%s %s" % (places.get(inode, inode), _told(operations[place])))
                     # Of the first one lost, whole sectors may have got through.
-                    undo(operations[place], places.get(inode), chance.random() if place == kept else 0)
+                    undo(operations[place], places.get(inode), chance.random() if chance and place == kept else 0)
         with open(self.path.with_suffix(".lost"), "a") as file:
             file.write("".join(line + "\n" for line in report + ["--- %d operations lost" % len(report)]))
         return len(report)

@@ -4,6 +4,7 @@ The floor is the highest revision that anybody had been told when an operation b
 an operation must take effect at a revision above its floor when it writes, and at or above it when it reads.
 """
 
+import bisect
 import threading
 import time
 
@@ -41,6 +42,8 @@ class History:
     def __init__(self):
         self.lock, self.began = threading.Lock(), time.monotonic()
         self.operations, self.floor, self.serial = [], 1, 0
+        #: (floor, time) whenever the floor rose.
+        self.rises = []
         self.violations = []
         #: Outcomes by (method, outcome or error text), for the summary.
         self.tally = {}
@@ -57,7 +60,14 @@ class History:
     def observe(self, revision):
         """Somebody was told this revision."""
         with self.lock:
-            self.floor = max(self.floor, revision)
+            if revision > self.floor:
+                self.floor = revision
+                self.rises.append((revision, self.now()))
+
+    def known_at(self, revision):
+        """When somebody was first told this revision or a later one."""
+        place = bisect.bisect_left(self.rises, (revision,))
+        return self.rises[place][1] if place < len(self.rises) else float("inf")
 
     def violation(self, text):
         with self.lock:

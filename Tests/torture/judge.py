@@ -247,7 +247,10 @@ class Judge:
             # While something was wrong, and after a change of leader, the time starts anew.
             if start < due:
                 due = max(due, end + lease.ttl + self.run.LEASE_GRACE)
-        at = gone[lease.key][0] if lease.key in gone else None
+        at, revision = gone.get(lease.key, (None, None))
+        if at is not None:
+            # The watchers may be far behind after many writes. Any answer with this revision shows that the key is gone.
+            at = min(at, self.history.known_at(revision))
         if at is None and due < self.run.finished or at is not None and at > due:
             self.fail("lease %x with TTL %d, last renewed at %.3f s, should have ended by %.3f and did %s" % (
                 lease.ID, lease.ttl, lease.last_sent(), due, "at %.3f" % at if at is not None else "not at all"))

@@ -24,7 +24,7 @@ import clients  # noqa: E402
 import faultfs  # noqa: E402
 import harness  # noqa: E402
 import nemesis  # noqa: E402
-from cluster import ELECTION, Cluster  # noqa: E402
+from cluster import ELECTION, SETTLE, Cluster  # noqa: E402
 from history import OK, History  # noqa: E402
 from judge import SHOWN, Judge  # noqa: E402
 from wire import M  # noqa: E402
@@ -107,7 +107,9 @@ class Run:
         """Ends the load, demands convergence, and judges; returns the violations."""
         self.say("the end of the faults")
         for member in self.cluster.list():
-            if self.probe_write(member).outcome != OK:
+            if not self.catches_up(member):
+                self.history.violation("%s has not caught up %s s after the faults ended" % (member.name, SETTLE))
+            elif self.probe_write(member).outcome != OK:
                 self.history.violation("%s accepts no write after the faults ended" % member.name)
         for client in self.workers:
             client.stopping.set()
@@ -133,12 +135,25 @@ class Run:
         self.summary(judge)
         return judge.violations
 
+    def catches_up(self, member):
+        """Waits for a linearizable read. A member may still need a snapshot, which fails the writes that wait there."""
+        deadline = time.monotonic() + SETTLE
+        while time.monotonic() < deadline:
+            try:
+                member.client.range(b"none", timeout=3)
+                return True
+            except grpc.RpcError:
+                time.sleep(0.05)
+        return False
+
     def drain_leases(self):
         """Waits for the last leases to end; what is left after their time is a finding of the judge."""
         limit = max((lease.last_sent() + lease.ttl for lease in self.leases), default=0)
         limit = max(limit, self.disturbances[-1][1] + 5) + self.LEASE_GRACE + 0.5
         while self.history.now() < limit:
-            if not self.settled_range(clients.LEASED).count:
+            left = self.settled_range(clients.LEASED)
+            self.history.observe(left.header.revision)
+            if not left.count:
                 return
             time.sleep(0.2)
 
