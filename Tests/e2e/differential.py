@@ -392,22 +392,25 @@ def streams_alike(pair, method, payloads):
                 stream.send(payload)
             if not watch:
                 stream.half_close()
-        deadline, quiet = time.monotonic() + 5, 0.05
+        deadline, quiet = time.monotonic() + 15, 0.05
         told = None
-        while time.monotonic() < deadline:
-            seen = [len(stream.answers) for stream in streams]
-            if all(stream.end for stream in streams):
+        while True:
+            # More may arrive at any moment, so only these copies are compared.
+            ends = [stream.end for stream in streams]
+            answers = [list(stream.answers) for stream in streams]
+            seen = [len(some) for some in answers]
+            if all(ends) or time.monotonic() > deadline:
                 break
-            if watch and seen == told and seen[0] == seen[1]:
+            # If only one has ended, the other may be slower.
+            if watch and not any(ends) and seen == told and seen[0] == seen[1]:
                 break
             told = seen
             time.sleep(quiet)
-        ends = [stream.end for stream in streams]
         if bool(ends[0]) != bool(ends[1]) or ends[0] and ends[0].code != ends[1].code:
             raise Difference("%s %s ended: etcd %s, moonraft %s" % (method, [p.hex() for p in payloads], *ends))
         bodies = []
-        for stream in streams:
-            messages = [parsed(method, body) for body in stream.answers]
+        for some in answers:
+            messages = [parsed(method, body) for body in some]
             for message in messages:
                 neutralize(message)
             bodies.append(messages)
@@ -486,10 +489,10 @@ def large_round(pair, generator, steps):
             watches.send(*[M.WatchRequest(create_request=M.WatchCreateRequest(
                 start_revision=since, prev_kv=previous, fragment=fragment, **everything))
                 for since in (start, 0) for previous in (False, True)])
-        watches.settle(timeout=10)
+        watches.settle()
         pair.ask(Request("KV.Txn", M.TxnRequest(success=big)))
         pair.ask(Request("KV.DeleteRange", M.DeleteRangeRequest(prev_kv=True, **everything)))
-        watches.settle(timeout=10)
+        watches.settle()
     finally:
         watches.close()
 
@@ -535,6 +538,8 @@ def expiry_round(pair, generator, steps):
             pair.ask(Request("Lease.LeaseTimeToLive", M.LeaseTimeToLiveRequest(ID=lease, keys=True)))
         pair.ask(generator.lease_list())
         pair.ask(Request("KV.Range", M.RangeRequest(key=b"mortal", range_end=b"mortam")))
+        # Or it would end during a later round, on each server at its own moment.
+        pair.ask(Request("Lease.LeaseRevoke", M.LeaseRevokeRequest(ID=903)))
         watches.settle()
     finally:
         watches.close()

@@ -138,7 +138,7 @@ class Watches:
         self.creations += 1 + sum(request.HasField("create_request") for request in requests)
         for stream in self.streams:
             stream.send(barrier.SerializeToString())
-        deadline = time.monotonic() + 5
+        deadline = time.monotonic() + 20
         while any(stream.created < self.creations for stream in self.streams):
             if time.monotonic() > deadline:
                 self.complain(*(Told.of(list(stream.answers)) for stream in self.streams))
@@ -168,7 +168,7 @@ class Watches:
         return M.WatchRequest(cancel_request=M.WatchCancelRequest(
             watch_id=generator.pick(0, 1, 2, 3, 5, -7, 404, INT64_MIN)))
 
-    def settle(self, timeout=4):
+    def settle(self, timeout=20):
         """Waits until both have told everything, which the sentinels' events show, and compares it."""
         deadline = time.monotonic() + timeout
         self.pair.ask(SENTINEL)

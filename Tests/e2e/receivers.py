@@ -7,16 +7,19 @@ import threading
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from harness import free_port
+
 
 class Webhook:
     """An HTTP server that keeps every event it accepts. `answer` chooses the status of a request, or does worse."""
 
-    def __init__(self, port=0, certificate=None, authority=None):
+    def __init__(self, certificate=None, authority=None):
         self.events, self.requests = [], []
         self.answer = lambda request: 204
         #: Keeps `close` from cutting off the answer to accepted events. They would be sent again.
         self.answering = threading.Lock()
-        self.port, self.certificate, self.authority = port, certificate, authority
+        # Not a port that the system chooses: it could give that to another program while the webhook is closed.
+        self.port, self.certificate, self.authority = free_port(), certificate, authority
         self.server = None
         self.open()
 
@@ -52,7 +55,6 @@ class Webhook:
         self.server = ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
         self.server.daemon_threads = True
         self.server.handle_error = lambda *_: None
-        self.port = self.server.server_address[1]
         if self.certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(*self.certificate)

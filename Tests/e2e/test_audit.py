@@ -181,9 +181,10 @@ def test_no_write_without_a_record(tmp_path, binary):
 
     with member.client() as client:
         assert fill(client) == {"OK"}
-        shutil.rmtree(sinks / "audit")
+        # Moved in one step, because the member may still be writing the last record, and begin a new file for it.
+        (sinks / "audit").rename(tmp_path / "gone")
         assert fill(client) == {"OK"}, "the other file has every record"
-        shutil.rmtree(sinks / "copy")
+        (sinks / "copy").rename(tmp_path / "gone too")
         assert "FAILED_PRECONDITION" in fill(client)
         code, text = failure(client.put, b"/never", b"written")
         assert code == "FAILED_PRECONDITION" and text.endswith("the audit record cannot be written")
@@ -226,6 +227,9 @@ def test_checkpoints_are_signed(tmp_path, binary):
     with member.client() as client:
         for number in range(30):
             client.put(b"/k/%d" % number, b"v")
+            # Records that wait are written together, into one file however many they are.
+            if number % 10 == 9:
+                eventually(lambda: len(found("--prefix", "/k/", path.parent)) == 2 * (number + 1), 20)
         eventually(lambda: "signed up to record" in verify(public).stdout, 10)
         member.kill()
     member.start()

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from accounts import REFUSALS, bearing, password, sign_in_again
-from harness import eventually, failure
+from harness import failure
 from revocation import (
     ENDS, WAYS, Renewals, User, change_password, delete_user, make_whole, refused_everywhere, replace_user,
     revoke_permission, revoke_role, secured_cluster)
@@ -82,7 +82,7 @@ def test_a_member_that_was_paused_refuses_too(cluster, take_away, role):
     with user.clients[paused].watch() as stream:
         stream.open(user.key, user.end)
         paused.freeze()
-        eventually(lambda: cluster.leader() not in (None, paused), 20)
+        cluster.wait_leader(20)
         take_away(other.client, user)
         other.client.put(user.key, b"after")
         served = user.ask(paused)

@@ -5,6 +5,7 @@ Every secret contains a mark; afterwards everything that the member has written 
 """
 
 import base64
+import contextlib
 import json
 import urllib.request
 
@@ -105,8 +106,10 @@ def secrets(member):
 def written(member):
     """(name, bytes) of everything that the member has written."""
     for file in member.directory.rglob("*"):
-        if file.is_file():
-            yield str(file.relative_to(member.directory)), file.read_bytes()
+        # The member replaces some files by renaming temporary ones.
+        with contextlib.suppress(FileNotFoundError):
+            if file.is_file():
+                yield str(file.relative_to(member.directory)), file.read_bytes()
     with urllib.request.urlopen(member.url + "/metrics", timeout=10) as reply:
         yield "/metrics", reply.read()
 

@@ -1,6 +1,6 @@
 """How long a login lasts, and what happens to running clients when authentication is switched on and off.
 
-Method: servers of their own, with tokens that live for two seconds.
+Method: servers of their own, one of them with tokens that live for two seconds.
 """
 
 import contextlib
@@ -19,8 +19,10 @@ TTL = 2
 
 
 @pytest.fixture
-def member(tmp_path, binary):
-    server = Server(tmp_path, flags=["--bcrypt-cost", "6", "--auth-token-ttl", str(TTL)]).start()
+def member(request, tmp_path, binary):
+    """Its parameter is the seconds that a token lives."""
+    ttl = getattr(request, "param", 300)
+    server = Server(tmp_path, flags=["--bcrypt-cost", "6", "--auth-token-ttl", str(ttl)]).start()
     yield server
     server.stop()
 
@@ -31,13 +33,15 @@ def client(member):
         yield connected
 
 
+@pytest.mark.parametrize("member", [TTL], indirect=True)
 def test_a_token_lives_as_long_as_it_is_used(member, client):
     switch_on(client)
     idle, used = bearing(token(client, "root")), bearing(token(client, "root"))
     with member.client() as visitor:
         for _ in range(8):
             time.sleep(TTL / 4)
-            visitor.put(b"k", b"", metadata=used)
+            # A read, because the token would lie idle while a write waits for the disk.
+            visitor.get(b"k", metadata=used)
         with refused(*BAD_TOKEN):
             visitor.put(b"k", b"", metadata=idle)
         time.sleep(TTL * 2)

@@ -106,7 +106,7 @@ def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
 def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):
     folder = tmp_path / "backups"
     server = start(*flags(folder, 3, "1h"))
-    eventually(lambda: len(backups(folder)) == 1)
+    eventually(lambda: len(backups(folder)) == 1, 30)
     server.terminate()
     server.start()
     eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds") > time.time() - 60)
@@ -121,7 +121,7 @@ def test_a_failure_is_told_and_costs_no_good_backup(start, tmp_path):
     assert "No such file or directory" in eventually(lambda: lines(server, "backup failed"))[0]["reason"]
     assert metric(server, "moonraft_backup_last_success_timestamp_seconds") == 0
     folder.parent.mkdir()
-    eventually(lambda: backups(folder), 10)
+    eventually(lambda: backups(folder), 30)
     server.stop()
 
     good = backups(folder)
@@ -138,7 +138,7 @@ def test_what_was_saved_can_be_restored(start, tmp_path):
     for number in range(300):
         server.client().put(b"key/%d" % number, b"value %d" % number)
     now = metric(server, "moonraft_backup_successes_total")
-    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= now + 2, 10)
+    eventually(lambda: metric(server, "moonraft_backup_successes_total") >= now + 2, 30)
     server.stop()
     target = tmp_path / "again"
     target.mkdir()

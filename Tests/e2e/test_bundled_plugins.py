@@ -472,7 +472,8 @@ def audit_file(server):
 
 def records(server):
     path = audit_file(server)
-    return [json.loads(line) for line in path.read_text().splitlines()] if path else []
+    # A write that is under way can be seen in part, so a line counts only with its end.
+    return [json.loads(line) for line in path.read_bytes().split(b"\n")[:-1]] if path else []
 
 
 def about(server, text, stage="completed"):
@@ -554,7 +555,9 @@ def test_no_record_is_lost_at_a_stop(tmp_path, binary, mode):
     answered = []
     with with_load.client() as client:
         calls = [client.future("KV.Put", key=b"/stop/%d" % number, value=b"v") for number in range(600)]
-        calls[100].result()
+        # Calls that wait for the connection are sent in any order.
+        for call in calls[:101]:
+            call.result()
         status = with_load.terminate()
         for number, call in enumerate(calls):
             with contextlib.suppress(grpc.RpcError):

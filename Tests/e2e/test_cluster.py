@@ -201,6 +201,8 @@ def test_short_times_without_a_leader_do_not_add_up(cluster, prefix):
             time.sleep(1.1 * ELECTION_SECONDS)
             cluster.heal(deliver=True)
             eventually(lambda: lonely.status().leader, 4 * ELECTION_SECONDS)
+            # The server looks once in an election timeout, and may forget its leader a heartbeat sooner than that.
+            time.sleep(0.5 * ELECTION_SECONDS)
         leader.client.put(prefix)
         assert watching.events(1)[0].kv.key == prefix
 

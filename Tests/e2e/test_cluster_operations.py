@@ -4,7 +4,6 @@ Method: real processes on loopback, raw gRPC for codes, texts and fields, etcdct
 type. The tests share one cluster and run in their order; each leaves three healthy voters behind.
 """
 
-import os
 import re
 import time
 import urllib.error
@@ -14,6 +13,8 @@ import grpc
 import pytest
 
 import harness
+from cluster import ELECTION, HEARTBEAT
+from clusters import ELECTION_SECONDS
 from harness import ETCDCTL_35, Command, Server, failure, free_port, moonctl_binary, refused, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
@@ -34,7 +35,7 @@ class Member(Server):
     def command(self):
         if self.file:
             return [harness.SERVER_BINARY, "--config", str(self.file), "--member", self.name]
-        return [harness.SERVER_BINARY, "--heartbeat-interval=50", "--election-timeout=500",
+        return [harness.SERVER_BINARY, "--heartbeat-interval=%d" % HEARTBEAT, "--election-timeout=%d" % ELECTION,
                 "--listen-client-urls", self.url, "--listen-peer-urls", self.peer_url, "--data-dir", str(self.data)]
 
     @property
@@ -61,7 +62,7 @@ class Cluster:
         for name in ("n1", "n2", "n3"):
             self.members[name] = Member(root / name, name, self.file)
         self.file.write_text(
-            '[raft]\nheartbeat-interval = "50ms"\nelection-timeout = "500ms"\n' + "".join(
+            '[raft]\nheartbeat-interval = "%dms"\nelection-timeout = "%dms"\n' % (HEARTBEAT, ELECTION) + "".join(
                 '[[cluster.member]]\nname = "%s"\npeer-urls = ["%s"]\nclient-urls = ["%s"]\n'
                 % (m.name, m.peer_url, m.url) for m in self.members.values()))
 
@@ -230,6 +231,10 @@ def test_a_learner_joins_catches_up_and_votes(cluster):
         assert updated.header.revision == 0
         assert next(m for m in updated.members if m.ID == new.ID).isLearner
         client.call("Cluster.MemberUpdate", ID=new.ID, peerURLs=[url])
+    # The new member may ask any of them, so all must know its URLs.
+    for other in cluster.alive():
+        with other.client() as client:
+            client.call("Cluster.MemberList", linearizable=True)
 
     initial = ",".join("%s=%s" % (m.name or "n4", m.peerURLs[0]) for m in cluster.list())
     member = cluster.joiner("n4", "\n".join([
@@ -337,7 +342,7 @@ def test_the_quorum_is_not_risked(cluster):
     dead_id = cluster.id(dead.name)
     living = next(m.status().header.member_id for m in others)
     dead.kill()
-    time.sleep(1)
+    time.sleep(2 * ELECTION_SECONDS)
     with cluster.leader().client() as client:
         assert failure(client.call, "Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"]) == (
             "UNAVAILABLE", "etcdserver: unhealthy cluster")
@@ -358,17 +363,18 @@ def test_the_quorum_is_not_risked(cluster):
 def test_streams_that_want_a_leader_end_without_one(cluster):
     survivor, *others = cluster.alive()
     wanted, plain = survivor.client(), survivor.client()
+    # The server counts from the beginning of the stream.
+    start = time.monotonic()
     try:
         with wanted.watch(metadata=[("hasleader", "true")]) as first, plain.watch() as second:
-            first.create(b"w")
-            second.create(b"w")
-            start = time.monotonic()
+            first.open(b"w")
+            second.open(b"w")
             for member in others:
                 member.kill()
             eventually(lambda: first.call.done())
             assert (first.call.code().name, first.call.details()) == ("UNAVAILABLE", NO_LEADER)
-            # Not before three election timeouts of half a second.
-            assert time.monotonic() - start > 1.5
+            # Not before three election timeouts.
+            assert time.monotonic() - start > 3 * ELECTION_SECONDS
             assert not second.call.done()
             with refused("UNAVAILABLE", NO_LEADER):
                 wanted.send("KV.Range", harness.M.RangeRequest(key=b"w", serializable=True),

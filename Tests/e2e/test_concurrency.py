@@ -228,6 +228,8 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
             for i in range(60):
                 client.put(b"big-%d" % i, bytes(1_000_000))
         assert error.value.details() == full
+        # The alarm can follow the refusal, and until then a small write still fits.
+        eventually(lambda: client.call("Maintenance.Alarm").alarms)
         assert failure(lock, client, b"other", leases[0])[1] == full
         client.call("Lock.Unlock", key=held.key)
         assert waiting.result(5).key == b"n/%x" % leases[1]
@@ -564,6 +566,8 @@ def test_a_holder_whose_call_ends_on_its_way_keeps_what_it_has(cluster, whole, n
     for call in calls:
         with pytest.raises(grpc.RpcError):
             call.result()
+    # The member knows that the calls have ended once it answers a later one on their connection.
+    client.get(held.key, serializable=True)
     for member in followers:
         member.wake()
     cluster.wait_leader()
@@ -597,7 +601,8 @@ def test_a_lagging_member_gives_no_lock_away(cluster, whole, name):
     leases = [leader.client.grant(60).ID for _ in range(3)]
     held = lock(leader.client, name, leases[0])
     waiting = lagging.client.future("Lock.Lock", name=name, lease=leases[1], timeout=30)
-    eventually(lambda: len(names(leader.client, name)) == 2)
+    # It must know the place itself, or the call still waits for its write and may time out.
+    eventually(lambda: len(names(lagging.client, name)) == 2)
     lagging.freeze()
     leader.client.call("Lock.Unlock", key=held.key)
     for i in range(90):

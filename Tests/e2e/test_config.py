@@ -9,7 +9,7 @@ import urllib.request
 
 import pytest
 
-from harness import SERVER_BINARY, Server, free_port, run, run_to_end
+from harness import SERVER_BINARY, Server, eventually, free_port, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 
@@ -142,6 +142,8 @@ def test_automatic_compaction_by_revision_is_accepted_and_metrics_listen_elsewhe
     member = Server(tmp_path, flags=["--auto-compaction-mode", "revision", "--auto-compaction-retention", "10",
                                      "--listen-metrics-urls", "http://127.0.0.1:%d" % port]).start()
     try:
+        # This port opens after that of the clients.
+        eventually(lambda: '"ready"' in member.log_text())
         body = urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=5).read().decode()
         assert "etcd_server_has_leader 1" in body
         assert json.load(urllib.request.urlopen("http://127.0.0.1:%d/health" % port, timeout=5))["health"] == "true"

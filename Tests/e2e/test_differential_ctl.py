@@ -60,7 +60,7 @@ class Shell:
         self.numbers = (member, header.cluster_id)
         self.names = [("%d" % header.cluster_id, "<cluster>"), ("%x" % header.cluster_id, "<cluster>"),
                       ("%d" % member, "<member>"), ("%x" % member, "<member>"),
-                      (side.server.address, "<client>"), (str(side.server.peer_port), "<peer>"),
+                      (side.server.address, "<client>"), ("127.0.0.1:%d" % side.server.peer_port, "<peer>"),
                       (str(directory), "<directory>")]
 
     def command(self, arguments):
@@ -123,6 +123,7 @@ def alike(shells):
         yield compare
 
 
+@pytest.mark.timeout(240)
 def test_reads_and_writes_in_every_format(alike, forms):
     for form in forms:
         for command in (
@@ -217,8 +218,8 @@ class Running:
         return [(process.poll(), *(shell.neutral(os.pread(file.fileno(), 1 << 20, 0)) for file in files))
                 for process, shell, files in zip(self.processes, self.shells, self.outputs)]
 
-    def printed(self):
-        eventually(lambda: all(out for _, out, _ in self.results()), 10)
+    def printed(self, text=""):
+        eventually(lambda: all(out and text in out for _, out, _ in self.results()), 10)
         return self
 
     def type(self, text):
@@ -280,6 +281,8 @@ def test_watch(start, pair, alike, form):
         alike(*command)
         time.sleep(0.1)
     time.sleep(0.3)
+    # The last line for the deletion. Before it, both sides may be equal halfway.
+    watching[2].printed('ETCD_WATCH_VALUE=""')
     for commands in watching:
         commands.finish(signal.SIGINT)
 

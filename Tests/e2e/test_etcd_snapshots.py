@@ -436,6 +436,8 @@ def test_a_killed_etcd_is_imported_from_its_folder(tmp_path):
         client.call("Auth.UserChangePassword", name="bob", password="new")
         client.call("Auth.RoleGrantPermission", name="ann", perm=accounts.permission(accounts.READ, b"late/", b"late0"))
         last = client.put(b"last", b"word").header.revision
+        # etcd 3.5.1 may answer before it has written its log (etcd 14370). A linearizable read waits for that.
+        client.get(b"last")
     old.kill()
 
     new = moonraft(tmp_path / "new", "n1", flags=accounts.FLAGS)

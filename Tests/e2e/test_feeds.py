@@ -134,6 +134,8 @@ def test_nothing_is_lost_by_kill_9(feed):
     for turn in range(3):
         writer = Writer([feed.address], b"/shop/%d/" % turn)
         time.sleep((0.3, 1.5, 0.8)[turn])
+        if turn:
+            eventually(lambda: len(writer.acknowledged) > 50, 20)
         feed.kill()
         acknowledged += writer.finish()
         feed.start()
@@ -151,7 +153,8 @@ def test_a_refusal_delays_and_loses_nothing(feed):
             call.result()
         text = eventually(lambda: "behind: the sink is closed" in verbose(feed) and verbose(feed))
         assert re.search(r"feed feed: \d+ revisions and \d+ s behind", text)
-        assert metric(feed, "moonraft_plugin_event_lag_revisions") >= 5_000
+        # The feed hears of a write after its client.
+        eventually(lambda: metric(feed, "moonraft_plugin_event_lag_revisions") >= 5_000)
     assert feed.terminate() == 0
     feed.start()
     feed.signal(signal.SIGHUP)
@@ -187,8 +190,8 @@ def test_compacted_history_is_reported(feed):
     with feed.client() as client:
         for _ in range(20):
             last = client.put(b"/shop/again", b"").header.revision
-    # What is in the backend is not replayed from the log, and so is in history only.
-    time.sleep(0.5)
+        # This commits the backend. What is there is not replayed from the log, and so is in history only.
+        client.call("Maintenance.Hash")
     feed.kill()
     feed.start()
     with feed.client() as client:
@@ -229,6 +232,7 @@ def test_every_member_has_the_whole_feed(tmp_path, binary):
             time.sleep(1.5)
             victim.spawn()
             cluster.wait_leader()
+        eventually(lambda: len(writer.acknowledged) > 100, 20)
         acknowledged = writer.finish()
         assert len(acknowledged) > 100
         for member in cluster.list():

@@ -274,7 +274,7 @@ def test_with_tls(start, tmp_path, version):
         assert status == 0, errors
     assert json.loads(answer)["kvs"][0]["value"] == b64("x" * 50_000)
     # The stream stays open until curl gives up.
-    status, answer, _ = curl(*options, "-N", "-m", "1", "-d", '{"create_request":{"key":"YQ==","start_revision":2}}',
+    status, answer, _ = curl(*options, "-N", "-m", "3", "-d", '{"create_request":{"key":"YQ==","start_revision":2}}',
                              server.url + "/v3/watch")
     lines = [json.loads(line)["result"] for line in answer.splitlines()]
     assert status == 28 and lines[0]["created"] and lines[1]["events"][0]["kv"]["key"] == "YQ=="

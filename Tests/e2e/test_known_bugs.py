@@ -179,14 +179,15 @@ def test_snapshot_install_under_open_watches_and_defragmentation(cluster, prefix
             revision = other.client.put(key, b"last %d" % round_).header.revision
             eventually(lambda: behind.client.range(b"x", serializable=True).header.revision >= revision, 20)
         stop.set()
-        assert metric(behind, "moonraft_snapshots_installed_total") == installed + 2
+        # Reads see the snapshot a moment before it is counted.
+        eventually(lambda: metric(behind, "moonraft_snapshots_installed_total") == installed + 2)
         assert defragmented and not wrong, wrong
         # What the snapshot brought leads now; the lease of the second round ends by itself.
         hand_over(leader, behind)
         eventually(lambda: other.client.get(prefix + b"leased") is None, 2 + 3 * ELECTION_SECONDS + 3)
         with other.client.watch() as reference:
             reference.create(prefix, end, start_revision=first, prev_kv=True)
-            expected = reference.events(1 + 2 * 907 + 1)
+            expected = reference.events(1 + 2 * 907 + 1, timeout=30)
         assert [e.kv.mod_revision for e in expected] == sorted(e.kv.mod_revision for e in expected)
         for name, (_, wants) in kinds.items():
             wanted = [e for e in expected if wants(e, start)]

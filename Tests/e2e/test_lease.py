@@ -145,13 +145,16 @@ def test_keep_alive_stream_answers_in_order_and_zero_for_unknown(client):
 def test_expiry_deletes_all_keys_in_one_revision_and_not_early(client, watch, prefix):
     watch.open(prefix, prefix_end(prefix))
     started = time.monotonic()
-    lease, kept = client.grant(2).ID, client.grant(2).ID
+    lease = client.grant(2).ID
+    granted = time.monotonic()
+    kept = client.grant(2).ID
     for name in (b"c", b"a", b"b"):
         client.put(prefix + name, b"", lease=lease)
     client.put(prefix + b"kept", b"", lease=kept)
     watch.events(4)
-    for _ in range(3):
-        time.sleep(0.5)
+    # Counted from the grant, so that slow writes above do not push the next read beyond the end of the lease.
+    for after in (0.5, 1.0, 1.5):
+        time.sleep(max(0, granted + after - time.monotonic()))
         client.keep_alive(kept)
     assert client.prefix(prefix).count == 4
     reply = watch.next(timeout=6)
@@ -170,8 +173,12 @@ def test_expiry_deletes_all_keys_in_one_revision_and_not_early(client, watch, pr
 def test_many_leases_expire_each_in_its_own_revision(client, watch, prefix):
     watch.open(prefix, prefix_end(prefix), filters=[0])
     before = client.revision()
-    for number in range(30):
-        client.put(prefix + b"%02d" % number, b"", lease=client.grant(2).ID)
+    # All at once: the last put must come before the first lease ends, also where sixty syncs take longer.
+    grants = [client.future("Lease.LeaseGrant", TTL=2) for _ in range(30)]
+    puts = [client.future("KV.Put", key=prefix + b"%02d" % number, value=b"", lease=grant.result().ID)
+            for number, grant in enumerate(grants)]
+    for put in puts:
+        put.result()
     events = watch.events(30, timeout=8)
     assert len({e.kv.key for e in events}) == 30
     assert sorted(e.kv.mod_revision for e in events) == list(range(before + 31, before + 61))

@@ -5,7 +5,6 @@ Conditions and numbers are checked, not whole texts; docs/reading-the-log.md has
 
 import json
 import re
-import signal
 import time
 
 import grpc
@@ -23,7 +22,8 @@ PATIENT = ["--log.slow-apply", "10s", "--log.slow-request", "10s", "--log.slow-d
 
 def lines(member, message=None, **fields):
     """The log as dictionaries: all of it, or the lines with this message and these fields."""
-    read = [json.loads(line) for line in member.log_text().splitlines() if line.startswith("{")]
+    # What follows the last newline is still being written.
+    read = [json.loads(line) for line in member.log_text().split("\n")[:-1] if line.startswith("{")]
     return [line for line in read if message in (None, line["msg"]) and fields.items() <= line.items()]
 
 
@@ -151,6 +151,9 @@ def test_the_death_of_a_leader_is_a_story(cluster):
     """Followers tell that it is gone, for how long it was silent, who leads now, and that it is back."""
     leader = cluster.wait_leader()
     followers = cluster.followers()
+    # The port opens just before this line, and until then a member tells nothing about peers, leaders and pauses.
+    for member in cluster.list():
+        told(member, "ready")
     name, term = leader.name, leader.status().raftTerm
     leader.kill()
     successor = cluster.wait_leader()
@@ -162,6 +165,7 @@ def test_the_death_of_a_leader_is_a_story(cluster):
         assert elected["term"] > term
     leader.spawn()
     cluster.wait_leader()
+    eventually(lambda: len(lines(leader, "ready")) == 2, 10)
     for member in followers:
         assert seconds(told(member, "peer back", **{"remote-peer-name": name})["away-for"]) > 0.5
 

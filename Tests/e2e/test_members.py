@@ -204,8 +204,9 @@ def test_a_member_that_was_away_follows_a_leader_it_does_not_know(tmp_path, bina
         new.client.put(b"written", b"while away")
         second.kill()
 
+        # If the leader has stepped down by then, the port opens late and an election comes first.
         away.spawn()
-        eventually(lambda: accepts(away), 10)
+        eventually(lambda: accepts(away), 30)
         assert away.client.get(b"written").value == b"while away"
         assert {m.name for m in Cluster.member_list(away)} == {away.name, second.name, new.name}
         assert "(%s) at %s is not a known member yet" % (new.name, new.peer_url) in away.log_text()

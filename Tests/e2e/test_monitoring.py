@@ -121,7 +121,8 @@ def test_a_cluster_is_healthy_changes_its_leader_and_loses_a_member(cluster, who
         lost.spawn()
         eventually(lambda: prometheus.alerts() <= SPEED, 2 * WINDOW + 10, 0.5)
         if not IS_ETCD:
-            assert prometheus.value("max(moonraft_follower_lag_entries)") < 10
+            # The leader tells the lag, and its last scrape may be older than that of the member that is back.
+            eventually(lambda: prometheus.query("max(moonraft_follower_lag_entries) < 10"), 5)
 
 
 #: What most rules for etcd compare: size and quota, and how much of the file is in use.

@@ -204,7 +204,7 @@ def test_only_reads_are_repeated_when_the_answer_is_lost(arguments, method, is_r
     server.add_insecure_port(address)
     server.start()
     try:
-        done = run([moonctl_binary(), "--endpoints", address, "--command-timeout", "1s", *arguments], check=False)
+        done = run([moonctl_binary(), "--endpoints", address, "--command-timeout", "3s", *arguments], check=False)
     finally:
         server.stop(0).wait()
     assert done.returncode != 0

@@ -80,6 +80,8 @@ def test_a_stopped_top_gives_the_terminal_back_for_as_long(server):
         terminal.wait_for("1 of 1 members answer")
         terminal.process.send_signal(signal.SIGTSTP)
         eventually(lambda: terminal.read() and terminal.is_restored())
+        # It stops only after that, and would miss a SIGCONT that comes earlier.
+        eventually(lambda: os.waitid(os.P_PID, terminal.process.pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT))
         terminal.process.send_signal(signal.SIGCONT)
         eventually(lambda: terminal.read() and not terminal.is_restored())
         terminal.text = ""

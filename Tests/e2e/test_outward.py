@@ -309,9 +309,11 @@ def test_the_next_leader_sends_what_the_last_one_could_not(tmp_path, binary):
             tmp_path, flags=[*FLAGS, "--config", str(configure(tmp_path, url=hook.url))]) as cluster:
         cluster.start()
         leader, _ = leader_and_followers(cluster)
-        leader.client.put(b"/config/before", b"1")
+        revision = leader.client.put(b"/config/before", b"1").header.revision
         eventually(lambda: hook.keys() == ["/config/before"])
-        time.sleep(2)
+        # Until all members know that this change has arrived, the next leader would repeat it.
+        positions = [member.data / "sinks/.positions" for member in cluster.list()]
+        eventually(lambda: all("\nchange-feed %d\n" % (revision + 1) in file.read_text() for file in positions), 20)
         hook.close()
         keys = []
         for turn in range(3):

@@ -30,7 +30,10 @@ def members(tmp_path, binary):
             # A file from before 0.3.0 may say so.
             member.plugins.bind('[peers]\nplugin-mismatch = "refuse"\n\n' + BINDING % 5)
             member.flags = ["--config", str(member.plugins.config)]
-        yield made.start()
+        made.start()
+        # They can agree on a leader before the two followers have met.
+        eventually(lambda: all(differences(member) == [0, 0] for member in made.list()), 15)
+        yield made
 
 
 def differences(member):
@@ -64,6 +67,9 @@ def test_a_rolling_restart_with_other_plugins_costs_no_quorum(members):
             assert failure(first.client.put, b"123456")[1] == "plugin limit: too long"
             assert second.client.put(b"123456")
             assert agreement(second) == "[!]plugin_agreement: member m1 (%x): limit: files" % first.id
+        if turn == 1:
+            # Only a member that has seen a difference logs its end.
+            eventually(lambda: differences(second) == [0, 1], 15)
     for member in members.list():
         eventually(lambda: differences(member) == [0, 0])
         assert agreement(member) == "[+]plugin_agreement ok"

@@ -6,7 +6,6 @@ write through all members. Every value says by which plugin it was judged.
 
 import json
 import re
-import signal
 import threading
 
 import grpc
@@ -313,6 +312,7 @@ def answer_of_the_first_request(member, call, *arguments, **fields):
 def test_a_member_that_was_away_has_the_set_before_it_serves(shared):
     first, second, third = shared.cluster.list()
     third.kill()
+    shared.cluster.wait_leader()
     shared.push("hide", "authz", HIDE)
     done = shared.ctl("activate")
     assert "Member m3 was away" in done.stderr
@@ -384,7 +384,10 @@ def test_sets_are_listed_compared_and_taken_back(shared):
     assert "--- bindings (set 1)\n+++ bindings (set 2)\n" in difference and "+order = 3" in difference
     assert "--- /dev/null\n+++ hide/init.lua (set 2)" in difference
     shared.ctl("activate")
-    client = shared.cluster.list()[2].client
+    third = shared.cluster.list()[2]
+    client = third.client
+    # A member that is behind still refuses what the set before forbids. A list waits until it has caught up.
+    shared.list(via=third)
     assert client.put(b"longer") and failure(client.put, b"a longer")[1] == "plugin limit: too long"
     assert shared.ctl("activate").stdout == "Set 2 is in force already\n"
     assert [s["state"] for s in shared.list()["sets"]] == ["old", "active"]
@@ -392,6 +395,7 @@ def test_sets_are_listed_compared_and_taken_back(shared):
     assert failure(client.put, b"longer")[1] == "plugin limit: too long"
     assert client.get(b"secret") is None
     shared.ctl("deactivate")
+    shared.list(via=third)
     assert client.put(b"longer")
     shared.ctl("activate", "2")
     assert failure(client.get, b"secret")[1] == HIDDEN

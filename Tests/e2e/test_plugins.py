@@ -322,14 +322,12 @@ def test_events_reach_the_plugin_with_their_reason(server, client):
     def counts():
         return seen("put", "client"), seen("put", "txn"), seen("delete", "lease_revoked"), seen("delete", "client")
 
-    def settled():
-        """Events come in order, so after this put has been counted everything before it has."""
-        known = counts()
-        client.put(b"/ev/settled", b"v")
-        time.sleep(0.1)
-        now = counts()
-        return now if now == (known[0] + 1, *known[1:]) else None
-    before = eventually(settled)
+    # Events come in order, and no other test revokes a lease. So after this one, all earlier events have been counted.
+    marker = client.grant(60).ID
+    client.put(b"/ev/marker", b"v", lease=marker)
+    client.revoke(marker)
+    eventually(lambda: seen("delete", "lease_revoked") == 1)
+    before = counts()
     lease = client.grant(60).ID
     for number in range(10):
         client.put(b"/ev/%d" % number, b"v", lease=lease if number == 0 else 0)
@@ -369,6 +367,11 @@ def audit_files(server):
     return [path for path in server.directory.rglob("audit.log*") if path.is_file()]
 
 
+def whole_lines(path):
+    """Without a last line that is just being written."""
+    return [line for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]
+
+
 def test_audit_records_and_their_chain(server, client):
     client.put(b"/audited/a", b"never-in-the-log-at-level-keys")
     with pytest.raises(grpc.RpcError):
@@ -378,7 +381,7 @@ def test_audit_records_and_their_chain(server, client):
 
     def records():
         files = audit_files(server)
-        return [json.loads(line) for line in files[0].read_text().splitlines()] if files else []
+        return [json.loads(line) for line in whole_lines(files[0])] if files else []
     eventually(lambda: any(r["rpc"] == "put" and r["stage"] == "completed" and "/audited/a" in json.dumps(r)
                            for r in records()))
     eventually(lambda: any(r["rpc"] == "authenticate" for r in records()))
@@ -408,7 +411,7 @@ def test_audit_verify_finds_every_change(server, tmp_path, client):
         client.put(b"/audited/%d" % number, b"v")
     source = eventually(lambda: audit_files(server))[0]
     eventually(lambda: source.read_text().count("/audited/4"))
-    lines = source.read_text().splitlines(keepends=True)
+    lines = whole_lines(source)
     assert len(lines) > 8
     verify = [SERVER_BINARY, "audit", "verify"]
 

@@ -90,8 +90,10 @@ def test_watch_callback_and_once(etcd, p):
         etcd.put(p + str(number), "v")
     assert done.wait(5) and [e.key for e in seen] == [(p + str(n)).encode() for n in range(3)]
     etcd.cancel_watch(watch_id)
+    # With a revision, because the put may come before the watcher exists.
+    following = etcd.get_response(p).header.revision + 1
     threading.Timer(0.1, lambda: etcd.put(p + "once", "v")).start()
-    assert etcd.watch_once(p + "once", timeout=5).value == b"v"
+    assert etcd.watch_once(p + "once", timeout=5, start_revision=following).value == b"v"
 
 
 def test_watch_from_a_compacted_revision(etcd, p):

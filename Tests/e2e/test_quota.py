@@ -5,7 +5,6 @@ compaction on another one.
 """
 
 import json
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -103,8 +102,8 @@ def test_a_write_is_dropped_if_its_client_gives_up_while_it_waits_for_space(tmp_
         try:
             slow.put(b"key", LARGE, timeout=0.3)
         except grpc.RpcError:
-            # A write that found space just before its deadline is still on its way.
-            time.sleep(0.5)
+            # A write that found space just before its deadline is still on its way. This one follows it, and needs no space.
+            slow.delete(b"nothing")
         cluster.list()[0].client.put(b"key", b"newer")
         eventually(lambda: slow.future("KV.Put", key=b"later", value=LARGE).exception() is None, 20)
         assert slow.get(b"key").value == b"newer"

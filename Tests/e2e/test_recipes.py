@@ -200,7 +200,10 @@ def test_no_secret_value_in_any_file(tmp_path, binary):
             audit = member.data / "sinks/audit/audit.jsonl"
             # Other values are in the file, in both stages of their request.
             eventually(lambda: [audit.read_text().count(text) for text in ("battery staple", "/secrets/db")] == [2, 2], 20)
+            # grep fails if a file is renamed while it searches.
+            member.freeze()
             found = run(["sh", "-c", search.replace("DATA-DIR", str(member.data))]).stdout.splitlines()
+            member.wake()
             assert {Path(file).relative_to(member.data).parts[0] for file in found} == {"member"}
             assert "correct horse" not in member.log_text()
 

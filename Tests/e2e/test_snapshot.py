@@ -223,6 +223,7 @@ def test_saved_under_load_then_restored(server, client, tmp_path):
     for writer in writers:
         writer.start()
     time.sleep(1)
+    eventually(lambda: all(acknowledged), 10)
     before = {}
     for part in acknowledged:
         before.update(part.copy())

@@ -6,7 +6,7 @@ Method: three real members, and a rate at which a transfer takes about two secon
 
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import grpc
 import pytest
@@ -69,7 +69,9 @@ def installed(member):
 
 
 def arriving(member):
-    return [p for p in (member.data / "member" / "snap").glob("*.part") if p.stat().st_size > 1 << 20]
+    """Whether a file has begun to arrive. It can be renamed or removed at any moment."""
+    with suppress(FileNotFoundError):
+        return any(p.stat().st_size > 1 << 20 for p in (member.data / "member" / "snap").glob("*.part"))
 
 
 def caught_up(cluster, member, prefix):
@@ -91,6 +93,8 @@ def test_receiver_killed_while_the_file_arrives(cluster, prefix):
     with writing(leader, prefix):
         for _ in range(2):
             victim.spawn()
+            # The file of the round before is still there until the start removes it.
+            eventually(lambda: not arriving(victim), 30, 0.02)
             eventually(lambda: arriving(victim), 30, 0.02)
             victim.kill()
         victim.spawn()
@@ -128,9 +132,17 @@ def test_leader_killed_while_it_sends(cluster, prefix):
 def test_the_rate_is_kept_and_the_leader_writes_no_copy(cluster, prefix):
     victim, leader = fall_behind(cluster, prefix)
     size = (leader.data / "member" / "db" / "data.mdb").stat().st_size
-    victim.spawn()
-    eventually(lambda: list((victim.data / "member" / "snap").glob("*.part")), 30, 0.01)
     begin = time.monotonic()
+    victim.spawn()
+
+    def has_begun():
+        # The time counts from the last look that found nothing, because the next look may come late.
+        nonlocal begin
+        now = time.monotonic()
+        if list((victim.data / "member" / "snap").glob("*.part")):
+            return True
+        begin = now
+    eventually(has_begun, 30, 0.01)
     assert not list((leader.data / "member" / "snap").iterdir())
     eventually(lambda: installed(victim) == 1, 60, 0.05)
     # The first chunk and one more may come at once.

@@ -147,8 +147,9 @@ def test_an_existing_line_starts_a_server(tmp_path, binary, name):
     member.start()
     with member.client() as client:
         assert client.put(b"k", b"v")
-    assert "0755" in member.log_text()
     assert member.terminate() == 0
+    # The node serves before it warns.
+    assert "0755" in member.log_text()
 
 
 def test_all_interfaces_include_ipv6(tmp_path, binary):

@@ -5,7 +5,6 @@ Method: an authority of the openssl command issues certificates; each test start
 
 import json
 import re
-import socket
 import ssl
 import subprocess
 import threading

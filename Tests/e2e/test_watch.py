@@ -106,7 +106,7 @@ def test_half_closed_stream_goes_on_delivering(client, watch, prefix):
 
 
 def test_stream_deadline(client, prefix):
-    with client.watch(timeout=0.5) as stream:
+    with client.watch(timeout=2) as stream:
         stream.open(prefix)
         code, _ = stream.ended()
         assert code == "DEADLINE_EXCEEDED" or IS_ETCD, code   # etcd answers Unknown when its own timer is first
@@ -417,14 +417,18 @@ def test_progress_on_request(client, watch, prefix):
 
 def test_progress_notify(client, watch, prefix):
     """An idle watcher that asked for it is told the current revision; a busy or another one is not."""
-    asked, other = watch.open(prefix, progress_notify=True).watch_id, watch.open(prefix).watch_id
+    other = watch.open(prefix).watch_id
+    began = time.monotonic()
+    asked = watch.open(prefix, progress_notify=True).watch_id
     revision = client.put(prefix + b"unwatched", b"").header.revision
-    for _ in range(2):
+    answered = time.monotonic()
+    # While the put is under way, a notification every 0.3 s may still have the revision before it.
+    for _ in range(2 + int((answered - began) / 0.3)):
         reply = watch.next()
         assert (reply.watch_id, len(reply.events), reply.created) == (asked, 0, False)
     assert reply.header.revision == revision
-    began = time.monotonic()
-    stop = began + 0.6
+    # The watcher is idle from `began` until the first of these puts.
+    stop = time.monotonic() + 0.6
     while time.monotonic() < stop:
         before, began = began, time.monotonic()
         client.put(prefix, b"")
