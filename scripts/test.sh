@@ -6,7 +6,8 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 options=(--scratch-path .build-debug)
-swift build "${options[@]}" --build-tests || exit 1
+# A build plan that `swift build --product` has left would make this compile all of protoc too, which takes minutes.
+swift build "${options[@]}" --build-tests --disable-build-manifest-caching || exit 1
 # The test build leaves out executables that no test depends on.
 for product in moonraft moonctl; do
     swift build "${options[@]}" --product "$product" || exit 1
