@@ -158,8 +158,10 @@ package final class PeerTransport: Sendable {
         for listener in open { try? listener.close().wait() }
         let ended = loop.makePromise(of: Void.self)
         loop.execute { [hub] in hub.close(ended) }
-        // Neither can fail: the promise only ever succeeds, and the thread pool was started.
+        // None can fail: the promise only ever succeeds, and the thread pool was started.
         try? ended.futureResult.wait()
+        // A pool that shuts down does not wait for the jobs in its queue, such as the removal of a partial file.
+        try? disk.runIfActive(eventLoop: loop) {}.wait()
         try? disk.syncShutdownGracefully()
     }
 }
