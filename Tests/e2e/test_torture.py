@@ -179,6 +179,22 @@ def test_the_judge_finds_what_is_wrong(runs, binary):
         assert len(judged(change)) > len(baseline), "the judge overlooks: " + what
 
 
+@pytest.mark.timeout(180)
+def test_a_slow_watcher_does_not_make_a_lease_late(runs, binary, monkeypatch):
+    """A lease is late only if no client at all learned of its end in time."""
+    _, run = runs("kills")
+
+    def late_leases():
+        for operation in run.history.operations:
+            operation.found = None
+        return [text for text in judge.Judge(run).verdict() if "should have ended" in text]
+
+    monkeypatch.setattr(run, "seen_at", {revision: at + 100 for revision, at in run.seen_at.items()})
+    assert not late_leases()
+    monkeypatch.setattr(run.history, "rises", [(revision, at + 100) for revision, at in run.history.rises])
+    assert late_leases()
+
+
 def test_a_power_failure_takes_back_an_allocation(tmp_path):
     """The driver used to seek to the offset of an allocation, which no file can have."""
     segment = tmp_path / "next.tmp"
