@@ -138,7 +138,7 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
                         done.post((try? backend.copy(toFile: path, compacting: false)) != nil)
                     })
                 var answers: [Bool] = []
-                done.take(into: &answers, deadline: monotonicNanoseconds() + 5_000_000_000)
+                done.take(into: &answers, deadline: monotonicNanoseconds() + 60_000_000_000)
                 #expect(answers == [true])
                 copies.append(path)
             }

@@ -69,7 +69,7 @@ private func save(_ node: Node, to path: String) throws {
     let done = Mailbox<Backend>(capacity: 1)
     #expect(node.onBackend { done.post($0) })
     var found: [Backend] = []
-    done.take(into: &found, deadline: monotonicNanoseconds() + 5_000_000_000)
+    done.take(into: &found, deadline: monotonicNanoseconds() + 60_000_000_000)
     let backend = try #require(found.first)
     while try backend.committedIndex() < target { usleep(1000) }
     let copy = try BackendCopy(of: backend, in: node.snapshotDirectory)

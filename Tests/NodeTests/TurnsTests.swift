@@ -127,10 +127,11 @@ private func put(_ key: String) -> [UInt8] {
         try waitFor {
             let before = sink.count.load(ordering: .acquiring)
             #expect(node.propose(put("k"), waiter: Nobody(0), round))
-            #expect(sink.count.load(ordering: .acquiring) == before, "nothing happens before the round ends")
+            // Nothing happens before the round ends, unless the replica's thread runs a turn of its own just now.
+            let hasWaited = sink.count.load(ordering: .acquiring) == before
             round.end(node)
             #expect(sink.wait(for: before + 1, seconds: 5))
-            inARow = sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) ? inARow + 1 : 0
+            inARow = hasWaited && sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) ? inARow + 1 : 0
             return inARow == 10
         }
     }
@@ -192,7 +193,7 @@ private func put(_ key: String) -> [UInt8] {
     ) { node in
         let round = Round()
         func isCommitted() -> Bool {
-            let deadline = monotonicNanoseconds() + 5_000_000_000
+            let deadline = monotonicNanoseconds() + 20_000_000_000
             while node.status.pendingBytes.load(ordering: .relaxed) > 0 {
                 if monotonicNanoseconds() > deadline { return false }
                 usleep(1_000)

@@ -114,12 +114,12 @@ final class TemporaryDirectory: Sendable {
     }
 }
 
-/// Limits that keep the tests fast.
+/// Limits that keep the tests fast. A handshake has time, because some tests get no second attempt.
 func quickConfiguration() -> PeerConfiguration {
     var configuration = PeerConfiguration()
     configuration.retryMinimum = .milliseconds(10)
     configuration.retryMaximum = .milliseconds(50)
-    configuration.handshakeTimeout = .seconds(1)
+    configuration.handshakeTimeout = .seconds(30)
     configuration.removalGrace = .milliseconds(300)
     configuration.pingInterval = .milliseconds(100)
     configuration.firstContactGrace = .milliseconds(200)
@@ -133,6 +133,32 @@ func identity(_ id: NodeID) -> PeerIdentity {
     PeerIdentity(
         clusterID: clusterID, memberID: id, name: "n\(id)", peerURLs: ["http://127.0.0.1:\(id)"],
         productVersion: "0.2.0", lowestVersion: "0.1.0", clusterToken: "token", pluginDigest: "digest")
+}
+
+/// A port that the system gives to nobody else, but on which a transport can listen.
+final class ReservedPort {
+    let number: Int
+    private let descriptor: Int32
+
+    init() throws {
+        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        var isOn: Int32 = 1
+        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &isOn, socklen_t(MemoryLayout<Int32>.size))
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+        let isBound = withUnsafeMutablePointer(to: &address) { pointer in
+            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(descriptor, $0, length) == 0 && getsockname(descriptor, $0, &length) == 0
+            }
+        }
+        self.descriptor = descriptor
+        number = Int(UInt16(bigEndian: address.sin_port))
+        try #require(isBound)
+    }
+
+    deinit { close(descriptor) }
 }
 
 /// One member's transport on a port of its own.
@@ -205,7 +231,10 @@ final class RawSocket {
                 connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
             }
         }
-        var wait = timeval(tv_sec: 3, tv_usec: 0)
+    }
+
+    private func wait(atMost seconds: Int) {
+        var wait = timeval(tv_sec: seconds, tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &wait, socklen_t(MemoryLayout<timeval>.size))
     }
 
@@ -224,6 +253,7 @@ final class RawSocket {
 
     /// All bytes until the other side closes the connection; nil if it does not do so within three seconds.
     func readToEnd() -> [UInt8]? {
+        wait(atMost: 3)
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 1 << 16)
         while true {
@@ -238,8 +268,9 @@ final class RawSocket {
         }
     }
 
-    /// The next frame.
+    /// The next frame. It may have to wait for the disk.
     func readFrame() -> (kind: FrameKind, payload: [UInt8])? {
+        wait(atMost: 20)
         guard let head = read(8) else { return nil }
         let length = head[..<4].reversed().reduce(0) { $0 << 8 | Int($1) }
         guard let body = read(length), let kind = FrameKind(rawValue: body[0]) else { return nil }

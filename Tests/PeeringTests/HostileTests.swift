@@ -107,7 +107,9 @@ import Testing
     }
 
     @Test func aSlowHandshakeIsEnded() throws {
-        let two = try victim()
+        var configuration = quickConfiguration()
+        configuration.handshakeTimeout = .seconds(1)
+        let two = try victim(configuration)
         defer { two.close() }
         let socket = RawSocket(port: two.port)
         socket.send(Array(frame(.hello, hello())[..<20]))
@@ -119,7 +121,6 @@ import Testing
     @Test func theOldestConnectionWithoutHandshakeMakesRoom() throws {
         var configuration = quickConfiguration()
         configuration.maxPendingHandshakes = 4
-        configuration.handshakeTimeout = .seconds(30)
         let two = try victim(configuration)
         defer { two.close() }
         // Connections are accepted in the order they were made.

@@ -11,13 +11,12 @@ import Testing
         throws -> TestPeer
     {
         // Its greeting must say where it listens.
-        let probe = try TestPeer(id)
-        let (url, port) = (probe.url, probe.port)
-        probe.close()
+        let port = try ReservedPort()
+        defer { withExtendedLifetime(port) {} }
         var own = identity(id)
-        own.peerURLs = [url]
+        own.peerURLs = ["http://127.0.0.1:\(port.number)"]
         own.standing.membershipIndex = index
-        return try TestPeer(id, identity: own, configuration: configuration, port: port)
+        return try TestPeer(id, identity: own, configuration: configuration, port: port.number)
     }
 
     @Test func aNewcomerIsLetInAndAnswered() throws {

@@ -34,7 +34,6 @@ import Testing
         let server = try TLSContext(options(.server))
         let client = try TLSContext(options(.client))
         var configuration = quickConfiguration()
-        configuration.handshakeTimeout = .seconds(2)
         configuration.makeSecurity = { channel, side in
             let context = side == .accepting ? server : client
             var transport = TLSTransport(side == .accepting ? .server : .client, on: Self.threads) { context }

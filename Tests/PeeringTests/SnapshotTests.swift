@@ -37,7 +37,8 @@ import Testing
     private func send(_ peer: TestPeer, _ source: any ByteSource) -> Bool? {
         let outcome = NIOLockedValueBox<Bool?>(nil)
         peer.transport.sendSnapshot(message, source: source) { result in outcome.withLockedValue { $0 = result } }
-        _ = eventually { outcome.withLockedValue { $0 } != nil }
+        // The receiver syncs the file, and a sync may take seconds.
+        _ = (0..<6).contains { _ in eventually { outcome.withLockedValue { $0 } != nil } }
         return outcome.withLockedValue { $0 }
     }
 
@@ -241,7 +242,9 @@ import Testing
     }
 
     @Test func outgoingTransfersAreBounded() throws {
-        let one = try TestPeer(1)
+        var configuration = quickConfiguration()
+        configuration.handshakeTimeout = .seconds(1)
+        let one = try TestPeer(1, configuration: configuration)
         let mute = try SilentPeer(id: 2, answers: false)
         defer { one.close(); mute.close() }
         one.transport.setMembers(

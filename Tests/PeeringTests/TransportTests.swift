@@ -10,9 +10,11 @@ import Testing
 
 @Suite struct PeerTransportTests {
     /// Two members that know each other.
-    private func pair(_ configuration: PeerConfiguration = quickConfiguration()) throws -> (TestPeer, TestPeer) {
+    private func pair(
+        _ configuration: PeerConfiguration = quickConfiguration(), port: Int = 0
+    ) throws -> (TestPeer, TestPeer) {
         let one = try TestPeer(1, configuration: configuration)
-        let two = try TestPeer(2, configuration: configuration)
+        let two = try TestPeer(2, configuration: configuration, port: port)
         for peer in [one, two] {
             peer.transport.setMembers([one.member, two.member], removed: [])
         }
@@ -74,8 +76,9 @@ import Testing
     }
 
     @Test func aRestartedPeerIsReachedAgain() throws {
-        let (one, two) = try pair()
-        let port = two.port
+        let port = try ReservedPort()
+        defer { withExtendedLifetime(port) {} }
+        let (one, two) = try pair(port: port.number)
         two.close()
         // Reported once before the first connection, and once when the connection was lost.
         #expect(eventually { one.inbox.now.unreachable == [2, 2] })
@@ -83,7 +86,7 @@ import Testing
         // The peer is gone: the message is dropped and counted, not kept.
         one.transport.send([heartbeat(1, 2, 1)])
         #expect(one.counters(2)?.sentFailures == 1)
-        let again = try TestPeer(2, port: port)
+        let again = try TestPeer(2, port: port.number)
         defer { one.close(); again.close() }
         again.transport.setMembers([one.member, again.member], removed: [])
         #expect(eventually { one.inbox.now.reachable == [2, 2] })

@@ -169,7 +169,7 @@ import Testing
                 peer.request(
                     UInt32(number) * 2 + 1, TestMethod.stream.path, grpcMessage([1]), ends: false)
             }
-            _ = peer.response(99, seconds: 0.2)
+            #expect(peer.find { $0.type == RawFrame.data && $0.stream == 99 } != nil)
         }
         #expect(server.journal.waitFor("closed", times: 50))
         usleep(50_000)

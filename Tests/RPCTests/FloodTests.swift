@@ -70,17 +70,21 @@ import Testing
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
         peer.greet()
-        func cancel(_ streams: Range<UInt32>, after microseconds: UInt32) {
+        func cancel(_ streams: Range<UInt32>, after wait: () -> Void = {}) {
             for number in streams { peer.request(number * 2 + 1, TestMethod.never.path, grpcMessage([1])) }
-            usleep(microseconds)
+            wait()
             for number in streams {
                 peer.write(.init(type: RawFrame.reset, stream: number * 2 + 1, payload: bigEndian(8)))
             }
         }
-        cancel(0..<50, after: 200_000)
+        cancel(0..<50) {
+            // The time of a call begins when the server reads it.
+            #expect(server.journal.waitFor("never called", times: 50))
+            usleep(200_000)
+        }
         peer.request(101, TestMethod.echo.path, grpcMessage([1]))
         #expect(peer.response(101).headers["grpc-status"] == "0")
-        peer.together { cancel(60..<64, after: 0) }
+        peer.together { cancel(60..<64) }
         #expect(peer.findGoAway()?.debugText == "too_many_resets")
     }
 

@@ -137,7 +137,7 @@ import Testing
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
         peer.write(post(path))
-        usleep(50_000)
+        #expect(server.journal.waitFor("http open"))
         peer.write(post("/v3/late"))
         peer.closeOutput()
         #expect(server.journal.waitFor("http closed"))
@@ -174,7 +174,8 @@ import Testing
         let header = try RawPeer(port: server.port)
         header.write(Array("GET /x HTTP/1.1\r\n".utf8))
         for _ in 0..<20 { header.write(Array("a: \(String(repeating: "b", count: 1000))\r\n".utf8)) }
-        #expect(header.isClosed())
+        // The server checks the limit at the read after the one that went over it.
+        #expect((0..<15).contains { _ in !header.write([0x61]) || header.isClosed(seconds: 0.2) })
         #expect(server.serves())
     }
 
@@ -201,8 +202,7 @@ import Testing
             $0.requestReceiveTimeout = .milliseconds(200)
         }
         defer { server.stop() }
-        let idle = try RawPeer(port: server.port)
-        idle.write(Array("GET /a HTTP/1.1\r\nHost: h\r\n\r\n".utf8))
+        let idle = try server.peer { $0.write(Array("GET /a HTTP/1.1\r\nHost: h\r\n\r\n".utf8)) }
         _ = read(idle, until: "GET /a 0")
         // Longer than the handshake limit, shorter than the idle limit.
         usleep(280_000)
@@ -210,8 +210,7 @@ import Testing
         #expect(read(idle, until: "GET /b 0").contains("200 OK"))
         idle.write(Array("GET /c HT".utf8))
         #expect(idle.isClosed(seconds: 1.5), "a later head may not be slow either")
-        let unused = try RawPeer(port: server.port)
-        unused.write(Array("GET /a HTTP/1.1\r\nHost: h\r\n\r\n".utf8))
+        let unused = try server.peer { $0.write(Array("GET /a HTTP/1.1\r\nHost: h\r\n\r\n".utf8)) }
         _ = read(unused, until: "GET /a 0")
         #expect(unused.isClosed(seconds: 6))
         let body = try RawPeer(port: server.port)

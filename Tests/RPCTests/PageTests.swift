@@ -60,8 +60,10 @@ import Testing
             configuration.requestReceiveTimeout = .milliseconds(300)
         }
         try withPeer(limits) { server, peer in
-            peer.write(.init(type: RawFrame.headers, flags: 4, stream: 1, payload: head("POST", "/large")))
-            peer.write(.init(type: RawFrame.data, stream: 1, payload: [UInt8](repeating: 0, count: 1001)))
+            server.paused {
+                peer.write(.init(type: RawFrame.headers, flags: 4, stream: 1, payload: head("POST", "/large")))
+                peer.write(.init(type: RawFrame.data, stream: 1, payload: [UInt8](repeating: 0, count: 1001)))
+            }
             #expect(peer.response(1).headers[":status"] == "413")
             peer.write(.init(type: RawFrame.headers, flags: 4, stream: 3, payload: head("POST", "/slow")))
             #expect(peer.response(3).headers[":status"] == "503")

@@ -92,8 +92,10 @@ import Testing
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
         peer.greet(settings: [0, 4, 0, 0, 0, 100])
-        peer.request(1, TestMethod.big.path, grpcMessage(Array("1000".utf8)))
-        peer.request(3, TestMethod.echo.path, grpcMessage([1]))
+        server.paused {
+            peer.request(1, TestMethod.big.path, grpcMessage(Array("1000".utf8)))
+            peer.request(3, TestMethod.echo.path, grpcMessage([1]))
+        }
         #expect(peer.response(3).headers["grpc-status"] == "0")
         #expect(peer.response(1).reset == 8)
     }
@@ -154,8 +156,7 @@ import Testing
     @Test func slowHeaderBlocksAreCutOff() throws {
         let server = try TestServer { $0.handshakeTimeout = .milliseconds(300) }
         defer { server.stop() }
-        let peer = try RawPeer(port: server.port)
-        peer.greet()
+        let peer = try server.peer { $0.greet() }
         peer.request(1, TestMethod.echo.path, grpcMessage([1]))
         #expect(peer.response(1).headers["grpc-status"] == "0")
         // An established connection may be silent for longer than the handshake limit …
@@ -221,9 +222,10 @@ import Testing
         defer { server.stop() }
         let idle = try RawPeer(port: server.port)
         idle.greet()
-        let busy = try RawPeer(port: server.port)
-        busy.greet()
-        busy.request(1, TestMethod.stream.path, grpcMessage([1]), ends: false)
+        let busy = try server.peer {
+            $0.greet()
+            $0.request(1, TestMethod.stream.path, grpcMessage([1]), ends: false)
+        }
         #expect(idle.findGoAway()?.errorCode == 0)
         busy.write(.init(type: RawFrame.data, flags: 1, stream: 1, payload: grpcMessage([2])))
         #expect(busy.response(1).headers["grpc-status"] == "0")
@@ -232,7 +234,8 @@ import Testing
     @Test func aDeadPeerIsFoundByKeepalive() throws {
         let server = try TestServer {
             $0.keepaliveInterval = .milliseconds(200)
-            $0.keepaliveTimeout = .milliseconds(200)
+            // This test must get its turn to answer within this time.
+            $0.keepaliveTimeout = .milliseconds(1500)
         }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)

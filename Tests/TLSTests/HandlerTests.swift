@@ -69,7 +69,7 @@ import Testing
     }
 
     @Test func aHandshakeHasATimeLimit() throws {
-        let server = try TestServer(authority.serverOptions())
+        let server = try TestServer(authority.serverOptions(), handshakeTimeout: .milliseconds(500))
         #expect(exchange(port: server.port, [0x16, 3, 1, 0, 200, 1]) == "")
         #expect(server.firstRefusal() == "handshake: ")
     }

@@ -136,6 +136,28 @@ final class TestServer {
         try RPCClient.connectAndWait(host: "127.0.0.1", port: port, configuration: configuration)
     }
 
+    /// Runs `body` while the first loop stands still. The server then finds all that `body` has sent at once, so none
+    /// of its time limits can end between two steps.
+    func paused<Value>(_ body: () throws -> Value) rethrows -> Value {
+        let (stands, goesOn) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+        server.loops[0].eventLoop.execute {
+            stands.signal()
+            goesOn.wait()
+        }
+        stands.wait()
+        defer { goesOn.signal() }
+        return try body()
+    }
+
+    /// A connection whose first bytes are there when the server accepts it.
+    func peer(_ begin: (RawPeer) -> Void) throws -> RawPeer {
+        try paused {
+            let peer = try RawPeer(port: port)
+            begin(peer)
+            return peer
+        }
+    }
+
     /// Unsent response bytes of the first loop.
     func bufferedBytes() throws -> Int {
         let loop = server.loops[0]
@@ -171,6 +193,7 @@ final class TestServer {
                     responder.end()
                 }
             case "/never", "/watch", "/v3/watch":
+                journal.note("http open")
                 responder.endsWithInput = request.path != "/never"
                 responder.onClose = { journal.note("http closed") }
             case "/v3/late":

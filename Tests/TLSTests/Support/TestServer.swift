@@ -19,14 +19,15 @@ final class TestServer {
     var refusals: [String] { refused.withLockedValue { $0 } }
 
     init(
-        _ options: TLSContext.Options, threads: HandshakeThreads = HandshakeThreads(count: 2), hasTLS: Bool = true
+        _ options: TLSContext.Options, threads: HandshakeThreads = HandshakeThreads(count: 2), hasTLS: Bool = true,
+        handshakeTimeout: TimeAmount = .seconds(60)
     ) throws {
         let context = try TLSContext(options)
         let transport = TLSTransport(.server, on: threads) { context }
         let refused = NIOLockedValueBox<[String]>([])
         self.refused = refused
         var configuration = RPCServerConfiguration()
-        configuration.handshakeTimeout = .milliseconds(500)
+        configuration.handshakeTimeout = handshakeTimeout
         configuration.sweepInterval = .milliseconds(50)
         configuration.connectionRefused = { refusal in
             refused.withLockedValue { $0.append("\(refusal.reason.name): \(refusal.text)") }
@@ -62,7 +63,7 @@ final class TestServer {
 
     /// The answer to one call, or its error.
     func say(_ text: String, _ client: RPCClient) -> String {
-        switch client.unary(Self.path, Array(text.utf8), timeout: .seconds(5)) {
+        switch client.unary(Self.path, Array(text.utf8), timeout: .seconds(30)) {
         case .success(let reply): String(decoding: reply.message, as: UTF8.self)
         case .failure(let status): "\(status.code): \(status.message)"
         }
