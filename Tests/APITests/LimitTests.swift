@@ -17,6 +17,22 @@ import Wire
     }
 }
 
+@Test func aWriteIsDroppedIfItsClientGivesUpWhileItWaitsForSpace() throws {
+    let quota = 1 << 20
+    try withNode(options: { ($0.quotaBytes, $0.maxSpaceWait) = (Int64(quota), .seconds(60)) }) { served in
+        func isWaiting() -> Bool { (try? served.onLoop { !$0.context.spaceWaiters.isEmpty }) == true }
+        // As if earlier writes had claimed all space.
+        try served.onLoop { $0.context.waitingWriteBytes += quota }
+        let call = try CarriedCall(served, .put, Encoded.put("abandoned"))
+        #expect(eventually(isWaiting))
+        try call.cancel()
+        try served.onLoop { $0.context.waitingWriteBytes -= quota }
+        #expect(eventually { !isWaiting() })
+        #expect(served.write("later") == .ok)
+        #expect(try served.read("abandoned") == nil)
+    }
+}
+
 @Test func aLongRequestIsRefusedBeforeTheGeneratedDecoderSeesIt() throws {
     try withNode { served in
         func check(nameBytes: Int) -> RPCStatus {

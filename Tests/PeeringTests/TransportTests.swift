@@ -289,6 +289,16 @@ import Testing
         #expect(eventually { two.transport.counters.isEmpty })
     }
 
+    @Test func aPeerThatNeverAnswersTheGreetingIsGivenUp() throws {
+        let mute = try SilentPeer(id: 2, answers: false)
+        var configuration = quickConfiguration()
+        configuration.handshakeTimeout = .milliseconds(200)
+        let one = try TestPeer(1, configuration: configuration)
+        defer { one.close(); mute.close() }
+        one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [mute.url], clientURLs: [])], removed: [])
+        #expect(eventually { one.inbox.hasNote("no answer to the handshake") })
+    }
+
     @Test func aStrangersWordDoesNotRemoveAnybody() throws {
         // A member of another cluster, behind the URL of member 2.
         let stranger = try SilentPeer(id: 2, cluster: 99, refusal: Refusal(code: .removed, text: "go away"))
