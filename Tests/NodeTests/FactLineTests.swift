@@ -41,7 +41,8 @@ import Testing
         let cases: [(LeaderLoss, NoteLevel, String)] = [
             (.silent(1_310_000_000), .warning, "no heartbeat for 1.31s"),
             (.silent(nil), .warning, "connection to the leader was lost"),
-            (.laterTerm(from: ann), .info, "n1 took over"), (.laterTerm(from: nameless), .info, "b2 took over"),
+            (.laterTerm(from: ann), .info, "n1 reported a later term"),
+            (.laterTerm(from: nameless), .info, "b2 reported a later term"),
             (.noMajority(electionTimeout: second), .error, "lost contact to the majority for 1s"),
             (.diskStalled(3 * second), .error, "did not finish a write for 3s"),
             (.handedOver(to: ann), .info, "handed over to n1"), (.removed, .warning, "removed from the cluster"),

@@ -1,5 +1,6 @@
 // One TCP connection between two members, divided into frames. It does not interpret their contents.
 
+import Glibc
 import NIOCore
 
 /// Uses a connection. All methods are called on the event loop.
@@ -146,7 +147,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        failure = "\(error)"
+        failure = (error as? IOError).map { String(cString: strerror($0.errnoCode)) } ?? "\(error)"
         context.close(promise: nil)
     }
 

@@ -300,7 +300,7 @@ package struct FactLine: Sendable {
         switch loss {
         case .silent(let silence?): return (.warning, "no heartbeat for \(time(silence))")
         case .silent(nil): return (.warning, "the connection to the leader was lost")
-        case .laterTerm(let member): return (.info, "\(name(member)) took over in a later term")
+        case .laterTerm(let member): return (.info, "\(name(member)) reported a later term")
         case .noMajority(let timeout):
             return (
                 .error,
