@@ -12,8 +12,8 @@ extension Setting {
             """
             Folder of the write-ahead log and the database, created with mode 0700 and locked while the node runs. One \
             that others can read is warned about, one that they can write to is refused. Relative paths start at the \
-            working directory. Empty means NAME.moonraft beside a configuration file's settings, and NAME.etcd when the \
-            node was started without a file, as etcd does.
+            working directory. Empty means NAME.moonraft if the node has a configuration file. Otherwise it means \
+            NAME.etcd, as in etcd.
             """),
     ]
 
