@@ -153,6 +153,21 @@ private func auditor(
         }
     }
 
+    @Test func aStreamThatIsCancelledWhileItsDecisionIsRecordedGetsItsResultRecordedToo() throws {
+        let plugin = auditor("r.stage", stage: nil)
+        try withNode(plugin: plugin, options: { $0.http.hasConsole = true }) { served throws in
+            let calls: [(API.Method, [UInt8])] = [
+                (.rangeStream, Encoded.range("k")), (.snapshot, []), (.watch, Encoded.watch("k")),
+                (.leaseKeepAlive, Encoded.id(1)), (.consoleFigures, []),
+            ]
+            for (number, (method, message)) in calls.enumerated() {
+                _ = try CarriedCall(served, method, message, isCancelled: true)
+                let lines = served.lines("audit", count: 2 * number + 2).dropFirst(2 * number)
+                try #require(Array(lines) == ["decided", "completed"], "\(method)")
+            }
+        }
+    }
+
     @Test func locksAndElectionsAreRecordedAsTheRequestsOfWhichTheyConsist() throws {
         try withNode(plugin: auditor("r.rpc, r.code, r.result_revision or 0")) { served in
             #expect(served.call(.lock, Encoded.campaign("q", lease: 0)) == .ok)

@@ -17,10 +17,13 @@ final class CarriedCall: CallCarrier, @unchecked Sendable {
     private let messages = Mutex([[UInt8]]())
     private let status = Mutex<RPCStatus?>(nil)
 
-    /// - Parameter atOnce: runs after the call has begun, before its loop does anything else.
+    /// - Parameters:
+    ///   - isCancelled: whether the client cancels the call together with its first message.
+    ///   - atOnce: runs after the call has begun, before its loop does anything else.
     init(
         _ served: some Serving, _ method: API.Method, _ message: [UInt8] = [], from address: String = "127.0.0.1",
-        certificate: String? = nil, as token: CallHeaders = [], atOnce: @escaping @Sendable () -> Void = {}
+        certificate: String? = nil, as token: CallHeaders = [], isCancelled: Bool = false,
+        atOnce: @escaping @Sendable () -> Void = {}
     ) throws {
         loop = try #require(served.server.rpc.loops.first)
         let peer = PeerAddress(try SocketAddress(ipAddress: address, port: 4711))
@@ -32,6 +35,7 @@ final class CarriedCall: CallCarrier, @unchecked Sendable {
                     method.id, routes, on: loop, carrier: self, metadata: metadata, timeoutNanoseconds: nil, peer: peer)
                 call?.formerPeer?.certificateName = certificate
                 call?.receive(framed: [0, 0, 0, 0, 0] + message, ends: method.flow != .bidirectional)
+                if isCancelled { call.take()?.cancel() }
             }
             atOnce()
         }

@@ -63,6 +63,8 @@ final class RangeStreamCall: CallHandler {
     /// - Parameter hasReadPoint: whether the plugins have already waited for a read index.
     private func begin(_ message: [UInt8], _ call: ServerCall, _ hasReadPoint: Bool) {
         self.message = message
+        // The call can end while it waits for the plugins.
+        guard call.isOpen else { return closed(call) }
         // A plugin may have changed the limit, too.
         let isSerializable = message.withUnsafeBytes { bytes in
             guard let request = try? RangeRequestView(bytes) else { return false }
