@@ -34,9 +34,11 @@ import Testing
     /// Sends and waits for the outcome.
     private func send(_ peer: TestPeer, _ bytes: [UInt8]) -> Bool? { send(peer, BytesSource(bytes)) }
 
-    private func send(_ peer: TestPeer, _ source: any ByteSource) -> Bool? {
+    private func send(_ peer: TestPeer, _ source: any ByteSource, as other: Message? = nil) -> Bool? {
         let outcome = NIOLockedValueBox<Bool?>(nil)
-        peer.transport.sendSnapshot(message, source: source) { result in outcome.withLockedValue { $0 = result } }
+        peer.transport.sendSnapshot(other ?? message, source: source) { result in
+            outcome.withLockedValue { $0 = result }
+        }
         // The receiver syncs the file, and a sync may take seconds.
         _ = (0..<6).contains { _ in eventually { outcome.withLockedValue { $0 } != nil } }
         return outcome.withLockedValue { $0 }
@@ -137,6 +139,37 @@ import Testing
         #expect(answer?.kind == .snapshotResult && answer?.payload == [0])
         #expect(two.inbox.now.snapshots.count == 1)
         #expect(send(one, content(1000)) == true)
+    }
+
+    /// Member 1 has become silent during its transfer. Member 3 leads now.
+    @Test(arguments: [true, false])
+    func aSilentOldLeaderDoesNotKeepOutTheSnapshotOfTheNewOne(hasSentHeader: Bool) throws {
+        let peers = try (1...3).map { try TestPeer($0) }
+        defer { for peer in peers { peer.close() } }
+        for peer in peers { peer.transport.setMembers(peers.map(\.member), removed: []) }
+        let (one, two, three) = (peers[0], peers[1], peers[2])
+        #expect(eventually { peers.allSatisfy { $0.inbox.now.reachable.count == 2 } })
+        func tell(_ peer: TestPeer, term: Term, _ body: Message.Body) {
+            let message = PeerMessage.raft(Message(from: peer.id, to: 2, term: term, body: body))
+            peer.transport.send([message])
+            #expect(eventually { two.inbox.now.messages.contains(message) })
+        }
+        let socket = welcomed(two)
+        if hasSentHeader {
+            socket.send(.snapshotHeader, header(1000))
+            socket.send(.snapshotChunk, content(10))
+            #expect(eventually { two.directory.names.count == 1 })
+            tell(three, term: 7, .heartbeat(commit: 0, round: 1))
+        }
+        tell(one, term: 8, .heartbeat(commit: 0, round: 1))
+        tell(three, term: 9, .heartbeatResponse(round: 1))
+        #expect(two.counters(1)?[.snapshotsReceiving] == 1, "none of these shows a new leader")
+
+        tell(three, term: 9, .heartbeat(commit: 0, round: 1))
+        #expect(socket.readFrame()?.payload == [1] + Array("member 3 leads in term 9".utf8))
+        let next = Message(from: 3, to: 2, term: 9, body: .snapshot(metadata))
+        #expect(send(three, BytesSource(content(1000)), as: next) == true)
+        #expect(two.directory.names.count == 1)
     }
 
     @Test func brokenTransfersLeaveNothing() throws {

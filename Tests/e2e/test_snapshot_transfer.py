@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from cluster import Cluster
-from clusters import ELECTION_SECONDS, FLAGS, leader_and_followers
+from clusters import ELECTION_SECONDS, FLAGS, accepts, leader_and_followers
 from harness import Client, eventually
 from test_known_bugs import equal_hashes, metric
 
@@ -127,6 +127,22 @@ def test_leader_killed_while_it_sends(cluster, prefix):
         leader.spawn()
     assert caught
     caught_up(cluster, victim, prefix)
+
+
+@pytest.mark.parametrize("fault", ["frozen", "cut off"])
+def test_a_leader_that_falls_silent_while_it_sends_does_not_stop_all_writes(cluster, whole, prefix, fault):
+    """The receiver used to wait for it until `peers.snapshot-timeout`, 30 s, and refused the new leader's snapshot."""
+    victim, leader = fall_behind(cluster, prefix)
+    other = next(member for member in cluster.serving() if member is not leader)
+    logged = len(victim.log_text())
+    victim.spawn()
+    eventually(lambda: arriving(victim), 30, 0.02)
+    if fault == "frozen":
+        leader.freeze()
+    else:
+        cluster.separate([leader], [victim, other], hold=True)
+    eventually(lambda: accepts(other), 25)
+    assert "no progress" not in victim.log_text()[logged:]
 
 
 def test_the_rate_is_kept_and_the_leader_writes_no_copy(cluster, prefix):

@@ -97,6 +97,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         guard let peerID, !arrived.isEmpty else { return }
         let messages = arrived
         arrived = []
+        hub.incomingSnapshot?.endIfOutdated(by: messages)
         context.inbox.received(messages, from: peerID)
     }
 
@@ -157,7 +158,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     private func welcome(_ hello: Greeting, _ connection: PeerConnection) {
         let own = context.identity
         let sender = hello.sender.memberID
-        if hello.purpose == .snapshot, !hub.snapshotBegins(on: self) {
+        if hello.purpose == .snapshot, hub.incomingSnapshot != nil {
             let text = "\(own.description) is receiving another snapshot already"
             return refuse(Refusal(code: .busy, text: text), purpose: hello.purpose, sender)
         }
@@ -186,7 +187,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             connection.maxFrameBytes = context.configuration.maxSnapshotFrameBytes
             let receiver = SnapshotReceiver(
                 from: hub.name(sender), connection: connection, counters: hub.counters(sender), context: context
-            ) { [self] in hub.snapshotEnded(on: self) }
+            ) { [hub] in hub.incomingSnapshot = nil }
+            hub.incomingSnapshot = receiver
             state = .snapshot(receiver)
             connection.send(.welcome, welcome.encoded())
         }

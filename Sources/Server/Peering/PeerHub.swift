@@ -27,8 +27,8 @@ final class PeerHub: @unchecked Sendable {
     private var rivals: [NodeID: (run: UInt64, since: NIODeadline)] = [:]
     /// The last logged refusal of each member whose data do not match. Each refusal is logged once.
     private var loggedRefusals: [NodeID: RefusalCode] = [:]
-    /// The connection with the current incoming snapshot.
-    private var incomingSnapshot: AcceptedConnection?
+    /// Only one snapshot arrives at a time. The receiver gives up this place when its transfer has ended.
+    var incomingSnapshot: SnapshotReceiver?
     private var sweeper: RepeatedTask?
 
     /// How often timeouts are checked.
@@ -197,18 +197,6 @@ final class PeerHub: @unchecked Sendable {
         links[id]?.heard(peer.peerURLs)
         links[id]?.hurry()
         senders.updateValue(connection, forKey: id)?.connection?.close("replaced by a newer connection")
-    }
-
-    /// Reserves the place for an incoming snapshot. Returns false if it is taken.
-    func snapshotBegins(on connection: AcceptedConnection) -> Bool {
-        guard incomingSnapshot == nil else { return false }
-        incomingSnapshot = connection
-        return true
-    }
-
-    /// Releases that place after the transfer has ended and its file has been renamed or removed.
-    func snapshotEnded(on connection: AcceptedConnection) {
-        if incomingSnapshot === connection { incomingSnapshot = nil }
     }
 
     func ended(_ connection: AcceptedConnection) {

@@ -139,6 +139,19 @@ final class SnapshotReceiver: @unchecked Sendable {
         }
     }
 
+    /// Ends the transfer if these messages come from a new leader. Raft would ignore the snapshot, and the new leader
+    /// may need this member for its quorum. It cannot send its own snapshot until this one has ended.
+    func endIfOutdated(by messages: [PeerMessage]) {
+        for case .raft(let message) in messages where message.isFromLeader {
+            switch state {
+            case .header where message.from != sender.id: break
+            case .streaming(_, let snapshot, _) where message.term > snapshot.term: break
+            default: continue
+            }
+            return fail("member \(hex(message.from)) leads in term \(message.term)")
+        }
+    }
+
     func closed(_ reason: String) {
         // Let the disk thread finish: the file can still be used.
         if case .finishing = state { return }
@@ -161,5 +174,15 @@ final class SnapshotReceiver: @unchecked Sendable {
         counters?.set(.snapshotsReceiving, 0)
         counters?.add(succeeded ? .snapshotsReceived : .snapshotReceiveFailures)
         ended()
+    }
+}
+
+extension Message {
+    /// Unlike the term of a pre-vote, the term of such a message has really begun.
+    fileprivate var isFromLeader: Bool {
+        switch body {
+        case .append, .heartbeat: true
+        default: false
+        }
     }
 }
