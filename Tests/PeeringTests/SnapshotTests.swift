@@ -142,8 +142,7 @@ import Testing
     }
 
     /// Member 1 has become silent during its transfer. Member 3 leads now.
-    @Test(arguments: [true, false])
-    func aSilentOldLeaderDoesNotKeepOutTheSnapshotOfTheNewOne(hasSentHeader: Bool) throws {
+    @Test func aSilentOldLeaderDoesNotKeepOutTheSnapshotOfTheNewOne() throws {
         let peers = try (1...3).map { try TestPeer($0) }
         defer { for peer in peers { peer.close() } }
         for peer in peers { peer.transport.setMembers(peers.map(\.member), removed: []) }
@@ -155,12 +154,12 @@ import Testing
             #expect(eventually { two.inbox.now.messages.contains(message) })
         }
         let socket = welcomed(two)
-        if hasSentHeader {
-            socket.send(.snapshotHeader, header(1000))
-            socket.send(.snapshotChunk, content(10))
-            #expect(eventually { two.directory.names.count == 1 })
-            tell(three, term: 7, .heartbeat(commit: 0, round: 1))
-        }
+        // The heartbeat of an earlier leader may come late, before the header or after it.
+        tell(three, term: 7, .heartbeat(commit: 0, round: 1))
+        socket.send(.snapshotHeader, header(1000))
+        socket.send(.snapshotChunk, content(10))
+        #expect(eventually { two.directory.names.count == 1 })
+        tell(three, term: 7, .heartbeat(commit: 0, round: 2))
         tell(one, term: 8, .heartbeat(commit: 0, round: 1))
         tell(three, term: 9, .heartbeatResponse(round: 1))
         #expect(two.counters(1)?[.snapshotsReceiving] == 1, "none of these shows a new leader")
@@ -253,6 +252,28 @@ import Testing
         let answer = socket.readFrame()
         #expect(answer.map { String(decoding: $0.payload.dropFirst(), as: UTF8.self) } == "no progress")
         #expect(eventually { two.directory.names.isEmpty })
+    }
+
+    @Test func aSenderThatSendsNoHeaderIsGivenUpLikeAHandshake() throws {
+        var configuration = quickConfiguration()
+        (configuration.handshakeTimeout, configuration.snapshotIdleTimeout) = (.seconds(2), .hours(1))
+        let (one, two) = try pair(configuration)
+        defer { one.close(); two.close() }
+        #expect(welcomed(two).readFrame()?.payload == [1] + Array("no header".utf8))
+    }
+
+    @Test func aSilentMemberThatIsRemovedHoldsNoPlaceOfATransfer() throws {
+        let (one, silent) = (try TestPeer(1), try SilentPeer(id: 2))
+        defer { one.close(); silent.close() }
+        one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [silent.url], clientURLs: [])], removed: [])
+        let outcome = NIOLockedValueBox<Bool?>(nil)
+        one.transport.sendSnapshot(message, source: BytesSource([1])) { result in
+            outcome.withLockedValue { $0 = result }
+        }
+        #expect(eventually { one.counters(2)?[.snapshotsSending] == 1 })
+        one.transport.setMembers([], removed: [2])
+        #expect(eventually { outcome.withLockedValue { $0 } == false })
+        #expect(one.inbox.hasNote("the snapshot to member 2 failed: no longer a member"))
     }
 
     @Test func whatCannotBeSentFails() throws {

@@ -249,6 +249,9 @@ final class PeerHub: @unchecked Sendable {
             if let since = link.retiredAt, since + context.configuration.removalGrace <= now {
                 links[link.id] = nil
                 link.stop("no longer a member")
+                for sender in outgoingSnapshots.values where sender.message.to == link.id {
+                    sender.fail("no longer a member")
+                }
                 context.queues.remove(link.id)
             }
         }

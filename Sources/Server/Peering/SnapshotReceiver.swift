@@ -127,7 +127,10 @@ final class SnapshotReceiver: @unchecked Sendable {
 
     func sweep(now: NIODeadline) {
         switch state {
-        case .header, .streaming:
+        case .header:
+            // Only the header tells the term, so a new leader cannot end the transfer before it.
+            if startedAt + context.configuration.handshakeTimeout <= now { fail("no header") }
+        case .streaming:
             if connection.lastReadAt + context.configuration.snapshotIdleTimeout <= now, backlog == 0 {
                 fail("no progress")
             }
@@ -142,12 +145,8 @@ final class SnapshotReceiver: @unchecked Sendable {
     /// Ends the transfer if these messages come from a new leader. Raft would ignore the snapshot, and the new leader
     /// may need this member for its quorum. It cannot send its own snapshot until this one has ended.
     func endIfOutdated(by messages: [PeerMessage]) {
-        for case .raft(let message) in messages where message.isFromLeader {
-            switch state {
-            case .header where message.from != sender.id: break
-            case .streaming(_, let snapshot, _) where message.term > snapshot.term: break
-            default: continue
-            }
+        guard case .streaming(_, let snapshot, _) = state else { return }
+        for case .raft(let message) in messages where message.isFromLeader && message.term > snapshot.term {
             return fail("member \(hex(message.from)) leads in term \(message.term)")
         }
     }
