@@ -68,7 +68,7 @@ import Text
         #expect(problem { try JWTKeySet(secret: secret(1, bytes: 16), algorithms: [.hs256]) } == nil)
         #expect(problem { try JWTKeySet(secret: secret(1, bytes: 15), algorithms: [.hs256]) } != nil)
         #expect(problem { try keys([entry(1, bytes: 16)]) } == nil)
-        #expect(problem { try keys([entry(1), entry(2, bytes: 15)]) } == "key 2: an HS secret has at least 16 bytes")
+        #expect((try? keys([entry(1), entry(2, bytes: 15)]))?.skipped == "key 2: an HS secret has at least 16 bytes")
     }
 
     @Test func aSecretIsOnlyForTheListedSymmetricAlgorithms() throws {
@@ -102,6 +102,47 @@ import Text
     @Test func keysOfUnknownKindsArePassedOver() throws {
         let keys = try keys([#"{"kty":"new"}"#, entry(1, #","alg":"new""#), entry(2)])
         #expect(refusal(keys, token(1)) != nil && refusal(keys, token(2)) == nil)
+    }
+
+    @Test func aSPIFFEBundleVerifiesWithItsTokenKeysOnly() throws {
+        let keys = try keys([entry(1, #","use":"x509-svid""#), entry(2, #","use":"jwt-svid","kid":"b""#)])
+        #expect(refusal(keys, token(2, header: #","kid":"b""#)) == nil)
+        #expect(refusal(keys, token(1)) == "the signature does not match")
+        #expect(keys.skipped == "key 1: its use is neither sig nor jwt-svid")
+    }
+
+    @Test(arguments: [
+        #","use":"enc""#, #","use":1"#, #","key_ops":["sign"]"#, #","key_ops":"sign""#, #","alg":"none""#, #","alg":7"#,
+        #","alg":"RS256""#,
+    ])
+    func aSkippedKeyVerifiesNothing(_ field: String) throws {
+        let keys = try keys([entry(1, #","kid":"a""# + field), entry(2, #","use":null,"alg":null"#)])
+        #expect(refusal(keys, token(2)) == nil && keys.skipped?.hasPrefix("key 1: its ") == true)
+        #expect(refusal(keys, token(1)) != nil && refusal(keys, token(1, header: #","kid":"a""#)) != nil)
+    }
+
+    @Test(arguments: [
+        "null", "[]", "{}", #"{"kty":"RSA","e":"AQAB"}"#, #"{"kty":"RSA","e":"AQAB","n":"!"}"#,
+        #"{"kty":"RSA","e":"AQAB","n":"\#(Base64URL.encode([UInt8](repeating: 0xFF, count: 128)))"}"#,
+        #"{"kty":"EC","crv":"P-256","x":"AQ","y":"AQ"}"#, #"{"kty":"EC","crv":"secp256k1"}"#,
+        #"{"kty":"OKP","crv":"X25519"}"#, #"{"kty":"oct","k":"AQ"}"#,
+    ])
+    func anUnusableKeyIsAnErrorOnlyWithoutAGoodOne(_ key: String) throws {
+        let set = try keys([entry(1), key])
+        #expect(refusal(set, token(1)) == nil && set.skipped?.hasPrefix("key 2: ") == true)
+        #expect(problem { try keys([key]) }?.hasPrefix("the key set has no usable key (key 1: ") == true)
+    }
+
+    @Test func theListOfSkippedKeysIsShort() throws {
+        #expect(try keys([entry(1)]).skipped == nil)
+        let skipped = try keys([entry(1)] + Array(repeating: "{}", count: 100)).skipped
+        #expect(skipped?.hasSuffix("key 9: its type or curve is not supported; and 92 more") == true)
+    }
+
+    @Test func anUnusableBlockOfAPEMFileIsSkipped() throws {
+        let good = try #require(PrivateKey(generating: .ed25519)).publicKey.pem
+        let text = "-----BEGIN PUBLIC KEY-----\nAA==\n-----END PUBLIC KEY-----\n" + good
+        #expect(try JWTKeySet(file: Array(text.utf8), algorithms: nil).skipped?.hasPrefix("key 1: ") == true)
     }
 
     @Test func everyBlockOfAPEMFileIsAKey() throws {

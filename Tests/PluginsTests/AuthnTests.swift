@@ -335,6 +335,19 @@ import Text
         #expect(verify(set, try token("[1]")) == "malformed claims")
     }
 
+    @Test func skippedKeysAreLoggedOnce() throws {
+        let fixture = try PluginFixture()
+        let good = #"{"kty":"oct","k":"AAAAAAAAAAAAAAAAAAAAAAAAAAAA"}"#
+        try fixture.write("keys.json", #"{"keys":[{"kty":"new"},\#(good)]}"#)
+        try fixture.package(
+            "p", manifest: "hooks = [\"init\"]\ncapabilities = [\"jwt\"]\nconfig.keys.type = \"file\"",
+            lua: "return { init = function(c) for _ = 1, 2 do jwt.keys(c.keys, { algorithms = { 'HS256' } }) end end }")
+        _ = try fixture.load("[[plugin]]\nname = \"p\"\nconfig.keys = \"keys.json\"")
+        #expect(
+            fixture.logged("key set has keys that are skipped")
+                == ["warn file=\(fixture.root)/keys.json reason=key 1: its type or curve is not supported"])
+    }
+
     @Test func keySetsAreChecked() throws {
         func error(_ text: String, _ algorithms: Set<JWTAlgorithm>? = nil) -> String {
             do {
@@ -347,7 +360,7 @@ import Text
                 && error("{\"keys\":[]}") == "the key set has no usable key")
         #expect(
             error("{\"keys\":[{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"AA\",\"y\":\"AA\"}]}")
-                == "key 1: not a valid key")
+                == "the key set has no usable key (key 1: not a valid key)")
         #expect(
             error("{\"keys\":[{\"kty\":\"oct\",\"k\":\"AAAAAAAAAAAAAAAAAAAAAAAAAAAA\"}]}").contains(
                 "needs its HS algorithm"))

@@ -41,15 +41,21 @@ package final class JWTKeySet: Sendable {
     package static let maximumKeys = 64
     package static let maximumTokenBytes = 16 << 10
     static let minimumRSABits = 2048
+    private static let maximumReasons = 8
 
     let keys: [Key]
     /// Nil: every asymmetric algorithm that fits the key.
     let algorithms: Set<JWTAlgorithm>?
+    /// Which keys of the file cannot verify tokens, and why. Nil if all can.
+    package let skipped: String?
 
-    init(keys: [Key], algorithms: Set<JWTAlgorithm>?) throws(JWTError) {
-        guard !keys.isEmpty else { throw JWTError("the key set has no usable key") }
+    init(keys: [Key], skipped: String? = nil, algorithms: Set<JWTAlgorithm>?) throws(JWTError) {
+        guard !keys.isEmpty else {
+            throw JWTError("the key set has no usable key" + (skipped.map { " (\($0))" } ?? ""))
+        }
         guard keys.count <= Self.maximumKeys else { throw JWTError("more than \(Self.maximumKeys) keys") }
         self.keys = keys
+        self.skipped = skipped
         self.algorithms = algorithms
     }
 
@@ -62,23 +68,39 @@ package final class JWTKeySet: Sendable {
         try self.init(keys: [Key(id: nil, algorithm: nil, material: .secret(secret))], algorithms: algorithms)
     }
 
-    /// JWKS (JSON) or public keys in PEM.
+    /// JWKS (JSON) or public keys in PEM. Skips the keys that it cannot use (RFC 7517, section 5), because an issuer
+    /// publishes one set for all its consumers.
     package convenience init(file bytes: [UInt8], algorithms: Set<JWTAlgorithm>?) throws(JWTError) {
+        var keys: [Key] = []
+        var reasons: [String] = []
+        func add(_ read: () throws(JWTError) -> Key) {
+            do {
+                keys.append(try read())
+            } catch {
+                reasons.append("key \(keys.count + reasons.count + 1): \(error.message)")
+            }
+        }
         let first = bytes.first { $0 != 0x20 && $0 != 0x09 && $0 != 0x0A && $0 != 0x0D }
         if first == UInt8(ascii: "{") {
-            try self.init(keys: try Self.jwks(bytes, algorithms), algorithms: algorithms)
+            for item in try Self.items(bytes) { add { () throws(JWTError) in try Self.key(item, algorithms) } }
         } else {
             if let algorithms, algorithms.contains(where: \.isSymmetric) {
                 throw JWTError("public keys in PEM cannot be used with HS algorithms")
             }
-            try self.init(keys: try Self.pem(String(decoding: bytes, as: UTF8.self)), algorithms: algorithms)
+            for block in try Self.blocks(String(decoding: bytes, as: UTF8.self)) {
+                add { () throws(JWTError) in try Self.key(pem: block) }
+            }
         }
+        let more = reasons.count - Self.maximumReasons
+        let listed = reasons.prefix(Self.maximumReasons) + (more > 0 ? ["and \(more) more"] : [])
+        try self.init(
+            keys: keys, skipped: listed.isEmpty ? nil : listed.joined(separator: "; "), algorithms: algorithms)
     }
 
     // MARK: - Reading keys
 
-    private static func pem(_ text: String) throws(JWTError) -> [Key] {
-        var keys: [Key] = []
+    private static func blocks(_ text: String) throws(JWTError) -> [String] {
+        var blocks: [String] = []
         var lines: [Substring] = []
         var inside = false
         for line in text.lines where !line.isEmpty {
@@ -92,19 +114,18 @@ package final class JWTKeySet: Sendable {
             if inside { lines.append(line) }
             if inside && line.hasPrefix("-----END ") {
                 inside = false
-                keys.append(
-                    Key(id: nil, algorithm: nil, material: try material(pem: lines.joined(separator: "\n") + "\n")))
+                blocks.append(lines.joined(separator: "\n") + "\n")
             }
         }
         guard !inside else { throw JWTError("a PEM block is not finished") }
-        return keys
+        return blocks
     }
 
-    private static func material(pem: String) throws(JWTError) -> Material {
+    private static func key(pem: String) throws(JWTError) -> Key {
         guard let key = PublicKey(pem: Array(pem.utf8)) else {
             throw JWTError("a PEM block is no RSA, P-256, P-384, P-521 or Ed25519 public key")
         }
-        return .key(try checked(key))
+        return Key(id: nil, algorithm: nil, material: .key(try checked(key)))
     }
 
     /// Refuses keys that are too short to be safe, or so long that each verification is slow.
@@ -115,7 +136,7 @@ package final class JWTKeySet: Sendable {
         return key
     }
 
-    private static func jwks(_ bytes: [UInt8], _ algorithms: Set<JWTAlgorithm>?) throws(JWTError) -> [Key] {
+    private static func items(_ bytes: [UInt8]) throws(JWTError) -> [JSONValue] {
         let json: JSONValue
         do {
             json = try JSONValue.parse(bytes)
@@ -123,31 +144,31 @@ package final class JWTKeySet: Sendable {
             throw JWTError("the key set is not JSON: \(error.message) at byte \(error.offset + 1)")
         }
         guard let items = json["keys"]?.items else { throw JWTError("the key set has no array \"keys\"") }
-        var keys: [Key] = []
-        for (index, item) in items.enumerated() {
-            let place = "key \(index + 1)"
-            // Skip keys for encryption, and keys of unknown types.
-            if let use = item["use"]?.string, use != "sig" { continue }
-            if let operations = item["key_ops"]?.items, !operations.contains(where: { $0.string == "verify" }) {
-                continue
-            }
-            var algorithm: JWTAlgorithm?
-            if let name = item["alg"]?.string {
-                guard let known = JWTAlgorithm(rawValue: name) else { continue }
-                algorithm = known
-            }
-            guard let material = try material(item, place, algorithms) else { continue }
-            keys.append(Key(id: item["kid"]?.string, algorithm: algorithm, material: material))
-        }
-        return keys
+        return items
     }
 
-    private static func material(
-        _ item: JSONValue, _ place: String, _ algorithms: Set<JWTAlgorithm>?
-    ) throws(JWTError) -> Material? {
+    private static func key(_ item: JSONValue, _ algorithms: Set<JWTAlgorithm>?) throws(JWTError) -> Key {
+        // Some issuers write null for a field that they do not set.
+        func field(_ name: String) -> JSONValue? { item[name].flatMap { $0.isNull ? nil : $0 } }
+        // A SPIFFE bundle marks the keys of its tokens with "jwt-svid", and those of its certificates with "x509-svid".
+        if let use = field("use"), use.string != "sig", use.string != "jwt-svid" {
+            throw JWTError("its use is neither sig nor jwt-svid")
+        }
+        if let operations = field("key_ops"), operations.items?.contains(where: { $0.string == "verify" }) != true {
+            throw JWTError("its key_ops do not include verify")
+        }
+        let algorithm = field("alg")?.string.flatMap(JWTAlgorithm.init)
+        let key = Key(id: item["kid"]?.string, algorithm: algorithm, material: try material(item, algorithms))
+        guard field("alg") == nil || algorithm.map(key.fits) == true else {
+            throw JWTError("its alg is unknown or does not fit the key")
+        }
+        return key
+    }
+
+    private static func material(_ item: JSONValue, _ algorithms: Set<JWTAlgorithm>?) throws(JWTError) -> Material {
         func field(_ name: String) throws(JWTError) -> [UInt8] {
             guard let text = item[name]?.string, let bytes = Base64URL.decode(text), !bytes.isEmpty else {
-                throw JWTError("\(place): the field \"\(name)\" is missing or not base64url")
+                throw JWTError("the field \"\(name)\" is missing or not base64url")
             }
             return bytes
         }
@@ -160,14 +181,14 @@ package final class JWTKeySet: Sendable {
         case ("OKP", "Ed25519"): numbers = .ed25519(x: try field("x"))
         case ("oct", _):
             guard let algorithms, algorithms.contains(where: \.isSymmetric) else {
-                throw JWTError("\(place): an oct key needs its HS algorithm in algorithms")
+                throw JWTError("an oct key needs its HS algorithm in algorithms")
             }
             let secret = try field("k")
-            guard secret.count >= 16 else { throw JWTError("\(place): an HS secret has at least 16 bytes") }
+            guard secret.count >= 16 else { throw JWTError("an HS secret has at least 16 bytes") }
             return .secret(secret)
-        default: return nil
+        default: throw JWTError("its type or curve is not supported")
         }
-        guard let key = PublicKey(numbers) else { throw JWTError("\(place): not a valid key") }
+        guard let key = PublicKey(numbers) else { throw JWTError("not a valid key") }
         return .key(try checked(key))
     }
 }

@@ -4,7 +4,10 @@ import JWT
 struct KeySetCache {
     private var sets: [String: JWTKeySet] = [:]
 
-    mutating func load(_ path: String, _ algorithms: Set<JWTAlgorithm>?) throws(JWTError) -> JWTKeySet {
+    /// - Parameter warn: is told once which keys of the file were skipped.
+    mutating func load(
+        _ path: String, _ algorithms: Set<JWTAlgorithm>?, warn: (String) -> Void
+    ) throws(JWTError) -> JWTKeySet {
         let names = algorithms.map { $0.map(\.rawValue).sorted().joined(separator: ",") } ?? "*"
         let key = "\(names) \(path)"
         if let set = sets[key] { return set }
@@ -15,6 +18,7 @@ struct KeySetCache {
             throw JWTError("\(path): \(error.message)")
         }
         let set = try JWTKeySet(file: bytes, algorithms: algorithms)
+        if let skipped = set.skipped { warn(skipped) }
         sets[key] = set
         return set
     }

@@ -45,7 +45,10 @@ final class TokenFunctions {
             } else {
                 let path = try context.file(call, 0, "source").path
                 keys = try context.plugin.keySets.withLock { (cache) throws(JWTError) in
-                    try cache.load(path, algorithms)
+                    try cache.load(path, algorithms) {
+                        context.plugin.log(
+                            .warning, "key set has keys that are skipped", [("file", path), ("reason", $0)])
+                    }
                 }
             }
         } catch let error as JWTError {
