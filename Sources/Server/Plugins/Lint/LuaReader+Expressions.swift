@@ -68,7 +68,8 @@ extension LuaReader {
                 let locals = scopes.flatMap(\.keys)
                 let meaning = vocabulary.global(first.text, locals: locals)
                 shape = meaning.shape
-                note(first.line, meaning.problem)
+                if LuaVocabulary.isOfHost(first.text) { usesHost = true }
+                note(first.line, missing: first.text, meaning.problem)
             }
         default: throw Lost()
         }
@@ -85,7 +86,11 @@ extension LuaReader {
             let name = try name()
             if source.written.contains(name), case .fields = owner { return .unknown }
             let meaning = vocabulary.member(name, of: owner, hook: hook, isCalled: isAtArguments)
-            note(line, meaning.problem)
+            if case .module(let module) = owner {
+                note(line, missing: "\(module).\(name)", meaning.problem)
+            } else {
+                note(line, meaning.problem)
+            }
             return meaning.shape
         }
         if take("[") {
@@ -117,7 +122,9 @@ extension LuaReader {
         let values = try arguments()
         if case .helper(let name) = owner { found.called(name, values) }
         if case .function("", "require") = owner, case .literal(let module) = values.first {
-            note(line, vocabulary.required(module))
+            note(
+                line, vocabulary.required(module),
+                unavailable: vocabulary.isForeign(module: module) ? "require(\"\(module)\")" : nil)
         }
         return vocabulary.result(of: owner, values)
     }

@@ -14,6 +14,8 @@ struct LuaReader {
     /// The arguments of local functions, as known from the last round and as found in this one.
     let helpers: LuaHelpers
     var found = LuaHelpers()
+    /// Whether the code uses the plugin API. A module that does not is a library.
+    var usesHost = false
     /// The functions in the table of hooks.
     var hookFunctions: [(name: String, line: Int)] = []
 
@@ -37,7 +39,9 @@ struct LuaReader {
                 reader.note(line, problem)
             }
         }
-        return reader.mistakes
+        let isLibrary = !source.isEntry && !reader.usesHost
+        return isLibrary
+            ? reader.mistakes : reader.mistakes.map { LuaMistake(file: $0.file, line: $0.line, text: $0.text) }
     }
 
     /// Returns false if there is code that this reader does not understand. What it has found still holds.
@@ -84,9 +88,16 @@ struct LuaReader {
         return token.text
     }
 
-    mutating func note(_ line: Int, _ problem: String?) {
+    mutating func note(_ line: Int, _ problem: String?, unavailable: String? = nil) {
         guard let problem, mistakes.last?.line != line || mistakes.last?.text != problem else { return }
-        mistakes.append(LuaMistake(file: source.path, line: line, text: problem))
+        mistakes.append(LuaMistake(file: source.path, line: line, text: problem, unavailable: unavailable))
+    }
+
+    /// A global or a library's field that the sandbox does not have. Code may ask which Lua it runs on.
+    mutating func note(_ line: Int, missing name: String, _ problem: String?) {
+        let (isStandard, isTested) = (LuaDialects.have(name), source.tested.contains(name))
+        if isStandard && isTested { return }
+        note(line, problem, unavailable: isStandard || isTested ? name : nil)
     }
 
     // MARK: - Variables

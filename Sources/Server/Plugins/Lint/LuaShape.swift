@@ -52,6 +52,8 @@ package struct LuaMistake: Sendable, Equatable, CustomStringConvertible {
     package let file: String
     package let line: Int
     package let text: String
+    /// The name that is missing, if a portable library may use it in code that never runs here.
+    var unavailable: String?
 
     package var description: String { "\(file):\(line): \(text)" }
 }

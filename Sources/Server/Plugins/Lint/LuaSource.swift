@@ -9,6 +9,8 @@ struct LuaSource {
     let written: Set<String>
     /// How often each name stands alone, and not after a dot.
     let uses: [String: Int]
+    /// Names such as `jit` and `math.pow` that the code tests somewhere, so it expects that they can be nil.
+    let tested: Set<String>
 
     init(_ file: PluginPackage.File, isEntry: Bool) {
         path = file.path
@@ -25,5 +27,26 @@ struct LuaSource {
         }
         self.written = written
         self.uses = uses
+        tested = Self.tested(in: tokens)
+    }
+
+    /// Finds `if a then`, `a or b`, `not a`, `a ~= nil`, `type(a)`, `pcall(a, …)` and `local a = a`.
+    private static func tested(in tokens: [LuaToken]) -> Set<String> {
+        // A string counts as a quote, because it is an argument: `f"x"`.
+        func word(_ i: Int) -> String {
+            !tokens.indices.contains(i) ? "" : tokens[i].kind == .text ? "\"" : tokens[i].text
+        }
+        var tested: Set<String> = []
+        for start in tokens.indices where tokens[start].kind == .name && ![".", ":"].contains(word(start - 1)) {
+            let end = word(start + 1) == "." ? start + 2 : start
+            let (before, after) = (word(start - 1), word(end + 1))
+            guard ![".", ":", "(", "[", "{", "\""].contains(after) else { continue }
+            let isTested =
+                ["if", "elseif", "not", "and", "or"].contains(before) || ["and", "or", "==", "~="].contains(after)
+                || (before == "(" && ["type", "pcall"].contains(word(start - 2)))
+                || (before == "=" && word(start - 3) == "local" && word(start - 2) == word(end))
+            if isTested { tested.insert((start...end).map(word).joined()) }
+        }
+        return tested
     }
 }

@@ -5,6 +5,7 @@ import Sorting
 struct LuaVocabulary {
     private let capabilities: Set<PluginCapability>
     private let metrics: [MetricDeclaration]
+    private let packageName: String
     private let modules: [String]
     private let hooks: HookSet
     let config: LuaShape
@@ -13,6 +14,7 @@ struct LuaVocabulary {
         capabilities = manifest.capabilities
         metrics = manifest.metrics
         hooks = manifest.hooks
+        packageName = package.name
         modules = package.modules.map(\.module)
         config = .fields(manifest.config.map { ($0.name, LuaShape($0.schema)) })
     }
@@ -20,7 +22,8 @@ struct LuaVocabulary {
     // MARK: - Names
 
     private static let globals = [
-        "_G", "_VERSION", "assert", "collectgarbage", "error", "getmetatable", "ipairs", "next", "pairs", "pcall",
+        "_ENV", "_G", "_VERSION", "assert", "collectgarbage", "error", "getmetatable", "ipairs", "next", "pairs",
+        "pcall",
         "print", "rawequal", "rawget", "rawlen", "rawset", "require", "select", "setmetatable", "tonumber", "tostring",
         "type",
     ]
@@ -38,9 +41,6 @@ struct LuaVocabulary {
         ],
         "utf8": ["char", "charpattern", "codepoint", "codes", "len", "offset"],
         "os": ["clock", "date", "time"],
-    ]
-    private static let absent: Set<String> = [
-        "io", "debug", "package", "coroutine", "load", "loadfile", "loadstring", "dofile", "xpcall",
     ]
     private static let functions = Dictionary(
         grouping: HostFunction.allCases.map(\.definition).filter { !$0.isDriver }, by: \.module)
@@ -64,7 +64,10 @@ struct LuaVocabulary {
         "target": ["version", "create", "mod", "value", "lease"], "result": ["=", "!=", ">", "<"],
         "stage": ["decided", "completed"],
     ]
-    private static let types = ["nil", "boolean", "number", "string", "table", "function", "userdata"]
+    /// The last two are LuaJIT's.
+    private static let types = [
+        "nil", "boolean", "number", "string", "table", "function", "userdata", "thread", "cdata", "ctype",
+    ]
     private static let strings: Set<String> = [
         "key", "range_end", "value", "path", "user", "peer", "message", "address",
     ]
@@ -115,10 +118,15 @@ struct LuaVocabulary {
         if name == "plugin" { return (.fields(["id", "name", "version", "vm"].map { ($0, .string) }), nil) }
         if Self.libraries[name] != nil || Self.functions[name] != nil { return (.module(name), nil) }
         if Self.globals.contains(name) { return (.function("", name), nil) }
-        if Self.absent.contains(name) { return (.unknown, "plugins do not have \(name)") }
+        if LuaDialects.removed.contains(name) { return (.unknown, "plugins do not have \(name)") }
         let known =
             Self.globals + Array(Self.libraries.keys) + Self.functions.keys.filter { !$0.hasPrefix(":") } + locals
         return (.unknown, "\(name) is not defined" + suggestion(name, known.ordered()))
+    }
+
+    /// Whether a global belongs to the plugin API, and not to Lua.
+    static func isOfHost(_ name: String) -> Bool {
+        name == "metric" || name == "plugin" || (functions[name] != nil && libraries[name] == nil)
     }
 
     private static func needs(_ capability: PluginCapability, _ name: String) -> String {
@@ -282,6 +290,12 @@ struct LuaVocabulary {
         if near.isEmpty && !isHook { return nil }
         let all = codes.map { "\"\($0)\"" }.joined(separator: ", ")
         return "\"\(code)\" is not a code for a refusal" + (near.isEmpty ? "; there are \(all)" : near)
+    }
+
+    /// Whether a name cannot mean a module of this package, not even with a wrong or missing prefix.
+    func isForeign(module: String) -> Bool {
+        !module.hasPrefix(packageName + ".") && !modules.contains { $0.hasSuffix("." + module) }
+            && suggestion(module, modules).isEmpty
     }
 
     func required(_ module: String) -> String? {

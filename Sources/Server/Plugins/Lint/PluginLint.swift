@@ -3,6 +3,19 @@
 package enum PluginLint {
     /// The mistakes by file and line. Test files are not checked, because tests run them.
     package static func mistakes(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaMistake] {
+        findings(package, manifest).filter { $0.unavailable == nil }
+    }
+
+    /// One line for each library that uses names which the sandbox does not have.
+    static func warnings(_ package: PluginPackage, _ manifest: PluginManifest) -> [String] {
+        let findings = findings(package, manifest)
+        return package.files.compactMap { file in
+            let names = Set(findings.filter { $0.file == file.path }.compactMap(\.unavailable))
+            return names.isEmpty ? nil : "\(file.path) uses \(names.sorted().joined(separator: ", "))"
+        }
+    }
+
+    private static func findings(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaMistake] {
         let vocabulary = LuaVocabulary(manifest, package)
         return package.files.filter { $0.path.hasSuffix(".lua") && !$0.path.hasPrefix("tests/") }.flatMap { file in
             LuaReader.mistakes(in: LuaSource(file, isEntry: file.path == manifest.entry), vocabulary)

@@ -53,6 +53,7 @@ package enum PluginReports {
             "  files         \(package.files.count), \(SettingText.text(size: bytes))",
             "  digest        \(package.digest)",
         ]
+        lines += PluginLint.warnings(package, manifest).map { "  warning       \($0), which plugins do not have" }
         if !needs.isEmpty { lines.append("  not run       init: it needs config \(needs.joined(separator: ", "))") }
         if let refusal { lines.append("  not loaded    init refuses the default configuration: \(refusal)") }
         return lines.joined(separator: "\n") + "\n"
