@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package test test-clients torture failover sim sim-long sim-mutations lint format bench proto docs clean
+.PHONY: run cluster build package test test-clients torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
 
 run: build
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
@@ -36,6 +36,11 @@ failover: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh failover $(if $(TRIALS),--trials $(TRIALS)) $(ARGS)
 
+# Each fuzzer for SECONDS (Tests/fuzz/README.md): make fuzz [SECONDS=600] [TARGETS="http lua"]
+fuzz:
+	scripts/install-deps.sh
+	scripts/fuzz.sh $(or $(SECONDS),600) $(TARGETS)
+
 lint:
 	scripts/lint.sh
 
@@ -64,4 +69,4 @@ sim-mutations:
 	scripts/sim.sh --mutations $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-tools .build-venv .build-package bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-tools .build-venv .build-package bin dist

@@ -110,6 +110,8 @@ let targets = inOrder([
         ]),
 ])
 
+let plainLua = Target.systemLibrary(name: "CPlainLua", path: "Tests/CPlainLua", pkgConfig: "lua5.4")
+
 // Tests mirror the targets.
 let tests: [Target] = [
     .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"]),
@@ -152,7 +154,8 @@ let tests: [Target] = [
         ]),
     .testTarget(name: "OutboundTests", dependencies: ["Outbound", "Plugins", "Text", nio, nioPosix, nioHTTP1]),
     .testTarget(
-        name: "PluginsTests", dependencies: ["Plugins", "MVCC", "JWT", "Cryptography", "Text", "CLua", "Configuration"]),
+        name: "PluginsTests",
+        dependencies: ["Plugins", "MVCC", "JWT", "Cryptography", "Text", "CLua", "CPlainLua", "Configuration"]),
 ]
 
 let package = Package(
@@ -167,8 +170,13 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.0"),
     ],
-    targets: targets + tests
+    targets: targets + [plainLua] + tests
 )
+
+if Context.environment["MOONRAFT_FUZZ"] != nil {
+    package.products = []
+    package.targets = fuzzed(targets) + [plainLua]
+}
 
 // MARK: Products of other packages
 
@@ -179,6 +187,30 @@ var nioEmbedded: Target.Dependency { .product(name: "NIOEmbedded", package: "swi
 var nioLocks: Target.Dependency { .product(name: "NIOConcurrencyHelpers", package: "swift-nio") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }
+
+// MARK: Fuzzing
+
+/// The targets of scripts/fuzz.sh. Only our own code is instrumented, so only our own code guides the fuzzer.
+@MainActor func fuzzed(_ all: [Target]) -> [Target] {
+    // A program cannot link another program, so moonctl becomes a library.
+    let moonctl = all.filter { $0.name == "moonctl" }.map {
+        Target.target(name: $0.name, dependencies: $0.dependencies, path: $0.path, exclude: ["Moonctl.swift"])
+    }
+    let libraries = all.filter { $0.type != .executable } + moonctl
+    for target in libraries where target.type != .system && target.name != "Wire" {
+        target.swiftSettings = [.unsafeFlags(["-sanitize=fuzzer,address"])]
+        target.cSettings =
+            (target.cSettings ?? [])
+            + [.unsafeFlags(["-fsanitize=fuzzer-no-link,address,undefined", "-fno-sanitize-recover=all", "-g"])]
+    }
+    let fuzzer = Target.executableTarget(
+        name: "moonraft-fuzz", dependencies: ["API", "Outbound", "TLS", "moonctl", "CPlainLua", nioEmbedded],
+        path: "Tests/fuzz", exclude: ["README.md"],
+        linkerSettings: [
+            .unsafeFlags(["-sanitize=fuzzer,address", "-use-ld=lld", "-Xlinker", "--wrap=moonraft_crc32c"])
+        ])
+    return libraries + [fuzzer]
+}
 
 // MARK: Floors
 

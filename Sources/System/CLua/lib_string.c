@@ -23,6 +23,8 @@ static void push_capture(lua_State *L, const matcher *m, int i, const char *s, c
     if (i >= m->level) {
         if (i != 0) luaL_error(L, "invalid capture index %%%d", i + 1);
         lua_pushlstring(L, s, (size_t)(e - s));
+    } else if (m->capture[i].length == CAPTURE_OPEN) {
+        luaL_error(L, "unfinished capture");
     } else if (m->capture[i].length == CAPTURE_POSITION) {
         lua_pushinteger(L, m->capture[i].start - m->subject + 1);
     } else {

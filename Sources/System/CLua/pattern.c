@@ -58,6 +58,8 @@ static int in_class(int c, int class) {
     case 'u': member = isupper(c); break;
     case 'w': member = isalnum(c); break;
     case 'x': member = isxdigit(c); break;
+    // The manual no longer lists it, but Lua still has it.
+    case 'z': member = c == 0; break;
     default: return class == c;
     }
     return isupper(class) ? !member : member != 0;
@@ -99,7 +101,7 @@ static int in_set(matcher *m, int c, const char *p, const char *last) {
     while (p < last && !found) {
         if (*p == '%') {
             p++;
-            found = p < last && in_class(c, (unsigned char)*p);
+            found = in_class(c, (unsigned char)*p);
             p++;
         } else if (p + 2 < last && p[1] == '-') {
             found = (unsigned char)p[0] <= c && c <= (unsigned char)p[2];
@@ -205,7 +207,9 @@ static const char *back_reference(matcher *m, const char *s, int digit) {
         fail(m, "invalid capture index in pattern");
         return NULL;
     }
-    ptrdiff_t length = m->capture[i].length < 0 ? 0 : m->capture[i].length;
+    ptrdiff_t length = m->capture[i].length;
+    // A position has no text.
+    if (length == CAPTURE_POSITION) return NULL;
     m->steps += (uint64_t)length / 16;
     if (m->subject_end - s < length || memcmp(m->capture[i].start, s, (size_t)length) != 0) return NULL;
     return s + length;
@@ -288,12 +292,6 @@ static const char *match(matcher *m, const char *s, const char *p) {
 const char *matcher_match(matcher *m, const char *s, const char *p) {
     m->level = 0;
     const char *result = match(m, s, p);
-    if (result)
-        for (int i = 0; i < m->level; i++)
-            if (m->capture[i].length == CAPTURE_OPEN) {
-                fail(m, "unfinished capture");
-                return NULL;
-            }
     return stopped(m) ? NULL : result;
 }
 
@@ -308,6 +306,8 @@ int32_t moonraft_pattern_test(
     m.steps_left = steps;
     for (const char *s = text;; s++) {
         const char *end = matcher_match(&m, s, p);
+        for (int i = 0; end && i < m.level; i++)
+            if (m.capture[i].length == CAPTURE_OPEN) fail(&m, "unfinished capture");
         if (m.message) {
             *message = m.message;
             return -1;

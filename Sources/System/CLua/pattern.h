@@ -25,7 +25,7 @@ typedef struct {
 
 void matcher_start(matcher *m, moonraft_vm *vm, const char *s, size_t s_count, const char *p_end);
 // Returns the end of the match that begins at s. NULL means no match, or an error if m->message or the VM's
-// violation is set.
+// violation is set. As in Lua, a capture may still be open; it is an error only to use it.
 const char *matcher_match(matcher *m, const char *s, const char *p);
 
 #endif

@@ -1,0 +1,110 @@
+// Requests to a running member. It keeps its data between inputs, so a find may need the inputs before it.
+
+import Foundation
+import Logging
+import Node
+import Plugins
+import RPC
+
+@testable import API
+
+func apiHarnesses() throws -> [Harness] {
+    let member = try ServedMember()
+    // These would lock out later inputs, or take long. The fuzzer `commands` applies their log entries.
+    let leftOut: [API.Method] = [.authEnable, .memberAdd, .alarm, .importData, .defragment, .snapshot]
+    let methods = API.Method.allCases.filter { !leftOut.contains($0) }
+    let paths = GatewayRoute.all.filter { methods.contains($0.value.method) }.keys.sorted()
+    let samples: [API.Method: [UInt8]] = [
+        .put: Put("a", "1", prevKV: true).message, .range: Get("a", "z", limit: 2).message, .txn: sampleTxn,
+        .rangeStream: Get("a", "z").message, .watch: sampleWatch, .leaseGrant: [8, 60, 16, 5],
+    ]
+    let bodies = [
+        "kv/put": #"{"key":"YQ==","value":"MQ==","lease":"0"}"#,
+        "kv/txn":
+            #"{"compare":[{"key":"YQ==","target":"MOD","mod_revision":1}],"failure":[{"requestRange":{"key":"YQ=="}}]}"#,
+        "watch": #"{"create_request":{"key":"YQ==","start_revision":1,"filters":["NOPUT"]}} {"progress_request":{}}"#,
+    ]
+    let pages = [
+        "health?serializable=true&exclude=NOSPACE", "readyz?verbose", "livez", "version", "console/", "plugins",
+    ]
+    let headers =
+        " HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\nAuthorization: a.1\r\nAccept-Encoding: gzip"
+    return [
+        Harness("gRPC", seeds: methods.enumerated().map { [UInt8($0)] + (samples[$1] ?? [10, 1, 0x61]) }) { input in
+            try member.call(methods[Int(try accepted(input.first)) % methods.count], parts(Array(input.dropFirst())))
+        },
+        Harness("gateway", seeds: paths.enumerated().map { [UInt8($0)] + bytes(bodies[$1] ?? "{}") }) { input in
+            let path = paths[Int(try accepted(input.first)) % paths.count]
+            let head = "POST /v3/\(path) HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(input.count - 1)\r\n\r\n"
+            try member.send(bytes(head) + input.dropFirst())
+        },
+        Harness("pages", seeds: pages.map { bytes($0 + headers) }) {
+            try member.send(bytes("GET /") + $0 + bytes("\r\n\r\n"))
+        },
+    ]
+}
+
+func nodeOptions(in directory: String) -> NodeOptions {
+    var options = NodeOptions()
+    options.dataDirectory = directory + "/data"
+    options.initialMembers = [("default", ["http://localhost:2380"])]
+    options.backend.mapBytes = 1 << 30
+    options.wal.segmentBytes = 1 << 20
+    return options
+}
+
+private final class ServedMember {
+    private let server: APIServer
+    private let port: Int
+    private var client: RPCClient
+
+    init() throws {
+        let directory = try emptyDirectory("member")
+        let node = try Node(options: nodeOptions(in: directory)) { fatalError($0) }
+        let logger = Logger(label: "fuzz") { _ in SwiftLogNoOpLogHandler() }
+        let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory + "/sinks")
+        var options = APIOptions()
+        options.passwordCost = 4
+        server = try APIServer(
+            node: node, options: options, configuration: RPCServerConfiguration(), loopCount: 1, policy: nil,
+            admin: nil,
+            peers: { [] }, agreement: PluginAgreement(PluginSet(environment: environment), logger: logger),
+            logger: logger, fatal: { fatalError($0) })
+        node.start(sinks: server.sinks)
+        try check(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
+        port = try accepted(try server.rpc.bind(host: "127.0.0.1", port: 0)?.port)
+        client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+    }
+
+    /// Waits only briefly for a response, because locks and watches may have none.
+    func call(_ method: API.Method, _ messages: [[UInt8]]) throws {
+        let stream = try client.openStream(method.path)
+        for message in method.flow == .bidirectional ? messages[...] : messages.prefix(1) { stream.send(message) }
+        stream.closeSend()
+        let response = stream.receive(timeout: .milliseconds(20))
+        stream.cancel()
+        // The server closes a connection that cancels too many calls.
+        if case .closed(let status, _) = response, status.code == .unavailable {
+            client.close()
+            client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+        }
+    }
+
+    func send(_ request: [UInt8]) throws {
+        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        defer { close(descriptor) }
+        // A reset leaves no port in TIME_WAIT.
+        var reset = linger(l_onoff: 1, l_linger: 0)
+        setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &reset, socklen_t(MemoryLayout<linger>.size))
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = UInt16(port).bigEndian
+        address.sin_addr.s_addr = inet_addr("127.0.0.1")
+        try withUnsafeBytes(of: address) {
+            try check(connect(descriptor, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count)) == 0)
+        }
+        try check(Glibc.send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count)
+        var response = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        poll(&response, 1, 20)
+    }
+}

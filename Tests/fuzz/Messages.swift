@@ -1,0 +1,96 @@
+// Binary messages from clients, members and name servers.
+
+import KVCodec
+import NIOCore
+import ProtoJSON
+import RaftCore
+import StateMachine
+import Text
+
+@testable import API
+@testable import Peering
+@testable import Replica
+@testable import moonctl
+
+var sampleTxn: [UInt8] {
+    Txn(
+        [Compare("a", "", Outcome.equal, .value("1"))],
+        then: [.put(Put("b", "2")), .get(Get("a", "z")), .txn(Txn(then: [.delete(Delete("c", "d"))]))],
+        else: [.put(Put("a", "1"))]
+    ).message
+}
+
+var sampleWatch: [UInt8] { message { $0.message(1, [10, 1, 0x61, 18, 1, 0x7A, 24, 1, 42, 1, 0, 48, 1]) } }
+
+func messageHarnesses() throws -> [Harness] {
+    let routes = GatewayRoute.all.sorted { $0.key < $1.key }.map(\.value)
+    let types = routes.flatMap { [$0.request, $0.reply] }
+    let txn = UInt8(2 * (try accepted(routes.firstIndex { $0.method == .txn })))
+    let identity = PeerIdentity(
+        clusterID: 1, memberID: 2, name: "a", peerURLs: ["http://a:1"], productVersion: "1.2.3", lowestVersion: "1.0.0",
+        pluginDigest: "d", plugins: ["p"])
+    var frames = ByteBuffer()
+    frames.writeFrame(.ping, Array(1...8))
+    let state = ConfState(voters: [1, 2], votersOutgoing: [3], learners: [4], learnersNext: [3], autoLeave: true)
+    let raft: [Message.Body] = [
+        .append(
+            .init(previousIndex: 1, previousTerm: 1, commit: 1, entries: [Entry(index: 2, term: 1, data: [1, 2])])),
+        .snapshot(.init(index: 9, term: 1, confState: state)), .heartbeat(commit: 1, round: 2),
+    ]
+    let messages: [PeerMessage] =
+        raft.map { .raft(Message(from: 1, to: 2, term: 3, body: $0)) }
+        + [.request(PeerRequest(from: 1, to: 2, term: 3, run: 4, number: 5, body: .propose([[1], [2]])))]
+    let service: [UInt8] = [
+        0, 1, 0x81, 0x80, 0, 0, 0, 1, 0, 0, 0, 0, 1, 0x61, 0, 0, 33, 0, 1, 0, 0, 0, 9, 0, 8, 0, 1, 0, 1, 9, 0x4B, 0xC0,
+        12,
+    ]
+    return [
+        raw("transaction", [sampleTxn]) { try RequestCheck.txn(TxnRequestView($0), maxOps: 128) },
+        raw("compaction", [[8, 2]]) { _ = try CompactionRequestView($0) },
+        raw("record", [[10, 1, 0x61, 16, 1, 24, 1, 32, 1]]) { _ = try KeyValueView($0) },
+        raw("watch request", [sampleWatch]) { _ = try WatchRequestView($0) },
+        raw("protobuf to JSON", [[txn] + sampleTxn]) { input in
+            let type = types[Int(try accepted(input.first)) % types.count]
+            let out = TextBuffer()
+            try MessageWriter().write(UnsafeRawBufferPointer(rebasing: input.dropFirst()), type, to: out)
+            var reader = MessageReader(out.bytes())
+            _ = try reader.next(type)
+        },
+        raw(
+            "JSON to protobuf",
+            [[txn] + bytes(#"{"compare":[{"key":"YQ==","result":1,"version":"1e2"}],"x":[null,"\n"]}"#)]
+        ) {
+            let type = types[Int(try accepted($0.first)) % types.count]
+            var reader = MessageReader(UnsafeRawBufferPointer(rebasing: $0.dropFirst()))
+            while let message = try reader.next(type) {
+                try message.withUnsafeBytes { try MessageWriter().write($0, type, to: TextBuffer()) }
+            }
+        },
+        raw("peer frames", [Array(frames.readableBytesView)]) { input in
+            var offset = 0
+            while let frame = try Frame.next(in: input, at: offset, maxBytes: 1024) { offset = frame.end }
+        },
+        raw(
+            "greeting",
+            [Greeting(purpose: try accepted(PeerPurpose(rawValue: 1)), sender: identity, targetID: 3).encoded()]
+        ) {
+            _ = try? Greeting(decoding: $0, isRefusal: true)
+            let sender = try Greeting(decoding: $0, isRefusal: false).sender
+            _ = (ReleaseVersion(sender.productVersion), sender.peerURLs.map(PeerEndpoint.init))
+        },
+        raw("peer message", messages.map { $0.encoded() }) { input in
+            let encoded = try PeerMessage(decoding: input).encoded()
+            let again = encoded.withUnsafeBytes { try? PeerMessage(decoding: $0).encoded() }
+            precondition(again == encoded, "a message changes on its way")
+        },
+        Harness("membership", seeds: [state.encoded()]) { input in
+            _ = (ChangeList(decoding: input), EntryTag(command: input))
+            try accepted(ConfState(stored: input))
+        },
+        Harness("DNS response", seeds: [service]) { try check(!Discovery.urls("http", from: $0).isEmpty) },
+    ]
+}
+
+func raw(_ name: String, _ seeds: [[UInt8]], _ run: @escaping (UnsafeRawBufferPointer) throws -> Void) -> Harness {
+    Harness(name, seeds: seeds) { try $0.withUnsafeBytes(run) }
+}

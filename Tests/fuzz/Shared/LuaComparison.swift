@@ -1,0 +1,1 @@
+../../PluginsTests/LuaComparison.swift

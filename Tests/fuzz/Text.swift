@@ -1,0 +1,90 @@
+// JSON, tokens, audit files, times, and what moonctl reads.
+
+@testable import JWT
+@testable import Node
+@testable import Plugins
+@testable import Text
+@testable import moonctl
+
+func textHarnesses() throws -> [Harness] {
+    let secret = bytes("0123456789abcdef")
+    let keys = try JWTKeySet(secret: secret, algorithms: [.hs256])
+    let point = String(repeating: "A", count: 42) + "E"
+    let keySet = #"{"keys":[{"kty":"OKP","crv":"Ed25519","use":"sig","kid":"a","x":"\#(point)"},{"kty":"EC"}]}"#
+    let zone = (try? contents(of: "/usr/share/zoneinfo/Asia/Tokyo")).map { [$0] } ?? []
+    let times: [Int64] = [-1 << 40, 0, 1_700_000_000, 1 << 40]
+    return [
+        Harness("JSON", seeds: [bytes(#"{"a":[1,-2.5e3,"\u00e9\n",true,null],"b":{}}"#)]) {
+            _ = try Text.JSONValue.parse($0)
+        },
+        Harness("key set", seeds: [bytes(keySet)]) { _ = try JWTKeySet(file: $0, algorithms: nil) },
+        Harness(
+            "token", seeds: [joined([bytes(#"{"alg":"HS256","kid":"a"}"#), bytes(#"{"exp":9,"iat":1,"aud":["a"]}"#)])]
+        ) {
+            input in
+            var options = JWTOptions()
+            (options.audience, options.maximumAge) = ("a", 60)
+            _ = try? keys.verify(input, options, now: 2)
+            // With a valid signature, so the claims are read.
+            let signed = bytes(parts(input, count: 2).map(Base64URL.encode).joined(separator: "."))
+            let signature = signed.withUnsafeBytes { JWTAlgorithm.hs256.hmacKey(secret).code($0).bytes }
+            _ = try keys.verify(signed + bytes("." + Base64URL.encode(signature)), options, now: 2)
+        },
+        try auditHarness(),
+        Harness("time zone", seeds: zone) { input in
+            let rules = try accepted(TimeZoneRules(input))
+            for time in times { _ = rules.offset(at: time) }
+        },
+        Harness("yearly rule", texts: ["CET-1CEST,M3.5.0,M10.5.0/3"]) { text in
+            let rule = try accepted(YearlyRule(text))
+            for time in times { _ = rule.offset(at: time) }
+        },
+        Harness("timestamp", texts: ["2023-11-14T22:13:20.25+01:00"]) { text in
+            _ = BackupName(text)
+            _ = Timestamp.rfc3339(try accepted(Timestamp.parse(text)))
+        },
+        raw("Base64 and percent", [bytes("YWI="), bytes("a%20+")]) { input in
+            _ = (Base64.decode(input), Base64URL.decode(input), Percent.decode(Array(input), plusIsSpace: true))
+            var decoded: [UInt8] = []
+            if let count = Base64.decodedCount(input) { _ = Base64.decode(input, count: count, appendingTo: &decoded) }
+        },
+        Harness("transaction text", seeds: [bytes(#"mod("a\x00") > "1""#)]) { input in
+            _ = try? TxnText.words(input)
+            _ = try TxnText.compare(input)
+        },
+        Harness("HTTP response", seeds: [bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")]) {
+            try accepted(HTTPExchange.parse($0))
+        },
+        Harness("metrics page", seeds: [bytes("# a\na 1\nb_bucket{le=\"0.5\"} 2\nb_bucket{le=\"+Inf\"} 3\n")]) {
+            input in
+            let page = MetricsPage(input, names: ["a", "b_bucket"])
+            _ = (page.count("a"), DurationSpread("b", in: page, since: MetricsPage([], names: [])).quantile(0.99))
+        },
+    ]
+}
+
+private func auditHarness() throws -> Harness {
+    let path = try emptyDirectory("audit") + "/audit.log"
+    let record = #"""
+        {"time":"2023-11-14T22:13:20.250000Z","id":"r1","stage":"completed","rpc":"Put","user":"alice","roles":["w"],\#
+        "ops":[{"kind":"put","key":"/a","range_end":"/b","value_size":1}],"allowed":false,"code":7,"plugins":[{"id":"p"}]}
+        """#
+    var chain = HashChain(key: nil)
+    let file = TextBuffer()
+    for _ in 0..<2 {
+        try check(bytes(record).withUnsafeBytes { chain.append($0, to: file) })
+        file.add("\n")
+    }
+    var queries = [AuditQuery](repeating: AuditQuery(), count: 4)
+    (queries[0].user, queries[0].since, queries[1].prefix) = ("alice", "2023", "/a")
+    (queries[2].plugin, queries[3].isRefused) = ("p", true)
+    return Harness("audit file", seeds: [file.copy]) { input in
+        try write(input, to: path)
+        for query in queries { try? AuditSearch(query).search([path]) { _ in } }
+        let lines = input.split(separator: 0x0A).map(Array.init)
+        for row in AuditView.rows(lines) { _ = (AuditView.line(row), AuditView.details(row)) }
+        for line in lines { _ = try? RecordedRequest(audit: Text.JSONValue.parse(line), place: "file") }
+        _ = try? lastLine(path)
+        _ = try HashChain.verify([path], key: nil)
+    }
+}

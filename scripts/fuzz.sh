@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Builds the fuzzers and runs one after the other (Tests/fuzz/README.md).
+#
+#     scripts/fuzz.sh [--skip-build] [SECONDS [FUZZER...]]
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+if [ "${1:-}" = --skip-build ]; then
+    shift
+else
+    # Whole modules without the optimiser build fastest, and keep all assertions and bounds checks.
+    MOONRAFT_FUZZ=1 swift build --configuration release --scratch-path .build-fuzz --product moonraft-fuzz \
+        -debug-info-format none -Xswiftc -Onone -Xswiftc -enable-testing -Xswiftc -no-emit-module-separately-wmo \
+        -Xswiftc -enforce-exclusivity=unchecked
+    cp --remove-destination .build-fuzz/release/moonraft-fuzz .build-fuzz/moonraft-fuzz
+fi
+
+seconds="${1:-600}"
+fuzzers="${*:2}"
+# In memory, because some parsers sync their files.
+TMPDIR="$(mktemp -d -p /dev/shm)"
+trap 'rm -rf "$TMPDIR"' EXIT
+# The leak checker cannot tell leaks from the threads of a running member. The limit on memory finds large ones.
+export TMPDIR ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32:malloc_context_size=5 UBSAN_OPTIONS=print_stacktrace=1
+export SWIFT_BACKTRACE=enable=no TIMEFORMAT='%0U s user, %0S s system'
+
+status=0
+for name in ${fuzzers:-$(.build-fuzz/moonraft-fuzz)}; do
+    mkdir -p ".build-fuzz/corpus/$name" .build-fuzz/finds
+    log=".build-fuzz/$name.log"
+    if { time .build-fuzz/moonraft-fuzz "$name" ".build-fuzz/corpus/$name/" -max_total_time="$seconds" -timeout=30 \
+        -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
+        echo "$name: nothing found; $(awk '$2 == "DONE" { print substr($1, 2) " inputs, " $4 " edges" }' "$log"), $(tail -1 "$log")"
+    else
+        echo "$name: FAILED, see $log"
+        grep -E 'Fatal error|Precondition|runtime error|^SUMMARY|rejects seed|Test unit written' "$log" || true
+        status=1
+    fi
+done
+exit $status
