@@ -2,8 +2,8 @@
 # Installs the Debian packages that are missing, and asks for nothing when none is.
 #
 #   install-deps.sh             what building and running needs
-#   install-deps.sh --test      what the end-to-end tests need besides, with Prometheus in .build-prometheus and etcd 3.4 in
-#                               .build-etcd
+#   install-deps.sh --test      what the end-to-end tests need besides, with Prometheus in .build-prometheus, etcd 3.4 in
+#                               .build-etcd and rsyslog in .build-rsyslog
 #   install-deps.sh --package   what scripts/package.sh needs besides
 #   install-deps.sh PACKAGE...  these packages
 set -euo pipefail
@@ -12,8 +12,8 @@ build=(liblua5.4-dev liblmdb-dev libnghttp2-dev zlib1g-dev libcrypt-dev libssl-d
 # It only makes the compiler faster, so nobody is asked for a password because of it.
 [ "$(id -u)" -ne 0 ] || build+=(libjemalloc2)
 # etcdctl 3.4; etcd and etcdctl 3.5 come from PyPI. PostgreSQL is for the tests with Patroni, tzdata for policies that ask
-# for the time of day, and Chromium for the console.
-test=(etcd-client python3 python3-venv curl postgresql tzdata chromium)
+# for the time of day, and Chromium for the console. The two libraries are for rsyslog.
+test=(etcd-client python3 python3-venv curl postgresql tzdata chromium libestr0 libfastjson4)
 
 packing=(debhelper python3)
 
@@ -39,7 +39,7 @@ is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" 
 unpack() {
     local folder
     folder="$(dirname "$0")/../$3"
-    [ -x "$folder/usr/bin/$2" ] && return
+    [ -x "$folder/usr/bin/$2" ] || [ -x "$folder/usr/sbin/$2" ] && return
     echo "unpacking $1"
     mkdir -p "$folder"
     (cd "$folder" && apt-get download -qq "$1" && dpkg -x "$1"_*.deb . && rm "$1"_*.deb)
@@ -47,6 +47,7 @@ unpack() {
 if [ "${1:-}" = --test ]; then
     command -v prometheus >/dev/null || unpack prometheus prometheus .build-prometheus ||
         echo "there is no Prometheus, so the tests of alerts are skipped" >&2
+    unpack rsyslog rsyslogd .build-rsyslog || echo "there is no rsyslog, so the tests that need it are skipped" >&2
     unpack etcd-server etcd .build-etcd || echo "there is no etcd 3.4, so the tests that need it are skipped" >&2
 fi
 

@@ -123,7 +123,7 @@ private func auditor(
             let sizes = [1, 300_000, 2]
             for size in sizes { #expect(served.write("k", String(repeating: "x", count: size)) == .ok) }
             let expected = sizes.flatMap { ["decided k \($0)", "completed k \($0)"] }
-            #expect(served.lines("audit", count: 6) == expected)
+            #expect(served.lines("audit", count: 8) == ["decided nil nil", "completed nil nil"] + expected)
             #expect(served.write("unwritable decided") == .ok)
         }
     }
@@ -137,7 +137,7 @@ private func auditor(
                 (.rangeStream, Encoded.range("k"), "range"), (.snapshot, [], "snapshot"),
                 (.watch, Encoded.watch("k"), "watch"), (.leaseKeepAlive, Encoded.id(1), "lease_keep_alive"),
                 (.consoleFigures, [], "status"), (.unlock, Encoded.name("q/1"), "delete_range"),
-                (.leader, Encoded.name("q"), "range"), (.importData, [], "snapshot"),
+                (.leader, Encoded.name("q"), "range"), (.importData, [], "import"),
             ]
             for (number, (method, message, name)) in calls.enumerated() where method != .importData || !isAllowed {
                 let stream = try served.open(method, message)
@@ -191,6 +191,15 @@ private func auditor(
             #expect(eventually { served.lines("audit").last?.hasPrefix("auth_status") == true })
             #expect(Array(served.lines("audit").suffix(4).dropLast()) == expected)
             #expect(served.lines("audit").last == "auth_status nil root 0")
+        }
+    }
+
+    @Test func aBindingForDecisionsOnlyGetsFailedLoginsAndEarlyRejections() throws {
+        try withUsers(plugin: auditor("r.rpc, r.allowed", stage: nil)) { served, _, guest in
+            try served.rebind("match.stages = [\"decided\"]")
+            served.call(.authenticate, Encoded.names("guest", "wrong"))
+            #expect(served.write("closed", as: guest) == .permissionDenied)
+            #expect(eventually { served.lines("audit").suffix(2) == ["authenticate false", "put false"] })
         }
     }
 

@@ -134,7 +134,7 @@ import Testing
     }
 
     @Test func pluginsAreReloadedOnlyByARequestThatNoFormCanSend() throws {
-        let admin = PluginAdministration(list: { "[1]" }, reload: { "no \"init\"" })
+        let admin = PluginAdministration(list: { "[1]" }, reload: { _ in "no \"init\"" })
         try withStillNode(admin: admin) { still in
             let json = ["Content-Type": "application/json; charset=utf-8"]
             #expect(try still.http("GET", "/plugins").summary == "200 [1]")

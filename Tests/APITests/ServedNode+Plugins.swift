@@ -12,7 +12,9 @@ extension ServedNode {
     /// Loads the plugin again, with these lines in its binding.
     func rebind(_ lines: String) throws {
         let table = try TOMLDocument.parse(text: "[[plugin]]\nname = \"test\"\n\(lines)\n", file: "node.toml")
-        try engine().reload(try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table)))
+        try engine().reload(
+            try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table)),
+            for: .reload(how: "test", by: PluginIdentity()))
         // The plugin thread answers a scrape only after it has started the new feeds.
         _ = try engine().metricsText(on: try #require(server.rpc.loops.first).eventLoop).wait()
     }

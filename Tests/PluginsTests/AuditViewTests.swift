@@ -25,7 +25,14 @@ import Testing
                 #""rpc":"range","ops":[{"kind":"range","key":"a","range_end":"b"}],"code":14,"message":"away""#,
                 "failed   -  range a..b  away"
             ),
-            (#""rpc":"lease_grant","lease":255,"allowed":false,"code":7"#, "refused  -  lease_grant lease ff"),
+            (
+                #""rpc":"lease_grant","lease":255,"allowed":false,"code":7"#,
+                "refused  -  lease_grant lease 00000000000000ff"
+            ),
+            (
+                #""rpc":"lease_revoke","lease":"00ff","deleted":2,"code":0"#,
+                "done     -  lease_revoke lease 00ff (2 deleted)"
+            ),
             (#""rpc":"user_add","name":"a\tb","code":0"#, #"done     -  user_add "a\tb""#),
             (#""rpc":"txn","ops":[\#(three)],"code":0"#, "done     -  \(listed)"),
             (#""rpc":"txn","ops":[\#(three),{}],"code":0"#, "done     -  \(listed) and 1 more"),

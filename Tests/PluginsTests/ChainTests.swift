@@ -352,7 +352,9 @@ import Testing
     @Test func defaultsOfHooks() throws {
         let fixture = try PluginFixture()
         let authz = try fixture.loop(hook: "authz", body: "")
-        #expect(RPCKind.allCases.filter { authz.set.selects($0).isEmpty } == [.authenticate])
+        let unseen = RPCKind.allCases.filter { authz.set.selects($0).isEmpty }.map { "\($0.name)" }
+        #expect(unseen.filter { !$0.hasPrefix("plugin_") } == ["authenticate", "import", "summary"])
+        #expect(unseen.count == 12)
         let admit = try fixture.loop(hook: "admit_validate", body: "")
         #expect(RPCKind.allCases.filter { !admit.set.selects($0).isEmpty } == [.put, .deleteRange, .txn, .leaseRevoke])
         #expect(

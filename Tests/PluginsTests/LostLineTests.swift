@@ -18,7 +18,7 @@ import Text
         try fixture.package(
             "p", manifest: "hooks = [\"init\", \"audit\"]\ncapabilities = [\"file.append\"]\n",
             lua: """
-                local function init() sink.open{ path = 'a' }:records{ level = 'full' } end
+                local function init() sink.open{ path = 'a' }:records{ level = 'full', max_bytes = 4 << 20 } end
                 return { init = init, audit = hook.records }
                 """)
         let hooks = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\"\nfailure.audit = \"closed\""))
@@ -65,7 +65,7 @@ import Text
     /// Each of the values would fit alone.
     @Test func aRecordFullOfControlCharactersFitsIntoALine() throws {
         let (hooks, sinks) = try fixture.events(
-            "sink.open{ path = 'a' }:records{ level = 'full' }", ["audit": "hook.records"],
+            "sink.open{ path = 'a' }:records{ level = 'full', max_bytes = 4 << 20 }", ["audit": "hook.records"],
             manifest: "failure.audit = \"open\"")
         let zeros = [UInt8](repeating: 0, count: 400 << 10)
         let ops = [zeros, [0x76], zeros].map { PluginOp(kind: .put, key: [0x6B], value: $0) }

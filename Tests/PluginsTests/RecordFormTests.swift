@@ -22,10 +22,10 @@ import Text
         return sinks.lines.lines
     }
 
-    /// What the lines have between the call and the decision.
+    /// The operations of each line.
     private func ops(_ options: String, _ records: [AuditEntry], binding: String = "") throws -> [String] {
         try lines(options, records, binding: binding).map { line in
-            guard let start = line.firstRange(of: "\"ops\":["), let end = line.firstRange(of: "],\"allowed\""),
+            guard let start = line.firstRange(of: "\"ops\":["), let end = line.ranges(of: "]").last,
                 start.upperBound <= end.lowerBound
             else { return "no ops" }
             return String(line[start.upperBound..<end.lowerBound])
@@ -38,6 +38,7 @@ import Text
         let caller = PluginIdentity(user: "u", roles: ["a", "b"], peer: "h:1", source: .core)
         return .of(request, by: caller) { record in
             (record.stage, record.isAllowed, record.code, record.message) = (.completed, false, 7, "no")
+            (record.branch, record.deleted) = (.failure, 10)
             (record.resultRevision, record.term, record.index) = (11, 12, 13)
             (record.hooksMicroseconds, record.raftMicroseconds, record.totalMicroseconds) = (14, 15, 16)
             let label = PluginLabel(id: "q", version: "2")
@@ -55,19 +56,31 @@ import Text
         let bare = AuditEntry.of(PluginRequest(rpc: .status), by: PluginIdentity()) { $0.memberID = 3 }
         let extra = #""extra":{"a":true,"b":1,"c":0.5,"d":"x"}}"#
         let whole = [
-            #"{"id":"m1/r1","stage":"completed","time":"2023-11-14T22:13:20.250000Z","cluster":"c1","member":"d2","#,
-            #""peer":"h:1","user":"u","roles":["a","b"],"source":"core","rpc":"lease_grant","name":"n","lease":2,"#,
-            #""ttl":3,"at_revision":4,"allowed":false,"code":7,"message":"no","plugins":[{"id":"q","version":"2","#,
+            #"{"id":"m1/r1","stage":"completed","time":"2023-11-14T22:13:20.250000Z","rpc":"lease_grant","#,
+            #""allowed":false,"code":7,"branch":"failure","deleted":10,"revision":11,"term":12,"index":13,"#,
+            #""message":"no","cluster":"c1","member":"d2","peer":"h:1","user":"u","roles":["a","b"],"source":"core","#,
+            #""name":"n","lease":"0000000000000002","ttl":3,"at_revision":4,"plugins":[{"id":"q","version":"2","#,
             #""hook":"authz","verdict":"allow","us":5},{"id":"q","version":"2","hook":"admit_mutate","#,
-            #""verdict":"would_deny","text":"why","annotations":{"q/x":"1","q/y":"2"},"us":6}],"revision":11,"#,
-            #""term":12,"index":13,"us":{"hooks":14,"raft":15,"total":16},"#, extra,
+            #""verdict":"would_deny","text":"why","annotations":{"q/x":"1","q/y":"2"},"us":6}],"#,
+            #""us":{"hooks":14,"raft":15,"total":16},"#, extra,
         ]
         let short = [
-            #"{"id":"m1/r1","stage":"decided","time":"2023-11-14T22:13:20.250000Z","cluster":"c1","member":"3","#,
-            #""rpc":"status","allowed":true,"code":0,"#, extra,
+            #"{"id":"m1/r1","stage":"decided","time":"2023-11-14T22:13:20.250000Z","rpc":"status","allowed":true,"#,
+            #""code":0,"cluster":"c1","member":"3","#, extra,
         ]
         let found = try lines("extra = { d = 'x', c = 0.5, b = 1, a = true }", [finished(), bare])
         #expect(found == [whole.joined(), short.joined()])
+    }
+
+    @Test func aPolicyIsAskedAgainAboutBothBranchesAndTheSameLeases() throws {
+        var request = PluginRequest(
+            rpc: .txn, ops: [PluginOp(kind: .compare, key: [0x61])] + put("/a").ops + get("/a").ops)
+        (request.ops[0].path, request.ops[0].target, request.ops[0].number) = ("compare.0", .lease, .max)
+        (request.ops[1].path, request.ops[1].lease, request.ops[2].path) = ("success.0", -7, "failure.0")
+        let entry = AuditEntry.of(request) { $0.request.ops[1].isSkipped = true }
+        let line = try #require(try lines("level = 'full'", [entry]).first)
+        #expect(line.contains(#""skipped":[{"kind":"put""#) && line.contains(#""lease":"-000000000000007""#))
+        #expect(RecordedRequest(audit: try JSONValue.parse(Array(line.utf8)), place: "")?.request == request)
     }
 
     @Test func aHookSeesEveryFact() throws {
@@ -77,7 +90,8 @@ import Text
               local d = r:decisions()[2]
               out:write(table.concat({ r.id, r.stage, ('%.2f'):format(r.time), tostring(r.allowed), r.code, r.message,
                 r.result_revision, r.term, r.index, r.hooks_us, r.raft_us, r.total_us, r.user, r.source, r.name,
-                r.lease, r.ttl, r.revision, d.id, d.version, d.hook, d.verdict, d.text, d.us }, ' '))
+                r.lease, r.ttl, r.revision, d.id, d.version, d.hook, d.verdict, d.text, d.us,
+                r.branch, r.deleted }, ' '))
             end
             """
         let (hooks, sinks) = try fixture.events("out = sink.open{ path = 'a' }", ["audit": hook])
@@ -85,7 +99,7 @@ import Text
         #expect(
             sinks.lines.lines == [
                 "m1/r1 completed 1700000000.25 false 7 no 11 12 13 14 15 16 u core n 2 3 4 "
-                    + "q 2 admit_mutate would_deny why 6"
+                    + "q 2 admit_mutate would_deny why 6 failure 10"
             ])
     }
 
@@ -97,10 +111,11 @@ import Text
             return op
         }
         let start = #"{"kind":"put","key":"/a","value_size":1"#
+        let lease = #""lease":"0000000000000007""#
         let expected: [String: [String]] = [
-            "none": [], "metadata": ["no ops"], "keys": [#"\#(start),"lease":7}"#],
-            "keys+hash": [#"\#(start),"value_hash":"\#(hash("v"))","lease":7}"#],
-            "full": [#"\#(start),"value_hash":"\#(hash("v"))","value":"v","lease":7,"prev_kv":true}"#],
+            "none": [], "metadata": ["no ops"], "keys": [#"\#(start),\#(lease)}"#],
+            "keys+hash": [#"\#(start),"value_hash":"\#(hash("v"))",\#(lease)}"#],
+            "full": [#"\#(start),"value_hash":"\#(hash("v"))","value":"v",\#(lease),"prev_kv":true}"#],
         ]
         for (level, found) in expected { #expect(try ops("level = '\(level)'", [.of(request)]) == found, "\(level)") }
     }
@@ -149,7 +164,8 @@ import Text
             var op = PluginOp(kind: .compare, key: [0x61])
             (op.target, op.result, op.number) = (target, result, 5)
             records.append(.of(PluginRequest(rpc: .txn, ops: [op])))
-            expected.append(#"{"kind":"compare","key":"a","target":"\#(name)","result":"\#(sign)","number":5}"#)
+            let number = target == .lease ? #""lease":"0000000000000005""# : #""number":5"#
+            expected.append(#"{"kind":"compare","key":"a","target":"\#(name)","result":"\#(sign)",\#(number)}"#)
         }
         #expect(try ops("level = 'full'", records) == expected)
     }
@@ -217,7 +233,7 @@ import Text
             ])
     }
 
-    /// Lines reuse parts of earlier ones, which must not show in what they say.
+    /// Event loops and the plugin thread write the same lines.
     @Test func aLineIsTheSameWhateverCameBefore() throws {
         let (one, other) = (PluginLabel(id: "q", version: "1"), PluginLabel(id: "r", version: "1"))
         func decision(
@@ -272,6 +288,7 @@ import Text
                 """)
         _ = hooks.audit([
             .of(put("/a/1", "123")), .of(put("/b")) { $0.stage = .completed }, .of(get("/a/1")),
+            .of(put("/a/1")) { $0.request.ops[0].isSkipped = true },
             .of(put("/a/1")) { $0.code = 8 }, .of(put("/a/1")) { ($0.code, $0.isAllowed) = (7, false) },
         ])
         let found = hooks.set.metricFamilies().flatMap(\.samples).map { sample in

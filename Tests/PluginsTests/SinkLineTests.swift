@@ -80,19 +80,25 @@ import Testing
         #expect(try lines("path = 'a'", plain) == ["hi", ""])
     }
 
+    @Test func aMessageToALocalSocketHasTheHeaderOfTheCLibrary() throws {
+        let line = try #require(try lines("syslog = '/a'", "out:write('a b')").first)
+        // The day and the hour depend on the time zone.
+        #expect(line.hasPrefix("<134>Nov 1") && line.dropFirst(17) == ":20 moonraft[\(getpid())]: a b")
+    }
+
     @Test func aSyslogMessageHasTheHeaderOfRFC5424() throws {
         func withoutHost(_ line: String) -> String {
             line.split(separator: " ").enumerated().filter { $0.offset != 2 }.map { String($0.element) }
                 .joined(separator: " ")
         }
         let time = "2023-11-14T22:13:20.000000Z"
-        let standard = try lines("syslog = '/a'", "out:write('a b') out:write('c', { severity = 'emerg' })")
+        let standard = try lines("syslog = 'udp://h'", "out:write('a b') out:write('c', { severity = 'emerg' })")
         #expect(
             standard.map(withoutHost) == [
                 "<134>1 \(time) moonraft \(getpid()) p - a b", "<128>1 \(time) moonraft \(getpid()) p - c",
             ])
         let own = try lines(
-            "syslog = '/a', facility = 'authpriv', severity = 'warning', program = 'a b' .. ('c'):rep(50)",
+            "syslog = 'udp://h', facility = 'authpriv', severity = 'warning', program = 'a b' .. ('c'):rep(50)",
             "out:write('x')")
         #expect(own.map(withoutHost) == ["<84>1 \(time) a_b\(String(repeating: "c", count: 45)) \(getpid()) p - x"])
         let facilities = ["kern", "user", "daemon", "auth", "cron", "audit", "local7"]
@@ -111,7 +117,7 @@ import Testing
             .change("put", Array("/s1".utf8)), gap,
         ]
         #expect(hooks.deliver(batch, to: 0).isTaken)
-        let middle = #""lease":7,"reason":"txn","revision":9,"type":"put""#
+        let middle = #""lease":"0000000000000007","reason":"txn","revision":9,"type":"put""#
         #expect(
             sinks.lines.lines == [
                 #"{"create_revision":4,"key":"/k",\#(middle),"value":"v","version":3}"#,
@@ -133,7 +139,7 @@ import Testing
             sinks.lines.lines == [
                 #"{"specversion":"1.0","id":"9.1","source":"moonraft/c1","type":"moonraft.put","subject":"/k","#
                     + #""time":"1970-01-01T00:00:01.500000Z","datacontenttype":"application/json","data":"#
-                    + #"{"create_revision":4,"key":"/k","lease":7,"reason":"txn","revision":9,"type":"put","#
+                    + #"{"create_revision":4,"key":"/k","lease":"0000000000000007","reason":"txn","revision":9,"type":"put","#
                     + #""version":3}}"#
             ])
         #expect(hooks.deliveries(0).map(\.name) == ["out"])

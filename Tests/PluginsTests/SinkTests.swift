@@ -219,7 +219,7 @@ import Text
         #expect(before.split(separator: "\n").count == 2)
         #expect(
             before.hasPrefix(
-                "{\"id\":\"r1\",\"stage\":\"decided\",\"time\":\"2023-11-14T22:13:20.000001Z\",\"cluster\":\"c\",\"member\":\"d\",\"peer\":\"127.0.0.1:5\",\"user\":\"alice\",\"roles\":[\"writer\"],\"source\":\"plugin\",\"rpc\":\"put\",\"ops\":[{\"kind\":\"put\",\"key\":\"/a\",\"value_size\":1,\"value_hash\":\""
+                "{\"id\":\"r1\",\"stage\":\"decided\",\"time\":\"2023-11-14T22:13:20.000001Z\",\"rpc\":\"put\",\"allowed\":true,\"code\":0,\"cluster\":\"c\",\"member\":\"d\",\"peer\":\"127.0.0.1:5\",\"user\":\"alice\",\"roles\":[\"writer\"],\"source\":\"plugin\",\"ops\":[{\"kind\":\"put\",\"key\":\"/a\",\"value_size\":1,\"value_hash\":\""
             ))
         // If the budget is exceeded in the middle of a batch, no accepted line is lost, and the sink continues.
         #expect(

@@ -325,7 +325,7 @@ def test_a_lease_is_revoked_by_who_may_delete_its_keys(server, robot, alice, adm
     alice.revoke(mixed)
     assert not alice.get(b"/alice/leased")
     # The record says what was asked for, not what went with it.
-    revoked = eventually(lambda: [r for r in records(server) if r["rpc"] == "lease_revoke" and r.get("lease") == own
+    revoked = eventually(lambda: [r for r in records(server) if r["rpc"] == "lease_revoke" and r.get("lease") == "%016x" % own
                                   and r["stage"] == "completed" and r.get("user") == "robot"])
     assert len(revoked) == 1 and revoked[0]["code"] == 0 and "ops" not in revoked[0]
 

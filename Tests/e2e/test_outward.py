@@ -230,6 +230,8 @@ def test_syslog(tmp_path, binary, kind):
         put(member, keys)
         eventually(lambda: len(server.messages) >= 200, 20)
         pattern = r"<134>1 \d{4}-\d\d-\d\dT[\d:.]+Z \S+ moonraft \d+ change-feed - (\{.*\})"
+        if kind == "unix":
+            pattern = r"<134>\w{3} [ \d]\d [\d:]{8} moonraft\[\d+\]: (\{.*\})"
         found = [json.loads(re.fullmatch(pattern, message).group(1)) for message in server.messages]
         revisions = [data["revision"] for data in found]
         assert revisions == sorted(revisions) and {data["key"] for data in found} == set(keys)

@@ -29,6 +29,7 @@ rpcs = ["put"]
 stages = ["decided"]
 [plugin.config]
 level = "full"
+max_record = "1MiB"
 url = "%s"
 """
 

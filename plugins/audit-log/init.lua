@@ -24,12 +24,12 @@ function M.init(conf)
   if conf.url then
     open{ url = conf.url, secret = conf.secret, headers = conf.headers, format = conf.format, batch = conf.batch }
   end
-  if conf.syslog then open{ syslog = conf.syslog, facility = conf.facility } end
+  if conf.syslog then open{ syslog = conf.syslog, facility = conf.facility, max_message = conf.max_message } end
   if #sinks == 0 then return false, "set path, url or syslog" end
   for _, out in ipairs(sinks) do
     out:records{
       level = conf.level, rules = conf.rules, hash_key = conf.hash_key, key_hash = conf.key_hash,
-      extra = next(conf.labels) and conf.labels or nil,
+      extra = next(conf.labels) and conf.labels or nil, max_bytes = conf.max_record,
     }
   end
   return true

@@ -14,7 +14,7 @@
 ---@field health? fun(): boolean?, string?
 
 ---@alias moonraft.code "invalid_argument"|"resource_exhausted"|"failed_precondition"
----@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"
+---@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"import"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_reload"|"plugin_switch"|"summary"
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
 ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}
 ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?}
@@ -28,12 +28,12 @@
 ---@alias moonraft.sink_options moonraft.file_options|moonraft.webhook_options|moonraft.syslog_options
 ---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}
 ---@alias moonraft.webhook_options {url: string|moonraft.secret, name: string?, format: "cloudevents"|"json"?, source: string?, batch: integer?, headers: table<string, string|moonraft.secret>?, secret: moonraft.secret?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
----@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
+---@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, max_message: integer?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
 ---@alias moonraft.line_options {id: string?, type: string?, source: string?, subject: string?, time: number?, severity: string?}
 ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
 ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
 ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
----@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?}
+---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}
 ---@alias moonraft.decision {id: string, version: string, hook: string, verdict: string, text: string, us: integer}
 ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, fields: table?}
 
@@ -615,6 +615,7 @@ function req:require(requirement) end
 ---@field ignore_value boolean
 ---@field ignore_lease boolean
 ---@field keys_only boolean
+---@field skipped boolean
 ---@field count_only boolean
 ---@field serializable boolean
 ---@field limit integer?
@@ -706,6 +707,8 @@ function cred:metadata(name) end
 ---@field code integer
 ---@field message string?
 ---@field allowed boolean
+---@field branch "success"|"failure"?
+---@field deleted integer
 ---@field result_revision integer
 ---@field term integer
 ---@field index integer

@@ -101,11 +101,11 @@ final class APILoop {
         case .leader: path.unary(election.leader)
         case .observe: path.handled { [queues] in ObserveCall(queues, $0) }
         case .resign: path.unary(election.resign)
-        case .pluginPutPiece: path.unary(plugins.putPiece)
-        case .pluginPutSet: path.unary(plugins.putSet)
-        case .pluginActivate: path.unary(plugins.activate)
-        case .pluginList: path.unary(plugins.list)
-        case .pluginGetPiece: path.unary(plugins.getPiece)
+        case .pluginPutPiece: path.audited(method, plugins.putPiece)
+        case .pluginPutSet: path.audited(method, plugins.putSet)
+        case .pluginActivate: path.audited(method, plugins.activate)
+        case .pluginList: path.audited(method, plugins.list)
+        case .pluginGetPiece: path.audited(method, plugins.getPiece)
         case .importData: path.unary(Migration.step)
         case .consoleFigures, .consoleActivity:
             path.handled { [path, console] _ in ConsoleCall(path, console, method) }

@@ -247,6 +247,22 @@ extension String {
     /// The lines without their ends, including empty ones. Swift takes CR LF for one character that is not LF.
     package var lines: [Substring] { split(omittingEmptySubsequences: false) { $0 == "\n" || $0 == "\r\n" } }
 
+    /// The longest prefix that takes at most `limit` bytes between the quotes of a JSON string; nil if all of it fits.
+    package func prefix(fittingJSON limit: Int) -> String? {
+        if utf8.count * 6 <= limit { return nil }
+        var bytes = 0
+        for index in unicodeScalars.indices {
+            let scalar = unicodeScalars[index]
+            switch scalar {
+            case "\"", "\\", "\n", "\r", "\t": bytes += 2
+            case "\0"..<" ", "\u{7F}": bytes += 6
+            default: bytes += UTF8.width(scalar)
+            }
+            if bytes > limit { return String(unicodeScalars[..<index]) }
+        }
+        return nil
+    }
+
     /// The first `maximum` bytes.
     package func cut(to maximum: Int) -> String {
         utf8.count <= maximum ? self : String(decoding: utf8.prefix(maximum), as: UTF8.self)

@@ -42,7 +42,9 @@ final class Reloader: Sendable {
     }
 
     /// Nil when the new set is in use; otherwise the reason why the old set stays.
-    func reload() -> String? {
+    ///
+    /// - Parameter how: "SIGHUP" or "HTTP", for the audit record.
+    func reload(_ how: String, by caller: PluginIdentity = PluginIdentity()) -> String? {
         turn.withLock { _ in
             do {
                 guard let file else {
@@ -57,12 +59,14 @@ final class Reloader: Sendable {
                     throw ConfigurationError(
                         message: "\(file) binds no plugin; to run without plugins, write plugin = []")
                 }
-                reloaded(try engine.reload(bindings))
+                reloaded(try engine.reload(bindings, for: .reload(how: how, by: caller)))
                 bus.publish([.plugin(PluginEvent(kind: .loaded, id: ""))])
                 return nil
             } catch {
                 logger.error(
                     "plugins not reloaded; the old set stays", metadata: ["reason": "\(error)"])
+                // The plugin thread has recorded a set that it could not start.
+                if !(error is PolicyError) { engine.recordFailedReload(how, by: caller, "\(error)") }
                 bus.publish([.plugin(PluginEvent(kind: .failed, id: ""))])
                 return "\(error)"
             }
@@ -72,6 +76,6 @@ final class Reloader: Sendable {
     /// The functions for the HTTP endpoint.
     var administration: PluginAdministration {
         PluginAdministration(
-            list: { [engine] in engine.listJSON }, reload: { [self] in reload() })
+            list: { [engine] in engine.listJSON }, reload: { [self] in reload("HTTP", by: $0) })
     }
 }

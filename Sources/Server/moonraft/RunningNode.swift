@@ -142,7 +142,7 @@ final class RunningNode {
     /// Loads the plugins from the file again. If anything is wrong, the old set stays.
     func reload() {
         if !reloader.hasBindings { return logger.warning("nothing to reload: no plugin is bound") }
-        _ = reloader.reload()
+        _ = reloader.reload("SIGHUP")
     }
 
     private static func log(_ entry: PluginLogEntry, to logger: Logger) {

@@ -58,7 +58,7 @@ static const field rec_fields[] = {
     {"peer", TEXT(PEER)}, {"source", TEXT(SOURCE)}, {"code", INTEGER(CODE)}, {"message", TEXT(MESSAGE)},
     {"allowed", BOOLEAN(ALLOWED)}, {"result_revision", INTEGER(RESULT_REVISION)}, {"term", INTEGER(TERM)},
     {"index", INTEGER(INDEX)}, {"hooks_us", INTEGER(HOOKS)}, {"raft_us", INTEGER(RAFT)},
-    {"total_us", INTEGER(TOTAL)}, {NULL, 0},
+    {"total_us", INTEGER(TOTAL)}, {"branch", TEXT(BRANCH)}, {"deleted", INTEGER(DELETED)}, {NULL, 0},
 };
 static const field cred_fields[] = {
     {"kind", TEXT(CREDENTIAL)}, {"user", TEXT(CREDENTIAL_USER)}, {"password", FIELD_PASSWORD},
@@ -72,6 +72,7 @@ static const field op_fields[] = {
     {"number", OP_NUMBER}, {"prev_kv", OP_FLAG + MOONRAFT_FLAG_PREV_KV},
     {"ignore_value", OP_FLAG + MOONRAFT_FLAG_IGNORE_VALUE},
     {"ignore_lease", OP_FLAG + MOONRAFT_FLAG_IGNORE_LEASE},
+    {"skipped", OP_FLAG + MOONRAFT_FLAG_SKIPPED},
     {"keys_only", OP_FLAG + MOONRAFT_FLAG_KEYS_ONLY}, {"count_only", OP_FLAG + MOONRAFT_FLAG_COUNT_ONLY},
     {"serializable", OP_FLAG + MOONRAFT_FLAG_SERIALIZABLE}, {NULL, 0},
 };

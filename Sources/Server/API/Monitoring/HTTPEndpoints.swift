@@ -4,6 +4,7 @@ import KVCodec
 import MVCC
 import NIOCore
 import Node
+import Plugins
 import RPC
 import Text
 
@@ -101,9 +102,10 @@ final class HTTPEndpoints {
                 problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" }
                     ?? "{\"ok\":true}")
         }
+        let caller = PluginIdentity(peer: "\(request.peer)")
         // Loading waits for the plugin thread, so it must not block the event loop.
         let reload = OwnedThread(name: "reload") {
-            let problem = admin.reload()
+            let problem = admin.reload(caller)
             loop.eventLoop.execute { back.body(problem) }
         }
         reload.detach()

@@ -1,15 +1,17 @@
 // The pages under /plugins.
 
+import Plugins
+
 /// Plugin functions for operators, over HTTP and from this machine only.
 package struct PluginAdministration: Sendable {
     /// The loaded plugins as a JSON array.
     package let list: @Sendable () -> String
     /// Reloads the plugins. Returns nil, or an error if the old set stays. It blocks, so it must not run on an event
     /// loop.
-    package let reload: @Sendable () -> String?
+    package let reload: @Sendable (_ caller: PluginIdentity) -> String?
 
     package init(
-        list: @escaping @Sendable () -> String, reload: @escaping @Sendable () -> String?
+        list: @escaping @Sendable () -> String, reload: @escaping @Sendable (PluginIdentity) -> String?
     ) {
         self.list = list
         self.reload = reload

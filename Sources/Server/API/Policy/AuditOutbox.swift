@@ -28,6 +28,9 @@ final class AuditOutbox {
     /// Gets the decisions that fall when a write is applied.
     let recent: RecentDecisions
 
+    /// Sums up the requests of strangers, and describes sets of plugins.
+    var node: NodeAudit { thread.nodeAudit }
+
     /// - Parameter startID: identifies this run of the process, so that request ids stay unique after a restart.
     init(
         _ thread: PluginThread, _ loop: ServerLoop, _ recent: RecentDecisions, startID: String, memberPrefix: String
@@ -68,6 +71,15 @@ final class AuditOutbox {
         if loop.turnEnded == nil { sendGathered() } else { loop.gathered() }
     }
 
+    /// Counts a record in the next summary and in metrics instead of writing it. The caller must not use the entry
+    /// afterwards.
+    func sum(_ entry: AuditEntry) {
+        node.sum(entry.record)
+        scribe.take(entry, isWritten: false)
+        entries.give(entry)
+        if loop.turnEnded != nil { loop.gathered() }
+    }
+
     private func handOverGathered() {
         gatherWaiting()
         sendGathered()
@@ -98,7 +110,7 @@ final class AuditOutbox {
         if let lines = scribe.finish() { thread.audit(lines) }
         if gathered.count == 0 { return }
         thread.audit(gathered)
-        gathered = AuditBatch(like: gathered)
+        gathered = AuditBatch()
     }
 
     /// Calls `body` with nil once the record is written, or with an error text.

@@ -9,9 +9,17 @@ import StateMachine
 
 /// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
 struct AuditTrail {
+    /// What becomes of the record. Only requests of callers without a login are summed up (``StrangerTally``).
+    enum Fate {
+        case written
+        case summed
+        /// Written if the request succeeds or the rate allows it; otherwise summed up.
+        case limitedIfRejected
+    }
+
     /// The gate owns it, which outlives its requests.
-    private unowned(unsafe) let outbox: AuditOutbox
-    private let entry: AuditEntry
+    unowned(unsafe) let outbox: AuditOutbox
+    let entry: AuditEntry
     private let admittedAt: UInt64
     /// What plugins require for the write; nil if they require nothing.
     private let requirements: RequestRequirements?
@@ -19,18 +27,20 @@ struct AuditTrail {
     private let isWanted: Bool
     /// Whether a plugin gets any record of the request.
     private let isRecorded: Bool
+    private let fate: Fate
 
     /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
     init(
         _ outbox: AuditOutbox, _ entry: AuditEntry, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
-        isWanted: Bool = true, isRecorded: Bool = true
+        isWanted: Bool = true, isRecorded: Bool = true, fate: Fate = .written
     ) {
         self.outbox = outbox
         self.entry = entry
         self.admittedAt = admittedAt
         self.requirements = requirements
         self.isWanted = isWanted
-        self.isRecorded = isRecorded
+        self.isRecorded = isRecorded && fate != .summed
+        self.fate = fate
     }
 
     /// The log entry with the requirements, if there are any.
@@ -71,22 +81,23 @@ struct AuditTrail {
 
     /// Records the result of the request after it has been answered. Must be called once.
     func completed(_ status: RPCStatus, revision: Int64, index: UInt64, term: UInt64) {
-        if !isWanted { return outbox.entries.give(entry) }
+        if !isWanted && fate != .summed { return outbox.entries.give(entry) }
         let now = monotonicNanoseconds()
         entry.record.stage = .completed
         entry.record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
         entry.record.code = Int(status.code.rawValue)
         if !status.message.isEmpty || !entry.record.message.isEmpty { entry.record.message = status.message }
         // Conditions of plugins and new rights are judged when the write is applied.
-        if status.code != .ok && (status.isFromPlugin || status.code == .permissionDenied) {
-            entry.record.isAllowed = false
-        }
+        if status.code != .ok && status.isDenial { entry.record.isAllowed = false }
         entry.record.resultRevision = revision
         entry.record.index = index
         entry.record.term = term
         entry.record.raftMicroseconds = Int64(clamping: (now &- admittedAt) / 1000)
         entry.record.totalMicroseconds = entry.record.hooksMicroseconds &+ entry.record.raftMicroseconds
+        let isLimited = fate == .limitedIfRejected && status.code != .ok
+        if isLimited { entry.record.isOfStranger = true }
         // Another request may reuse the entry from here on.
+        if fate == .summed || (isLimited && !outbox.node.admitsStranger()) { return outbox.sum(entry) }
         outbox.handOver(entry)
     }
 }
@@ -94,4 +105,9 @@ struct AuditTrail {
 extension RPCStatus {
     /// Whether a plugin refused the request, with a text of its own.
     fileprivate var isFromPlugin: Bool { message.hasPrefix("plugin ") }
+
+    /// Whether a plugin, a missing permission or a wrong credential is the reason.
+    fileprivate var isDenial: Bool {
+        isFromPlugin || code == .permissionDenied || code == .unauthenticated || self == .authenticationFailed
+    }
 }

@@ -3,7 +3,7 @@
 import Plugins
 
 extension Method {
-    /// The name of this call in the plugin API; nil if plugins never see it.
+    /// The name of this call in the plugin API; nil if no hook decides about it.
     var pluginKind: RPCKind? {
         switch self {
         case .range, .rangeStream: .range
@@ -46,7 +46,26 @@ extension Method {
         case .roleDelete: .roleDelete
         case .roleGrantPermission: .roleGrantPermission
         case .roleRevokePermission: .roleRevokePermission
-        default: nil
+        case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
+            .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .importData:
+            nil
+        }
+    }
+
+    /// The name of this call in audit records; nil if it has none. Locks and elections are recorded as the requests of
+    /// which they consist.
+    var auditKind: RPCKind? {
+        switch self {
+        case .lock, .campaign, .proclaim, .resign: .txn
+        case .unlock: .deleteRange
+        case .leader, .observe: .range
+        case .pluginPutPiece: .pluginUpload
+        case .pluginPutSet: .pluginPush
+        case .pluginActivate: .pluginActivate
+        case .pluginList: .pluginList
+        case .pluginGetPiece: .pluginDownload
+        case .importData: .importData
+        default: pluginKind
         }
     }
 }

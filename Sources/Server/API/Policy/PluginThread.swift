@@ -27,16 +27,19 @@ final class PluginThread: Sendable {
         case lines(AuditLines)
         /// A record that a request waits for, or one too large for a batch.
         case record(AuditEntry, (@Sendable (String?) -> Void)?)
+        /// A record that the node made itself.
+        case own(AuditRecord)
         case events
         case collect(@Sendable () -> Void)
         /// The callback gets nil, or the reason why the old set continues.
-        case replace(PluginSet, @Sendable (String?) -> Void)
+        case replace(PluginSet, PolicyChange, @Sendable (String?) -> Void)
         case stop
     }
 
     /// Waiting jobs. ``maxQueuedBytes`` limits their size, too. At a limit, best-effort audit records are dropped and
     /// counted, and requests that need a required record are refused.
     private let jobs = Mailbox<Job>(capacity: 65_536)
+    let nodeAudit: NodeAudit
     private let node: Node
     private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
@@ -67,9 +70,10 @@ final class PluginThread: Sendable {
 
     init(
         node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
-        logger: Logger, fatal: @escaping FatalHandler
+        startID: String, logger: Logger, fatal: @escaping FatalHandler
     ) {
         self.node = node
+        nodeAudit = NodeAudit(node, startID: startID)
         self.sharedFeeds = sharedFeeds
         self.times = times
         self.idPrefix = idPrefix
@@ -148,6 +152,11 @@ final class PluginThread: Sendable {
         }
     }
 
+    /// Queues a record that the node made itself.
+    func audit(own record: AuditRecord) {
+        if !jobs.offer(.own(record)) { counters.withLock { $0.auditDropped += 1 } }
+    }
+
     /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
     /// written, or an error text.
     func audit(_ record: AuditEntry, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
@@ -191,12 +200,14 @@ final class PluginThread: Sendable {
     func follow(_ cluster: PluginState) { self.cluster.withLock { $0 = cluster } }
 
     /// Replaces the plugin set. If that fails, the old one continues. `done` then gets the error, on the plugin thread.
-    func replace(_ set: PluginSet, _ done: @escaping @Sendable (String?) -> Void) { jobs.post(.replace(set, done)) }
+    func replace(_ set: PluginSet, _ change: PolicyChange, _ done: @escaping @Sendable (String?) -> Void) {
+        jobs.post(.replace(set, change, done))
+    }
 
     /// Replaces the plugin set and waits. If that fails, the old one continues, and this throws the error.
-    func replace(_ set: PluginSet) throws {
+    func replace(_ set: PluginSet, _ change: PolicyChange) throws {
         let reply = Mailbox<String?>(capacity: 1)
-        replace(set) { reply.post($0) }
+        replace(set, change) { reply.post($0) }
         var result: [String?] = []
         while result.isEmpty {
             reply.take(into: &result, deadline: monotonicNanoseconds() &+ 1_000_000_000)
@@ -247,13 +258,14 @@ final class PluginThread: Sendable {
                 }
                 switch job {
                 case .records, .lines, .record, .events: break
+                case .own(let record): write([record], plugins)
                 case .collect(let done):
                     plugins.collectMetrics()
                     publish(deliveries)
                     done()
-                case .replace(let set, let done):
+                case .replace(let set, let change, let done):
                     deliveries.store(plugins)
-                    plugins = replace(plugins, by: set, view, done)
+                    plugins = replace(plugins, by: set, change, view, done)
                     Self.schedule(for: plugins.set)
                     watch(plugins, deliveries)
                 case .stop: isStopping = true
@@ -266,6 +278,7 @@ final class PluginThread: Sendable {
             if isStopping {
                 deliveries.finish(plugins, before: monotonicNanoseconds() &+ Self.finishNanoseconds)
                 noteTime(isLast: true)
+                writeSummaries(plugins, isLast: true)
                 return plugins.shutdown()
             }
             deliveries.take(subscriber.take())
@@ -355,7 +368,19 @@ final class PluginThread: Sendable {
         receipts.removeAll(keepingCapacity: true)
     }
 
+    /// Writes records that the node made itself. No event loop has seen them.
+    private func write(_ records: [AuditRecord], _ plugins: EventHooks) {
+        if records.isEmpty { return }
+        let gaps = plugins.audit(records.map { AuditEntry($0) }).count { $0 != .written }
+        counters.withLock { $0.auditGaps += UInt64(gaps) }
+    }
+
+    private func writeSummaries(_ plugins: EventHooks, isLast: Bool) {
+        write(nodeAudit.summaries(dropped: statistics.auditDropped, isLast: isLast), plugins)
+    }
+
     private func tick(_ plugins: EventHooks) {
+        writeSummaries(plugins, isLast: false)
         plugins.tick()
         plugins.set.environment.rates.share()
         let sick = plugins.health().first { !$0.isHealthy && $0.isCritical }
@@ -367,19 +392,26 @@ final class PluginThread: Sendable {
         }
     }
 
-    /// A sink's file can have only one writer, so the old set must close before the new one opens.
+    /// A sink's file can have only one writer, so the old set must close before the new one opens. The old set
+    /// records that it ends, because the new one may have no audit plugin.
     private func replace(
-        _ old: EventHooks, by set: PluginSet, _ view: PolicyStoreView, _ done: (String?) -> Void
+        _ old: EventHooks, by set: PluginSet, _ change: PolicyChange, _ view: PolicyStoreView, _ done: (String?) -> Void
     ) -> EventHooks {
+        let record = nodeAudit.record(of: change, from: old.set, to: set)
+        writeSummaries(old, isLast: true)
+        write([record], old)
         old.shutdown()
         do {
             let new = try hooks(set, view)
+            write([record.completed(nil)], new)
             done(nil)
             return new
         } catch {
             done("\(error)")
             do {
-                return try hooks(old.set, view)
+                let restarted = try hooks(old.set, view)
+                write([record.completed("\(error)")], restarted)
+                return restarted
             } catch {
                 fatal("cannot start the previous plugins again: \(error)")
             }

@@ -47,7 +47,7 @@ package final class PolicyEngine: Sendable {
         startID = String(wallClockNanoseconds() / 1_000_000, radix: 36)
         thread = PluginThread(
             node: node, sharedFeeds: sharedFeeds, sinkDirectory: environment.sinkDirectory, times: times,
-            idPrefix: environment.idPrefix, logger: logger, fatal: fatal)
+            idPrefix: environment.idPrefix, startID: startID, logger: logger, fatal: fatal)
         worker = CredentialWorker()
     }
 
@@ -78,19 +78,27 @@ package final class PolicyEngine: Sendable {
     /// - Parameters:
     ///   - own: the bindings of this member's configuration; nil for the present ones.
     ///   - shared: the plugins that the cluster shares; nil for the present ones.
+    ///   - change: the reason, for the audit record.
     @discardableResult
-    package func reload(_ own: [PluginBinding]? = nil, shared: SharedBindings? = nil) throws -> PluginSet {
+    package func reload(
+        _ own: [PluginBinding]? = nil, shared: SharedBindings? = nil, for change: PolicyChange
+    ) throws -> PluginSet {
         while true {
             let loaded = try load(own, shared: shared)
             // The new set can open its sinks only after the old one has closed them. So the plugin thread switches first,
             // and switches back if that fails.
-            try thread.replace(loaded.set)
+            try thread.replace(loaded.set, change)
             // The cluster may have switched to another set in the meantime.
             guard holder.replace(loaded.set, since: loaded.generation) else { continue }
             adopted(loaded.set)
             logger.info("plugins reloaded", metadata: ["plugins": "\(loaded.set.plugins.map(\.id))"])
             return loaded.set
         }
+    }
+
+    /// Records a reload that failed before its plugins were started.
+    package func recordFailedReload(_ how: String, by identity: PluginIdentity, _ problem: String) {
+        thread.audit(own: thread.nodeAudit.record(ofFailedReload: how, by: identity, problem))
     }
 
     /// A checked set that is not in use yet.
@@ -127,7 +135,7 @@ package final class PolicyEngine: Sendable {
     /// - Returns: false if the loaded set does not fit any more.
     func adopt(_ loaded: Loaded, failed: @escaping @Sendable (String) -> Void) -> Bool {
         let isInUse = holder.replace(loaded.set, since: loaded.generation) {
-            thread.replace(loaded.set) { if let problem = $0 { failed(problem) } }
+            thread.replace(loaded.set, .activation) { if let problem = $0 { failed(problem) } }
         }
         if isInUse { adopted(loaded.set) }
         return isInUse

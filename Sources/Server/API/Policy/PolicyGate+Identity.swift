@@ -3,17 +3,13 @@
 import Node
 import Plugins
 import RPC
+import Text
 
 extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {
         if !plugins.set.hasAuthn || call.metadata.isEmpty { return .known(anonymous(call)) }
         guard let token = Self.token(call) else { return .known(anonymous(call)) }
-        if let known = call.connectionState(KnownToken.self), known.generation == generation, known.token == token,
-            known.until > Double(wallClockNanoseconds()) / 1e9
-        {
-            return .known(known.identity)
-        }
-        if let known = engine.tokens.find(token) { return .known(known) }
+        if let known = lastIdentity(call, token) ?? engine.tokens.find(token) { return .known(known) }
         var request = AuthnRequest(.token(token))
         request.peer = "\(call.peer)"
         request.metadata = call.metadata.strings.filter {
@@ -93,8 +89,16 @@ extension PolicyGate {
 
     /// The client's identity without a call to a plugin: the owner of a known token, or a client without credentials.
     func knownIdentity(_ call: ServerCall) -> PluginIdentity {
-        if !call.metadata.isEmpty, let token = Self.token(call), let known = engine.tokens.find(token) { return known }
-        return anonymous(call)
+        guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }
+        return lastIdentity(call, token) ?? engine.tokens.find(token) ?? anonymous(call)
+    }
+
+    /// The identity that a plugin has accepted for this token on this connection, if it still holds.
+    private func lastIdentity(_ call: ServerCall, _ token: [UInt8]) -> PluginIdentity? {
+        guard let known = call.connectionState(KnownToken.self), known.generation == generation, known.token == token,
+            known.until > Double(wallClockNanoseconds()) / 1e9
+        else { return nil }
+        return known.identity
     }
 
     /// Whether any plugin checks credentials.
@@ -105,7 +109,7 @@ extension PolicyGate {
 
     /// Checks a password on the worker thread and issues a token.
     func authenticate(
-        _ call: ServerCall, user: String, password: String,
+        _ call: ServerCall, user: String, password: String, trail: AuditTrail?,
         _ done: @escaping (Result<String, RPCStatus>) -> Void
     ) {
         var request = AuthnRequest(
@@ -120,6 +124,7 @@ extension PolicyGate {
             guard case .identity(let identity) = outcome,
                 engine.holder.generation == generation
             else {
+                if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
                 // Give the same answer for an unknown user and a wrong password.
                 return done(.failure(.authenticationFailed))
             }

@@ -101,6 +101,10 @@ extension PolicyGate {
         }
         // Records and metrics describe only what the client sent.
         entry.record.request.detachLeaseKeys()
+        // The hooks have decided about an import as about a snapshot.
+        if entry.record.request.rpc == .snapshot && Method(call) == .importData {
+            entry.record.request.rpc = .importData
+        }
         if engine.decisions.isCollecting { engine.decisions.note(plugins.records, entry.record.request, identity) }
         let denial: RPCStatus?
         switch outcome {
@@ -152,6 +156,12 @@ extension PolicyGate {
             entry.record.code = Int(denial.code.rawValue)
             entry.record.message = denial.message
         }
+        if denial != nil || Self.probes.contains(entry.record.request.rpc), isStranger(identity) {
+            entry.record.isOfStranger = true
+            guard outbox.node.admitsStranger() else {
+                return (nil, AuditTrail(outbox, entry, admittedAt: now, fate: .summed))
+            }
+        }
         func trail(_ entry: AuditEntry) -> AuditTrail {
             AuditTrail(
                 outbox, entry, admittedAt: now, requirements, isWanted: completed != .none,
@@ -173,33 +183,52 @@ extension PolicyGate {
         return (nil, trail(entry))
     }
 
+    /// Calls that a caller without a login may be allowed to make, and that touch no data.
+    private static let probes = RPCSet([.authStatus, .status, .memberList])
+
+    /// Whether the caller has no login although it could have one. While nothing authenticates, all callers are
+    /// anonymous, and each of their requests is recorded.
+    private func isStranger(_ identity: PluginIdentity) -> Bool {
+        identity.user.isEmpty
+            && (plugins.set.hasAuthn || context.node.status.authRevision.load(ordering: .acquiring) != 0)
+    }
+
     /// The trail of a request that was refused before its hooks ran, because of its call, its message or its client.
     /// Nil if no plugin wants it.
     func trailOfRefusal(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil
     ) -> AuditTrail? {
-        guard let kind = method.pluginKind, selects(method) else { return nil }
-        let request = (try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
-        return trail(call, request, user, isAllowed: false)
+        trail(call, method, message, user, isAllowed: false)
     }
 
-    /// The trail of a login. It contains the user name but neither password nor token.
-    func trailOfLogin(_ call: ServerCall, user: String) -> AuditTrail? {
-        var request = PluginRequest(rpc: .authenticate)
-        request.name = user
-        return trail(call, request)
-    }
-
-    private func trail(
-        _ call: ServerCall, _ request: PluginRequest, _ user: SignedInUser? = nil, isAllowed: Bool = true
+    /// The trail of a call about which no hook decides: a login, or a call of the Plugins service. The call does not
+    /// wait for its record, so a broken audit plugin can still be replaced.
+    func trail(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil,
+        isAllowed: Bool = true
     ) -> AuditTrail? {
+        refreshIfReloaded()
+        // The set that an activation brings may have the first audit plugin, which must learn who asked.
+        let isNeeded = method == .pluginActivate && isAllowed
+        guard let kind = method.auditKind, isNeeded || !plugins.set.chain(.audit).isEmpty else { return nil }
+        let request = (try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
         let identity = user.map { self.identity(of: $0, call) } ?? knownIdentity(call)
-        guard plugins.set.auditNeed(.completed, request, identity) != .none else { return nil }
+        let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
+        guard isWanted || isNeeded else { return nil }
         var record = AuditRecord(
             stage: .decided, id: outbox.nextRequestID(), microseconds: 0, clusterID: context.node.clusterID,
             memberID: context.node.memberID, request: request, identity: identity)
         record.isAllowed = isAllowed
-        return AuditTrail(outbox, AuditEntry(record), admittedAt: monotonicNanoseconds())
+        record.ignoresStages = true
+        var fate = isStranger(identity) ? AuditTrail.Fate.limitedIfRejected : .written
+        if fate != .written && !isAllowed {
+            // Decided now, so the client gets no id of a record that will not exist.
+            record.isOfStranger = true
+            fate = outbox.node.admitsStranger() ? .written : .summed
+        }
+        return AuditTrail(
+            outbox, AuditEntry(record), admittedAt: monotonicNanoseconds(), isWanted: isWanted, isRecorded: isWanted,
+            fate: fate)
     }
 }
 

@@ -44,7 +44,7 @@ enum RequestOps {
         // Show the user of a login but never the password.
         case .memberAdd: request.name = try texts(message, field: 1).joined(separator: ",")
         case .authenticate, .userAdd, .userGet, .userDelete, .userChangePassword, .roleAdd, .roleGet,
-            .roleDelete:
+            .roleDelete, .pluginPutPiece, .pluginGetPiece:
             request.name = try lastText(message, field: 1)
         case .userGrantRole, .userRevokeRole:
             request.name = try lastText(message, field: 1) + " " + lastText(message, field: 2)
@@ -53,6 +53,15 @@ enum RequestOps {
         case .memberRemove, .memberPromote, .moveLeader:
             let id = try LeaseNumbers.decode(message).0
             request.name = String(UInt64(bitPattern: id), radix: 16)
+        case .pluginActivate:
+            let wanted: Moonraftpb_PluginActivateRequest? = try? decodeMessage(message)
+            switch wanted?.target {
+            case .previous?: request.rpc = .pluginRollback
+            case .some(.none): request.rpc = .pluginDeactivate
+            default: if let set = wanted?.set, set != 0 { request.name = "set \(set)" }
+            }
+        // These were rejected before the service made their requests.
+        case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign: request.name = method.name.lowercased()
         // For plugins both are a status. The name tells them apart.
         case .consoleFigures: request.name = "console figures"
         case .consoleActivity: request.name = "console activity"

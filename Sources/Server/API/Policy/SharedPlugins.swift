@@ -88,6 +88,11 @@ package final class SharedPlugins: Sendable {
     /// Takes the replicated state in the turn that changed it, before that turn's answers.
     package func follow(_ cluster: PluginState) {
         engine.thread.follow(cluster)
+        if let ended = cluster.outcomes.last, !ended.reason.isEmpty,
+            state.withLock({ $0.cluster.outcomes.last?.id }) != ended.id
+        {
+            engine.thread.audit(own: engine.thread.nodeAudit.record(ofFailed: ended, cluster))
+        }
         let ready = state.withLock { state -> PolicyEngine.Loaded? in
             let isNew = cluster.activation != state.cluster.activation
             state.cluster = cluster
@@ -151,7 +156,7 @@ package final class SharedPlugins: Sendable {
             do {
                 if let failure, problem == nil { throw PolicyError(description: failure) }
                 let shared = try SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
-                try engine.reload(shared: shared)
+                try engine.reload(shared: shared, for: .activation)
                 owner.state.withLock { state in
                     state.failure = nil
                     state.problem = nil

@@ -95,7 +95,9 @@ extension RequestPath {
                 askPlugins(message, user)
             case .refused(let status, let user):
                 report(client.call, method, message, status, user)
-                refuse(status)
+                let trail = gate?.trailOfRefusal(client.call, method, message, user)
+                refuse(trail?.shown(status, on: client.call) ?? status)
+                trail?.completed(status, revision: 0, index: 0, term: 0)
             }
         }
         message.withUnsafeBytes { message in
@@ -139,6 +141,7 @@ extension RequestPath {
         let waiter = PendingQuery(loopIndex: context.loop.index) { answer in
             switch answer {
             case .applied(let result, let index, let term):
+                trail?.applied(result)
                 let denial = result.unmet.isEmpty ? nil : trail?.failed(result.unmet, client.call)
                 let status = denial ?? result.error.map { Self.asClientsSee($0) }
                 then(status.map { .refused(trail?.shown($0, on: client.call) ?? $0) } ?? .applied(result))

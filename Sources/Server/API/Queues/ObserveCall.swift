@@ -55,10 +55,10 @@ final class ObserveCall: CallHandler, RangeFollower {
         }
         guard name.count <= QueueReads.maxNameBytes else { return call.finish(.nameTooLong) }
         let range = QueueRange.head(of: name + [UInt8(ascii: "/")])
-        queues.path.decide(call, .observe, message) { [self] decision, _ in
+        queues.path.decide(call, .observe, message) { [self] decision, message in
             var request = Request(call, queues.path)
             switch decision {
-            case .refused(let status, _): return call.finish(status)
+            case .refused(let status, let user): return queues.path.refuse(request, status, message, user)
             case .allowed(let user, let hasReadPoint):
                 request.user = user
                 request.hasReadPoint = hasReadPoint

@@ -49,6 +49,7 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
         switch answer {
         case .applied(let result, let index, let term):
             let position = Request.LogPosition(revision: result.revision, index: index, term: term)
+            request.trail?.applied(result)
             let denial = result.unmet.isEmpty ? nil : request.trail?.failed(result.unmet, request.call)
             if result.error == .pluginsChanged {
                 // This command had no effect.

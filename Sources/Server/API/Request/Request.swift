@@ -75,7 +75,9 @@ struct Request {
     ) {
         if let user, method != Method(call) {
             // The service makes this request for the client, who needs the right to it.
-            do { try user.check(method, message) } catch { return refuse(RPCStatus(error)) }
+            if let status = user.refusal(method, message) {
+                return with(path.gate?.trailOfRefusal(call, method, message, user), hasReadPoint: false).refuse(status)
+            }
         }
         guard let gate = path.gate, gate.selects(method) else { return run(message, body) }
         let verdict = gate.judge(

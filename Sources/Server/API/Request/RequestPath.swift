@@ -31,9 +31,20 @@ final class RequestPath {
         .unary { [self] call, message in
             if gate?.isOutdated == true, Method(call)?.pluginKind != nil { return serveAgain(call, message) }
             let request = Request(call, self)
-            if let status = refusal(call) { return refuse(request, status, message) }
+            if let status = refusal(call) {
+                return refuse(request, status, message, access.isOn ? access.userIfKnown(call) : nil)
+            }
             if access.isOn, let method = Method(call) { return authorize(request, method, message, serve) }
             run(request, message, serve)
+        }
+    }
+
+    /// The same for a method that is recorded although no hook decides about it.
+    func audited(_ method: Method, _ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void) -> MethodKind {
+        unary { [gate] request, message in
+            var request = request
+            request.trail = gate?.trail(request.call, method, message, request.user)
+            do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
         }
     }
 

@@ -62,7 +62,7 @@ final class AuthService {
     func authenticate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let login: Etcdserverpb_AuthenticateRequest = try decodeMessage(message)
         var request = request
-        request.trail = gate?.trailOfLogin(request.call, user: login.name)
+        request.trail = gate?.trail(request.call, .authenticate, message)
         request.whenReadable(serializable: false) { [self] in
             guard context.node.auth.isEnabled else { return try askPlugins(request, login, else: .authNotEnabled) }
             logIn(request, login, attempts: Self.maximumAttempts)
@@ -137,7 +137,8 @@ final class AuthService {
         _ request: Request, _ login: Etcdserverpb_AuthenticateRequest, else status: RPCStatus
     ) throws {
         guard let gate, gate.checksCredentials else { throw status }
-        gate.authenticate(request.call, user: login.name, password: login.password) { [self] result in
+        gate.authenticate(request.call, user: login.name, password: login.password, trail: request.trail) {
+            [self] result in
             switch result {
             case .success(let token): reply(request, token)
             case .failure(let status): request.refuse(status)

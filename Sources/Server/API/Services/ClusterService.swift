@@ -11,6 +11,7 @@ import RPC
 import Replica
 import Sorting
 import StateMachine
+import Text
 import Wire
 
 /// The Cluster service of one event loop.
@@ -32,6 +33,7 @@ final class ClusterService {
             let urls = try Self.checked(add.peerUrls)
             let id = Identity.memberID(peerURLs: urls, joinedAt: wallClockNanoseconds() / 1_000_000_000)
             let member = Member(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: add.isLearner)
+            request.trail?.describe(nil, [("member", .id(id)), ("learner", .boolean(add.isLearner))])
             try change(request, .add(member)) { [context] members in
                 var reply = Etcdserverpb_MemberAddResponse()
                 reply.header = context.generatedHeader(revision: 0)
@@ -74,6 +76,7 @@ final class ClusterService {
     func memberUpdate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let update: Etcdserverpb_MemberUpdateRequest = try decodeMessage(message)
         request.admit(.memberUpdate, message) { request, _ in
+            request.trail?.describe(nil, [("member", .id(update.id))])
             let urls = try Self.checked(update.peerUrls)
             if update.id == 0 { throw ApplyError.memberNotFound }
             request.propose(

@@ -79,7 +79,11 @@ final class KVService {
     private func answer(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
         do throws(ApplyError) {
             try request.reply(about: SlowRequest(txn: message)) { writer throws(ApplyError) in
-                try TxnReader.execute(txn, store: context.node.store, reader: context.reader, into: &writer)
+                let start = writer.count
+                let revision = try TxnReader.execute(
+                    txn, store: context.node.store, reader: context.reader, into: &writer)
+                writer.bytes.withUnsafeBytes { request.trail?.ran(UnsafeRawBufferPointer(rebasing: $0[start...])) }
+                return revision
             }
         } catch {
             request.refuse(RPCStatus(error), about: SlowRequest(txn: message))

@@ -22,6 +22,7 @@ final class LeaseService {
         while id == 0 { id = Int64.random(in: 1 ... .max, using: &generator) }
         let ttl = max(seconds, context.options.minimumLeaseTTLSeconds)
         request.admit(.leaseGrant, message) { request, _ in
+            request.trail?.name(lease: id)
             request.propose(Command.leaseGrant(id: id, ttlSeconds: ttl, caller: request.caller), cost: QuotaCost.lease)
         }
     }

@@ -8,6 +8,7 @@ import Replica
 import StateMachine
 import Storage
 import SwiftProtobuf
+import Text
 import Wire
 
 /// The Maintenance service of one event loop. These calls are rare, so they use generated messages.
@@ -63,7 +64,10 @@ final class MaintenanceService {
         // Drop unknown fields. They include known fields with a wrong wire type, which are malformed in a log entry.
         alarm.unknownFields = UnknownStorage()
         let body = encodeMessage(alarm)
-        request.admit(.alarm, message) { request, _ in
+        request.admit(.alarm, message) { [alarm] request, _ in
+            if alarm.action != .get {
+                request.trail?.describe("\(alarm.action) \(alarm.alarm)", [("member", .id(alarm.memberID))])
+            }
             // The state machine refuses unknown actions and types, so that all members agree.
             request.propose(Command.encode(kind: .alarm, body: body, caller: request.caller), asker: request.asker)
         }

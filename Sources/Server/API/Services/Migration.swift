@@ -4,6 +4,7 @@ import KVCodec
 import Node
 import RPC
 import StateMachine
+import Text
 
 enum Migration {
     /// Plugins judge it like a snapshot: a user who may take all data may also bring it. They do not see the data, because
@@ -11,8 +12,12 @@ enum Migration {
     static func step(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let step = [UInt8](message)
         // Data that does not fit must be refused now, not after the cut-over.
-        let cost = try ImportStep(message).action == .records ? step.count : 0
+        let decoded = try ImportStep(message)
+        let (action, source) = (decoded.action, decoded.source)
+        let cost = action == .records ? step.count : 0
         request.admit(.snapshot, UnsafeRawBufferPointer(start: nil, count: 0)) { request, _ in
+            request.trail?.describe(
+                "\(action)", [("source_cluster", .id(source)), ("bytes", .integer(Int64(step.count)))])
             step.withUnsafeBytes { request.propose(.importData, $0, cost: Int64(cost)) }
         }
     }

@@ -1,9 +1,13 @@
 // Audit records. AuditBatch.swift carries them to the plugin thread.
 
+import Text
+
 /// One stage of one request, as the `audit` hooks see it (docs/plugin-api.md 5.5). The caller never adds a password or
 /// a token.
 package struct AuditRecord: Sendable {
     package typealias Stage = PluginMatch.Stage
+    package typealias Details = [(key: String, value: JSONValue)]
+    package enum Branch: String, Sendable { case success, failure }
 
     package var stage: Stage
     /// The same in all stages of a request.
@@ -19,6 +23,18 @@ package struct AuditRecord: Sendable {
     /// gRPC code and text of the answer. In the stage *decided*, those of the decision.
     package var code = 0
     package var message = ""
+    /// The branch that a transaction took; nil if it did not run.
+    package var branch: Branch?
+    /// How many keys it removed; nil if it ran no delete.
+    package var deleted: Int64?
+    /// It changed keys although the client got an error.
+    package var isAppliedDespiteError = false
+    /// Facts of calls without keys, such as the digests of a plugin set.
+    package var details: Details = []
+    /// A caller without a login was rejected. Such a record has a smaller size limit.
+    package var isOfStranger = false
+    /// A plugin may get no other record of this request, so `match.stages` must not drop it.
+    package var ignoresStages = false
     package var resultRevision: Int64 = 0
     package var term: UInt64 = 0
     package var index: UInt64 = 0
@@ -56,6 +72,8 @@ package struct AuditRecord: Sendable {
         isAllowed = true
         code = 0
         if !message.isEmpty { message = "" }
+        (branch, deleted, details) = (nil, nil, [])
+        (isAppliedDespiteError, isOfStranger, ignoresStages) = (false, false, false)
         (resultRevision, term, index) = (0, 0, 0)
         (hooksMicroseconds, raftMicroseconds, totalMicroseconds) = (0, 0, 0)
     }
@@ -69,17 +87,6 @@ package final class AuditEntry: @unchecked Sendable {
     package var record: AuditRecord
     /// Approximate size in bytes, as of the last ``measure()``.
     package private(set) var bytes = 0
-
-    /// The part of the record's JSON that is the same in all stages, see ``AuditRecordJSON``.
-    var common = CommonText()
-
-    /// JSON that one writer keeps for the next stage of a request.
-    struct CommonText {
-        /// The number of the writer; 0 for none.
-        var writer = 0
-        var decisions = 0
-        var bytes: [UInt8] = []
-    }
 
     package init(_ record: consuming AuditRecord) {
         self.record = record
@@ -119,11 +126,7 @@ package struct AuditEntryPool {
     package init() {}
 
     /// An entry with the contents of an earlier request.
-    package mutating func take() -> AuditEntry {
-        guard let entry = ready.popLast() else { return AuditEntry() }
-        entry.common.writer = 0
-        return entry
-    }
+    package mutating func take() -> AuditEntry { ready.popLast() ?? AuditEntry() }
 
     /// Returns an entry that nobody else uses.
     package mutating func give(_ entry: AuditEntry) {

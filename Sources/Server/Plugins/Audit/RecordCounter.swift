@@ -87,7 +87,7 @@ package struct RecordCounter: Sendable {
         let ops = entry.record.request.ops.count
         timed.removeAll(keepingCapacity: true)
         var work = 0
-        for i in 0..<ops {
+        for i in 0..<ops where !entry.record.request.ops[i].isSkipped {
             for list in lists.indices {
                 found[list] = Self.place(entry.record.request.ops, i, lists[list])
                 work += found[list] + 1

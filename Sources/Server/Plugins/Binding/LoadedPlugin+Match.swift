@@ -46,7 +46,10 @@ struct AuditFilter: Sendable {
     }
 
     func wants(_ entry: AuditEntry) -> Bool {
-        guard entry.record.stage == .decided ? decided : completed, rpcs.contains(entry.record.request.rpc)
+        let rpc = entry.record.request.rpc
+        // A summary stands for records that any binding may have wanted.
+        if rpc == .summary { return true }
+        guard (entry.record.stage == .decided ? decided : completed) || entry.record.ignoresStages, rpcs.contains(rpc)
         else { return false }
         return !looksAtRequests || plugin.matches(entry.record.request.ops, entry.record.identity)
     }

@@ -76,7 +76,7 @@ package final class LoadedPlugin: @unchecked Sendable {
         match = manifest.match.overridden(by: binding.match)
         readsStore = manifest.capabilities.contains(.kvRead)
         prefixes = (match.prefixes ?? []).contains([]) ? [] : match.prefixes ?? []
-        authzRPCs = (match.rpcs ?? .all).withRevocations.subtracting(RPCSet(.authenticate))
+        authzRPCs = (match.rpcs ?? .all).withRevocations.intersection(.authorizable)
         admissionRPCs = (match.rpcs ?? .writes).withRevocations.intersection(.admissible)
         auditRPCs = match.rpcs ?? .all
         switch binding.mode {

@@ -115,6 +115,8 @@ extension EventHooks {
         scope.setText(MOONRAFT_TEXT_ID, prefix.isEmpty ? entry.record.id : prefix + entry.record.id)
         scope.setText(MOONRAFT_TEXT_STAGE, entry.record.stage.rawValue)
         if !entry.record.message.isEmpty { scope.setText(MOONRAFT_TEXT_MESSAGE, entry.record.message) }
+        if let branch = entry.record.branch { scope.setText(MOONRAFT_TEXT_BRANCH, branch.rawValue) }
+        scope.set(MOONRAFT_INT_DELETED, entry.record.deleted ?? 0)
         scope.set(MOONRAFT_INT_TIME_MICROSECONDS, entry.record.microseconds)
         scope.set(MOONRAFT_INT_CODE, Int64(entry.record.code))
         scope.set(MOONRAFT_INT_ALLOWED, entry.record.isAllowed ? 1 : 0)

@@ -66,11 +66,13 @@ package final class RecordScribe {
     }
 
     /// Takes a record, which the caller may use again.
-    package func take(_ entry: AuditEntry) {
+    ///
+    /// - Parameter isWritten: false for a record that only counts in metrics.
+    package func take(_ entry: AuditEntry, isWritten: Bool = true) {
         for auditor in auditors where auditor.filter.wants(entry) {
             auditor.records += 1
             if !auditor.counter.isEmpty { _ = auditor.counter.count(entry, into: auditor.plugin.metrics) }
-            for writer in auditor.writers {
+            for writer in auditor.writers where isWritten {
                 let choice = writer.levels.choose(entry)
                 if choice.level == .none { continue }
                 bytes += writer.form.addLine(entry, choice)

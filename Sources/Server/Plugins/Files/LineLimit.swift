@@ -1,7 +1,22 @@
+import Cryptography
+import Text
+
 /// The size of the lines that sinks take.
 enum LineLimit {
     /// Room for the largest value of a key, written as base64 in JSON.
     static let bytes = 4 << 20
+
+    /// A JSON object of at most `limit` bytes that stands for a longer line. A line that is only cut would be no JSON.
+    static func substitute(for line: UnsafeRawBufferPointer, within limit: Int) -> [UInt8] {
+        let out = TextBuffer()
+        out.add("{\"truncated\":true,\"size\":\(line.count),\"hash\":\"")
+        HashFunction.sha256.hash(line).withUnsafeBytes { out.add(hex: $0) }
+        out.add("\",\"prefix\":")
+        let start = String(decoding: line.prefix(limit), as: UTF8.self)
+        out.add(json: start.prefix(fittingJSON: limit - out.count - "\"\"}".utf8.count) ?? start)
+        out.add("}")
+        return out.copy
+    }
 
     /// Whether text takes less room as base64 than as a JSON string, in which a control character has six bytes.
     static func prefersBase64(_ text: [UInt8]) -> Bool {

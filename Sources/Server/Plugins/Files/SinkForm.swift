@@ -81,7 +81,8 @@ enum SinkForm {
     }
 }
 
-/// Writes messages as RFC 5424 wants them.
+/// Writes syslog messages: as RFC 5424 for the network, and as syslog(3) does for a local socket. On their sockets,
+/// rsyslog and journald do not parse RFC 5424.
 struct SyslogForm {
     static let facilities = [
         "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp",
@@ -89,26 +90,55 @@ struct SyslogForm {
     ]
     static let severities = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"]
 
+    /// The default size limit. Receivers should take 8,192 bytes (RFC 5425), but rsyslog cuts messages after 8,096.
+    static let standardBytes = 8000
+    static let sizes = Int64(2 << 10)...Int64(LineLimit.bytes)
+    /// The longest priority, version and time.
+    private static let startBytes = "<191>1 2026-01-01T00:00:00.000000Z".utf8.count
+
     let facility: Int64
     let severity: Int64
-    /// Host, program, process and message id, as they stand in the header.
+    private let isLocal: Bool
+    /// The part of the header that follows the time.
     private let origin: String
+    /// The longest line that fits into a message.
+    let room: Int
 
-    init(facility: Int64, severity: Int64, program: String, messageID: String) {
+    /// - Parameter maximumBytes: of a message with its header.
+    init(facility: Int64, severity: Int64, program: String, messageID: String, isLocal: Bool, maximumBytes: Int) {
         self.facility = facility
         self.severity = severity
+        self.isLocal = isLocal
         var name = [CChar](repeating: 0, count: 256)
         let host = gethostname(&name, name.count - 1) == 0 ? String(nullTerminated: name) : ""
-        origin = " \(Self.word(host, 255)) \(Self.word(program, 48)) \(getpid()) \(Self.word(messageID, 32)) - "
+        origin =
+            isLocal
+            ? " \(Self.word(program, 48))[\(getpid())]: "
+            : " \(Self.word(host, 255)) \(Self.word(program, 48)) \(getpid()) \(Self.word(messageID, 32)) - "
+        room = maximumBytes - Self.startBytes - origin.utf8.count
     }
 
     func add(_ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, to out: TextBuffer) {
         out.add(byte: UInt8(ascii: "<"))
         out.add(decimal: facility * 8 + (attributes.severity ?? severity))
-        out.add(">1 ")
-        Timestamp.append(microseconds: Int64(attributes.time * 1e6), to: out)
+        if isLocal {
+            out.add(">")
+            out.add(Self.localTime(attributes.time))
+        } else {
+            out.add(">1 ")
+            Timestamp.append(microseconds: Int64(attributes.time * 1e6), to: out)
+        }
         out.add(origin)
         out.add(line)
+    }
+
+    /// `Jan  2 15:04:05`. The server never sets a locale, so the month is in English.
+    private static func localTime(_ seconds: Double) -> String {
+        var (time, parts) = (time_t(seconds), tm())
+        var text = [CChar](repeating: 0, count: 32)
+        localtime_r(&time, &parts)
+        _ = strftime(&text, text.count, "%b %e %H:%M:%S", &parts)
+        return String(nullTerminated: text)
     }
 
     /// A part of the header: visible ASCII, `-` for none.

@@ -47,7 +47,13 @@ final class ChangeFunctions {
             if let key = event.keyValue?.key, key.isUTF8 { attributes.subject = String(decoding: key, as: UTF8.self) }
             for writer in writers {
                 describe(event, hasValue: writer.hasValues, isTight: false)
-                if text.count > LineLimit.bytes { describe(event, hasValue: writer.hasValues, isTight: true) }
+                let room = sinks.room(writer.sink)
+                if text.count > room { describe(event, hasValue: writer.hasValues, isTight: true) }
+                if text.count > room {
+                    describe(event, hasValue: false, isTight: true)
+                    text.remove(from: text.count - 1)
+                    text.add(",\"truncated\":true}")
+                }
                 if let problem = try sinks.append(text.bytes(), to: writer.sink, as: attributes) { return problem }
             }
         }
@@ -78,9 +84,9 @@ final class ChangeFunctions {
             text.add(",")
         }
         add("\"key", pair.key, isTight)
-        if isPut {
+        if isPut && pair.lease != 0 {
             text.add(",\"lease\":")
-            text.add(decimal: pair.lease)
+            text.add(json: LeaseText.encode(pair.lease))
         }
         if let reason = event.reason {
             text.add(",\"reason\":")

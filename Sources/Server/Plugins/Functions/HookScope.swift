@@ -162,6 +162,7 @@ final class HookScope {
         if op.pointee.keysOnly { flags |= MOONRAFT_FLAG_KEYS_ONLY }
         if op.pointee.countOnly { flags |= MOONRAFT_FLAG_COUNT_ONLY }
         if op.pointee.serializable { flags |= MOONRAFT_FLAG_SERIALIZABLE }
+        if op.pointee.isSkipped { flags |= MOONRAFT_FLAG_SKIPPED }
         if kind.hasValue(target) { flags |= MOONRAFT_FLAG_HAS_VALUE }
         return moonraft_op(
             kind: kind.rawValue, target: target.rawValue, result: op.pointee.result.rawValue, flags: UInt8(flags),

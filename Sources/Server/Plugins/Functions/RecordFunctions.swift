@@ -67,7 +67,8 @@ final class RecordFunctions {
         guard writers.count < Self.maximumWriters else {
             throw HostError("more than \(Self.maximumWriters) record writers")
         }
-        let options = try RecordOptions(context, hasLevels: true).read(call)
+        var options = try RecordOptions(context, hasLevels: true).read(call)
+        options.form.maximumBytes = min(options.form.maximumBytes, sinks.room(sink))
         writers.append(
             Writer(
                 sink: sink, form: AuditRecordJSON(options: options.form), levels: options.levels, options: options.form)

@@ -33,6 +33,11 @@ struct RecordOptions {
                     throw HostError("hash_key must be a secret of the configuration")
                 }
                 form.hashKey = key
+            case "max_bytes":
+                guard let bytes = pair.value.integer, AuditJSONOptions.sizes.contains(Int(bytes)) else {
+                    throw HostError("max_bytes must be 2 KiB to 4 MiB")
+                }
+                form.maximumBytes = Int(bytes)
             case "key_hash": form.hashedPrefixes = try Self.prefixes(pair.value, "key_hash")
             case "extra":
                 guard let pairs = pair.value.pairs else { throw HostError("extra must be a table") }

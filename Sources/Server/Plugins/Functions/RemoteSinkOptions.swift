@@ -78,17 +78,21 @@ struct RemoteSinkOptions {
         var facility: Int64 = 16
         var severity: Int64 = 6
         var program = "moonraft"
+        var maximumBytes = SyslogForm.standardBytes
         for pair in value.pairs ?? [] {
             switch pair.key.string {
             case "syslog", "name": break
             case "facility": facility = try Self.place(pair, in: SyslogForm.facilities)
             case "severity": severity = try Self.place(pair, in: SyslogForm.severities)
+            case "max_message": maximumBytes = Int(try Self.number(pair, SyslogForm.sizes))
             case "program": program = try Self.string(pair)
             default: try common(pair, &target.delivery)
             }
         }
+        let isLocal = if case .unix = target.transport { true } else { false }
         let form = SyslogForm(
-            facility: facility, severity: severity, program: program, messageID: context.plugin.id)
+            facility: facility, severity: severity, program: program, messageID: context.plugin.id, isLocal: isLocal,
+            maximumBytes: maximumBytes)
         var isSecure = false
         if case .tcp(_, _, true) = target.transport { isSecure = true }
         try check(&target.delivery, isSecure: isSecure)

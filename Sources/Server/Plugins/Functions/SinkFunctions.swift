@@ -15,6 +15,8 @@ final class SinkFunctions {
         let form: SinkForm
         /// Nil if the VM may not open it.
         let sink: (any PluginSink)?
+        /// Nil unless it sends audit records to another system.
+        let sequence: SinkSequence?
         /// Why the last line was not written; nil if it was.
         var problem: String?
     }
@@ -23,6 +25,7 @@ final class SinkFunctions {
     private var sinks: [Opened] = []
     /// The line in the form that its sink wants.
     private let formed = TextBuffer()
+    private let numbered = TextBuffer()
     /// Sinks with lines that are not flushed yet, one bit each.
     private var unflushed: UInt64 = 0
     /// Counts the lines that hooks have tried to write.
@@ -46,8 +49,10 @@ final class SinkFunctions {
             throw HostError("the sink \(options.path) is already open")
         }
         var sink: (any PluginSink)?
+        var sequence: SinkSequence?
         if context.role == .events && !context.isCheck {
             do {
+                if !form.isPlain && context.plugin.hooks.contains(.audit) { sequence = try self.sequence(options) }
                 sink = try context.plugin.environment.openSink(options)
             } catch {
                 throw HostError("cannot open the sink \(options.path): \(error.message)")
@@ -57,8 +62,20 @@ final class SinkFunctions {
                 context.plugin.shared.follow(delivery)
             }
         }
-        sinks.append(Opened(options: options, form: form, sink: sink))
+        sinks.append(Opened(options: options, form: form, sink: sink, sequence: sequence))
         call.push(.handle(kind: MOONRAFT_HANDLE_SINK.int32, number: Int32(sinks.count)))
+    }
+
+    private func sequence(_ options: SinkOptions) throws(SinkError) -> SinkSequence {
+        let environment = context.plugin.environment
+        let file = AtomicFile(directory: environment.sinkDirectory, name: ".sequence-\(options.owner)+\(options.path)")
+        return try SinkSequence(environment.keepsState ? file : nil)
+    }
+
+    /// The longest line that reaches the receiver of a sink whole.
+    func room(_ place: Int) -> Int {
+        guard case .syslog(let form) = sinks[place].form else { return LineLimit.bytes }
+        return form.room - SinkSequence.addedBytes
     }
 
     /// What other systems receive from this VM.
@@ -199,9 +216,10 @@ final class SinkFunctions {
         var bytes = line
         if let attributes, !sinks[place].form.isPlain {
             formed.clear(keeping: 1 << 20)
-            if let problem = sinks[place].form.add(line, attributes, to: formed, isJSON: isJSON) {
-                throw HostError(problem)
+            let problem = withForwarded(line, place) {
+                sinks[place].form.add($0, attributes, to: formed, isJSON: isJSON)
             }
+            if let problem { throw HostError(problem) }
             bytes = formed.bytes()
         }
         attempts &+= 1
@@ -215,6 +233,24 @@ final class SinkFunctions {
             sinks[place].problem = error.message
             return error.message
         }
+    }
+
+    /// Calls `body` with the line as another system gets it: within its size limit, and numbered if it is a record.
+    private func withForwarded(
+        _ line: UnsafeRawBufferPointer, _ place: Int, _ body: (UnsafeRawBufferPointer) -> String?
+    ) -> String? {
+        let isRecord =
+            context.scope.record != nil && line.starts(with: "{\"id\":\"".utf8) && line.last == UInt8(ascii: "}")
+        func forward(_ line: UnsafeRawBufferPointer) -> String? {
+            guard isRecord, let sequence = sinks[place].sequence else { return body(line) }
+            numbered.clear(keeping: 1 << 20)
+            sequence.add(line, to: numbered)
+            // The number must be saved even if the sink rejects the line.
+            unflushed |= 1 << UInt64(place)
+            return body(numbered.bytes())
+        }
+        if line.count <= room(place) { return forward(line) }
+        return LineLimit.substitute(for: line, within: room(place)).withUnsafeBytes(forward)
     }
 
     /// The path of a sink that is a file, or nil.
@@ -292,8 +328,11 @@ final class SinkFunctions {
         var first = lost
         lost = nil
         for index in sinks.indices where unflushed & 1 << UInt64(index) != 0 {
-            do {
+            do throws(SinkError) {
+                // The lines are flushed in any case, because otherwise they would pile up in memory.
+                let saved = Result { () throws(SinkError) in try sinks[index].sequence?.save() }
                 try sinks[index].sink?.flush(now: context.clock.now())
+                try saved.get()
                 if sinks[index].problem != nil { sinks[index].problem = nil }
             } catch {
                 context.plugin.shared.sinkFailed()

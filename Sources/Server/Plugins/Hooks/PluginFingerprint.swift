@@ -13,6 +13,19 @@ import Sorting
 import Text
 
 extension PluginSet {
+    /// The bindings, for the audit record of a change. The digest of a configuration does not depend on its secrets.
+    package var auditedBindings: JSONValue {
+        .array(
+            plugins.map { plugin in
+                .object([
+                    ("id", .string(plugin.id)), ("name", .string(plugin.manifest.name)),
+                    ("version", .string(plugin.version)), ("mode", .string(plugin.mode.rawValue)),
+                    ("digest", .string(plugin.package.digest)),
+                    ("configuration", .string(plugin.configurationDigest.values)),
+                ])
+            })
+    }
+
     /// The lines for the other members. The plugins that all share need none, and shadows decide nothing.
     package var fingerprints: [String] {
         let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).ordered()

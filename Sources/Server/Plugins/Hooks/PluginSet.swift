@@ -164,6 +164,10 @@ package final class PluginSet: Sendable {
                 where plugin.hooks.contains(hook) && plugin.rpcs(hook).contains(rpc) {
                     own.insert(hook.set)
                 }
+                // An import passes `authz` as a snapshot, and is recorded under its own name.
+                if rpc == .snapshot && plugin.hooks.contains(.audit) && plugin.auditRPCs.contains(.importData) {
+                    own.insert(.audit)
+                }
                 guard !own.isEmpty else { continue }
                 hooks.formUnion(own)
                 if plugin.prefixes.isEmpty { matcher.always.formUnion(own) }

@@ -80,15 +80,6 @@ package struct DecisionRecord: Sendable {
         }
     }
 
-    /// Whether it has no texts.
-    var isPlain: Bool { detail == nil }
-
-    /// Whether two plain decisions are written in the same way.
-    func equals(_ other: DecisionRecord) -> Bool {
-        plugin === other.plugin && hook == other.hook && verdict == other.verdict
-            && microseconds == other.microseconds
-    }
-
     let plugin: PluginLabel
     /// The binding's id.
     package var pluginID: String { plugin.id }

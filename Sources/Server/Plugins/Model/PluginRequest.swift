@@ -71,6 +71,10 @@ package struct PluginOp: Sendable, Equatable {
     package var result = Result.equal
     /// Compare: the number to compare with.
     package var number: Int64 = 0
+    /// In the record of a completed transaction: it is in a branch that was not taken.
+    package var isSkipped = false
+    /// In the record of a completed transaction: how many keys this delete removed.
+    package var deleted: Int64?
 
     package init(kind: Kind, key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8] = []) {
         self.kind = kind
@@ -91,6 +95,7 @@ package struct PluginOp: Sendable, Equatable {
         (previousKV, ignoreValue, ignoreLease) = (false, false, false)
         (keysOnly, countOnly, serializable) = (false, false, false)
         (target, result) = (.version, .equal)
+        (isSkipped, deleted) = (false, nil)
     }
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }

@@ -8,6 +8,11 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     case authEnable, authDisable
     case userAdd, userGet, userList, userDelete, userChangePassword, userGrantRole, userRevokeRole
     case roleAdd, roleGet, roleList, roleDelete, roleGrantPermission, roleRevokePermission
+    // Only `audit` sees the others.
+    case importData
+    case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
+    /// No calls: the node makes these records itself.
+    case pluginReload, pluginSwitch, summary
 
     /// The name in manifests, bindings, scripts and audit records.
     package var name: StaticString {
@@ -52,6 +57,17 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .roleDelete: "role_delete"
         case .roleGrantPermission: "role_grant_permission"
         case .roleRevokePermission: "role_revoke_permission"
+        case .importData: "import"
+        case .pluginUpload: "plugin_upload"
+        case .pluginPush: "plugin_push"
+        case .pluginActivate: "plugin_activate"
+        case .pluginRollback: "plugin_rollback"
+        case .pluginDeactivate: "plugin_deactivate"
+        case .pluginList: "plugin_list"
+        case .pluginDownload: "plugin_download"
+        case .pluginReload: "plugin_reload"
+        case .pluginSwitch: "plugin_switch"
+        case .summary: "summary"
         }
     }
 
@@ -66,9 +82,9 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .put, .deleteRange, .compact, .leaseGrant, .leaseRevoke, .alarm, .moveLeader, .memberAdd,
             .memberRemove, .memberUpdate, .memberPromote, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
             .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission,
-            .roleRevokePermission:
+            .roleRevokePermission, .importData:
             true
-        default: false
+        default: RPCSet.policyChanges.contains(self)
         }
     }
 }
@@ -82,6 +98,13 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
 
     package static let all = RPCSet(RPCKind.allCases)
     package static let writes = RPCSet([.put, .deleteRange, .txn])
+    /// The calls that change plugins.
+    static let policyChanges = RPCSet([
+        .pluginUpload, .pluginPush, .pluginActivate, .pluginRollback, .pluginDeactivate, .pluginReload, .pluginSwitch,
+    ])
+    /// The calls that `authz` can be bound to.
+    static let authorizable = all.subtracting(policyChanges).subtracting(
+        RPCSet([.authenticate, .importData, .pluginList, .pluginDownload, .summary]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([
         .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,

@@ -87,6 +87,7 @@ package enum LuaTypes {
             ---@field ignore_value boolean
             ---@field ignore_lease boolean
             ---@field keys_only boolean
+            ---@field skipped boolean
             ---@field count_only boolean
             ---@field serializable boolean
             ---@field limit integer?
@@ -104,6 +105,8 @@ package enum LuaTypes {
             ---@field code integer
             ---@field message string?
             ---@field allowed boolean
+            ---@field branch "success"|"failure"?
+            ---@field deleted integer
             ---@field result_revision integer
             ---@field term integer
             ---@field index integer
@@ -178,12 +181,12 @@ package enum LuaTypes {
         ---@alias moonraft.sink_options moonraft.file_options|moonraft.webhook_options|moonraft.syslog_options
         ---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}
         ---@alias moonraft.webhook_options {url: string|moonraft.secret, name: string?, format: "cloudevents"|"json"?, source: string?, batch: integer?, headers: table<string, string|moonraft.secret>?, secret: moonraft.secret?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
-        ---@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
+        ---@alias moonraft.syslog_options {syslog: string, name: string?, facility: string?, severity: string?, program: string?, max_message: integer?, timeout: number?, give_up: number?, max_bytes: integer?, ca: moonraft.file?, certificate: moonraft.file?, key: moonraft.file?}
         ---@alias moonraft.line_options {id: string?, type: string?, source: string?, subject: string?, time: number?, severity: string?}
         ---@alias moonraft.metric_rule {value: "operations"|"written_bytes"|"seconds", labels: ("prefix"|"kind"|"result"|"rpc"|"stage")[]?, prefixes: string[]?, except: moonraft.rpc[]?}
         ---@alias moonraft.level "none"|"metadata"|"keys"|"keys+hash"|"full"
         ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
-        ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?}
+        ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}
         ---@alias moonraft.decision {id: string, version: string, hook: string, verdict: string, text: string, us: integer}
         ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, fields: table?}
 

@@ -26,12 +26,13 @@ package struct RecordedRequest: Sendable {
 }
 
 extension RecordedRequest {
-    /// Reads a line of an audit file. Returns nil for records without a request, and for logins.
+    /// Reads a line of an audit file. Returns nil for records that no policy decides about.
     init?(audit record: JSONValue, place: String) {
-        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), rpc != .authenticate else { return nil }
+        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), RPCSet.authorizable.contains(rpc)
+        else { return nil }
         var request = PluginRequest(rpc: rpc)
         request.name = record["name"]?.string ?? ""
-        request.lease = record["lease"]?.integer ?? 0
+        request.lease = record["lease"]?.lease ?? 0
         request.ttl = record["ttl"]?.integer ?? 0
         request.revision = record["at_revision"]?.integer ?? 0
         let user = record["user"]?.string ?? ""
@@ -43,9 +44,19 @@ extension RecordedRequest {
         revision = record["revision"]?.integer ?? 0
         wasRefused = record["allowed"]?.boolean == false
         if wasRefused { refusers = Self.refusers(in: record) }
-        let ops = record["ops"]?.items ?? []
+        // A policy decides before the branch is known.
+        let ops = (record["ops"]?.items ?? []) + (record["skipped"]?.items ?? [])
         hidesKeys = ops.isEmpty && [.put, .range, .deleteRange, .txn, .watch].contains(rpc)
+        if record["ops_omitted"] != nil { hidesKeys = true }
         for op in ops { add(op) }
+        if record["skipped"] != nil || record["truncated"] != nil {
+            self.request.ops.sort { Self.position($0.path).lexicographicallyPrecedes(Self.position($1.path)) }
+        }
+    }
+
+    /// The place of an operation in its transaction, as numbers that sort in the order of the request.
+    private static func position(_ path: String) -> [Int] {
+        path.split(separator: ".").map { Int($0) ?? ["compare", "success", "failure"].firstIndex(of: $0) ?? 0 }
     }
 
     private static func refusers(in record: JSONValue) -> Set<String> {
@@ -70,10 +81,11 @@ extension RecordedRequest {
         var op = PluginOp(kind: kind, key: key, rangeEnd: record.bytes("range_end", "range_end_b64") ?? [])
         if record["range_end_hash"] != nil { hidesKeys = true }
         op.path = record["path"]?.string ?? ""
-        op.lease = record["lease"]?.integer ?? 0
+        op.lease = record["lease"]?.lease ?? 0
         op.limit = record["limit"]?.integer ?? 0
         op.revision = record["revision"]?.integer ?? 0
         op.number = record["number"]?.integer ?? 0
+        if kind == .compare && op.lease != 0 { (op.number, op.lease) = (op.lease, 0) }
         op.previousKV = record["prev_kv"]?.boolean ?? false
         op.ignoreValue = record["ignore_value"]?.boolean ?? false
         op.ignoreLease = record["ignore_lease"]?.boolean ?? false
@@ -103,6 +115,9 @@ extension JSONValue {
         if case .integer(let value) = self { return value }
         return nil
     }
+
+    /// A lease id is hexadecimal text. Files of earlier versions have numbers.
+    fileprivate var lease: Int64? { integer ?? string.flatMap { Int64($0, radix: 16) } }
 
     fileprivate var boolean: Bool? {
         if case .boolean(let value) = self { return value }

@@ -30,7 +30,7 @@ package enum ReferenceLists {
                 let admission =
                     RPCSet.writes.withRevocations.contains(call)
                     ? "yes" : RPCSet.admissible.contains(call) ? "if listed in `rpcs`" : "no"
-                return ["`\(call.name)`", call == .authenticate ? "no" : "yes", admission, "yes"]
+                return ["`\(call.name)`", RPCSet.authorizable.contains(call) ? "yes" : "no", admission, "yes"]
             })
     }
 

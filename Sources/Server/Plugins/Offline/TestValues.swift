@@ -12,7 +12,7 @@ enum TestValues {
     private static let opFields = [
         "kind", "path", "key", "range_end", "value", "lease", "limit", "revision", "prev_kv", "ignore_value",
         "ignore_lease",
-        "keys_only", "count_only", "serializable", "target", "result", "number",
+        "keys_only", "count_only", "serializable", "target", "result", "number", "skipped",
     ]
     private static let requestFields = ["rpc", "ops", "ttl", "lease", "lease_keys", "revision", "name"]
 
@@ -72,6 +72,7 @@ enum TestValues {
         op.previousKV = value["prev_kv"]?.boolean ?? false
         op.ignoreValue = value["ignore_value"]?.boolean ?? false
         op.ignoreLease = value["ignore_lease"]?.boolean ?? false
+        op.isSkipped = value["skipped"]?.boolean ?? false
         op.keysOnly = value["keys_only"]?.boolean ?? false
         op.countOnly = value["count_only"]?.boolean ?? false
         op.serializable = value["serializable"]?.boolean ?? false
@@ -142,6 +143,7 @@ enum TestValues {
     }
 
     private static let recordFields = [
+        "branch", "deleted",
         "id", "stage", "time", "code", "message", "allowed", "result_revision", "term", "index", "hooks_us", "raft_us",
         "total_us",
         // Accepted but ignored, like in the node. Tests use them to show that they never appear in a record.
@@ -162,6 +164,8 @@ enum TestValues {
         record.code = Int(value["code"]?.integer ?? 0)
         record.message = value["message"]?.string ?? ""
         record.isAllowed = value["allowed"]?.boolean ?? (record.code == 0)
+        record.branch = value["branch"]?.string.flatMap(AuditRecord.Branch.init)
+        record.deleted = value["deleted"]?.integer
         record.resultRevision = value["result_revision"]?.integer ?? 0
         record.term = UInt64(clamping: value["term"]?.integer ?? 0)
         record.index = UInt64(clamping: value["index"]?.integer ?? 0)

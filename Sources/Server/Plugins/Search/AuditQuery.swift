@@ -52,7 +52,8 @@ struct AuditMatcher {
             marks = [Array("\"allowed\":false".utf8)]
         } else if !prefix.isEmpty {
             // A range can contain keys below the prefix without naming it.
-            marks = [Self.escaped(query.prefix ?? ""), Array("\"range_end".utf8), Array("\"key_b64\"".utf8)]
+            let others = ["\"range_end", "\"key_b64\"", "\"key_prefix"]
+            marks = [Self.escaped(query.prefix ?? "")] + others.map { Array($0.utf8) }
         } else if query.rpc != nil {
             marks = [field("rpc", rpc)]
         } else {
@@ -84,7 +85,8 @@ struct AuditMatcher {
                 hasUser = query.user == nil || value.isString(user)
                 isWanted = hasUser
             case 3 where name.isEqual("rpc"): isWanted = query.rpc == nil || value.isString(rpc)
-            case 3 where name.isEqual("ops") && !hasKey:
+            // With the skipped operations, both stages of a transaction fit. Its decision alone would look like a write.
+            case 3 where name.isEqual("ops") && !hasKey, 7 where name.isEqual("skipped") && !hasKey:
                 value.forEachItem { op in
                     hasKey = touchesPrefix(op)
                     return !hasKey
@@ -120,14 +122,19 @@ struct AuditMatcher {
     private func touchesPrefix(_ op: RawJSON) -> Bool {
         var key: [UInt8]?
         var end: [UInt8] = []
+        var isKeyCut = false
         op.forEachField { name, value in
-            if name.isEqual("key") { key = value.text }
-            if name.isEqual("key_b64") { key = Self.decoded(value) }
-            if name.isEqual("range_end") { end = value.text ?? [] }
-            if name.isEqual("range_end_b64") { end = Self.decoded(value) ?? [] }
+            if name.isEqual("key") || name.isEqual("key_prefix") { key = value.text }
+            if name.isEqual("key_b64") || name.isEqual("key_prefix_b64") { key = Self.decoded(value) }
+            if name.isEqual("key_size") { isKeyCut = true }
+            if name.isEqual("range_end") || name.isEqual("range_end_prefix") { end = value.text ?? [] }
+            if name.isEqual("range_end_b64") || name.isEqual("range_end_prefix_b64") { end = Self.decoded(value) ?? [] }
+            // The real end lies behind its prefix.
+            if name.isEqual("range_end_size") { end.append(0xFF) }
             return !name.isEqual("value_size")
         }
-        return key.map { KeyMatch.touches($0, end, prefix) } ?? false
+        guard let key else { return false }
+        return KeyMatch.touches(key, end, prefix) || (isKeyCut && prefix.starts(with: key))
     }
 
     private static let checkpoint = Array("checkpoint".utf8)

@@ -73,24 +73,46 @@ package struct AuditView {
         let ops = record["ops"]?.items ?? []
         let isAlone = ops.count == 1 && ops[0]["kind"]?.string == record["rpc"]?.string
         var text = ops.prefix(operationsInLine).map { operation($0, isAlone: isAlone) }.joined(separator: ", ")
-        if ops.count > operationsInLine { text += " and \(ops.count - operationsInLine) more" }
-        return text.isEmpty ? subject(record) : "\(subject(record)) \(text)"
+        let more = max(0, ops.count - operationsInLine) + omitted(record)
+        if more > 0 { text += " and \(more) more" }
+        return ([subject(record), text] + effects(record).map { "(\($0))" }).filter { !$0.isEmpty }.joined(
+            separator: " ")
+    }
+
+    private static func omitted(_ record: JSONValue) -> Int {
+        Int(Int32(clamping: integer(record["ops_omitted"]) ?? 0))
+    }
+
+    /// What the request did, beyond its code.
+    private static func effects(_ record: JSONValue) -> [String] {
+        var effects: [String] = []
+        if let branch = record["branch"]?.string { effects.append("\(shown(branch)) branch") }
+        if let deleted = integer(record["deleted"]) { effects.append("\(deleted) deleted") }
+        if record["applied"] != nil { effects.append("applied despite the error") }
+        if let count = integer(record["details"]?["count"]) { effects.append("count \(count)") }
+        return effects
     }
 
     /// The call with what it names besides keys.
     private static func subject(_ record: JSONValue) -> String {
         var text = record["rpc"]?.string ?? ""
         if let name = record["name"]?.string { text += " " + shown(name) }
-        if let lease = integer(record["lease"]) { text += " lease " + String(lease, radix: 16) }
+        // Files of earlier versions have numbers.
+        if let lease = record["lease"]?.string ?? integer(record["lease"]).map(LeaseText.encode) {
+            text += " lease " + shown(lease)
+        }
         return text
     }
 
     /// - Parameter isAlone: whether the call has already named the operation.
     private static func operation(_ op: JSONValue, isAlone: Bool = false) -> String {
         var parts: [String] = isAlone ? [] : [op["kind"]?.string ?? ""]
-        func key(_ name: String) -> String? {
+        func key(_ name: String, isWhole: Bool = true) -> String? {
             if let text = op[name]?.string { return shown(text) }
             if let text = op[name + "_b64"]?.string { return "base64:" + text }
+            if isWhole, let start = key(name + "_prefix", isWhole: false) {
+                return "\(start)… (\(integer(op[name + "_size"]) ?? 0) bytes)"
+            }
             return op[name + "_hash"]?.string.map { "hash:" + $0 }
         }
         if let start = key("key") { parts.append(key("range_end").map { "\(start)..\($0)" } ?? start) }
@@ -122,9 +144,17 @@ package struct AuditView {
             var text = operation(op)
             if let path = op["path"]?.string { text = "\(path): \(text)" }
             if let value = op["value"]?.string { text += " = " + shown(value) }
+            if let deleted = integer(op["deleted"]) { text += " (\(deleted) deleted)" }
             lines.append(("", text))
         }
-        var result = outcome(record)
+        if let skipped = record["skipped"]?.items?.count { lines.append(("", "\(skipped) more did not run")) }
+        if omitted(record) > 0 { lines.append(("", "\(omitted(record)) more found no room in the record")) }
+        if case .object(let details)? = record["details"] {
+            for (name, value) in details {
+                for item in value.items ?? [value] { lines.append(("", "\(shown(name)): \(words(item))")) }
+            }
+        }
+        var result = ([outcome(record)] + effects(record)).joined(separator: ", ")
         if let code = integer(record["code"]), code != 0 { result += ", " + name(ofCode: Int(clamping: code)) }
         if let message = record["message"]?.string { result += ": " + shown(message) }
         lines.append(("result", result))
@@ -137,6 +167,16 @@ package struct AuditView {
         return lines.map { name, text in
             name + String(repeating: " ", count: max(1, 10 - name.count)) + text + "\n"
         }.joined()
+    }
+
+    private static func words(_ value: JSONValue) -> String {
+        switch value {
+        case .string(let text): shown(text)
+        case .integer(let number): "\(number)"
+        case .boolean(let flag): "\(flag)"
+        case .object(let fields): fields.map { "\(shown($0.key))=\(words($0.value))" }.joined(separator: " ")
+        case .null, .number, .array: ""
+        }
     }
 
     private static let codes = [

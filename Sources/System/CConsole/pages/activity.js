@@ -98,9 +98,10 @@ function result(record) {
 
 function subject(record) {
   const op = record.ops?.[0];
-  const key = op?.key ? show(new TextEncoder().encode(op.key)) : (op?.key_b64 ? show(fromBase64(op.key_b64)) : op?.key_hash ? `hash ${op.key_hash.slice(0, 12)}` : "");
+  const start = op?.key ?? (op?.key_prefix && `${op.key_prefix}…`);
+  const key = start ? show(new TextEncoder().encode(start)) : (op?.key_b64 ? show(fromBase64(op.key_b64)) : op?.key_hash ? `hash ${op.key_hash.slice(0, 12)}` : "");
   const more = record.ops?.length > 1 ? ` and ${record.ops.length - 1} more` : "";
-  return [`${record.rpc} `, key ? element("code", {}, key) : (record.name ?? ""), more];
+  return [`${record.rpc} `, key ? element("code", {}, key) : (record.name ?? ""), more, record.branch ? ` (${record.branch} branch)` : ""];
 }
 
 function showRecords() {

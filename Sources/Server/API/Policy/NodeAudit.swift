@@ -1,0 +1,149 @@
+// Audit records that the node makes itself: about changes of its plugins, and summaries.
+
+import Node
+import Plugins
+import RPC
+import StateMachine
+import Synchronization
+import Text
+
+/// Why the plugins of this member are replaced.
+package enum PolicyChange: Sendable {
+    /// The member reads its configuration file again. `how` is "SIGHUP" or "HTTP".
+    case reload(how: String, by: PluginIdentity)
+    /// A set of the cluster takes effect.
+    case activation
+}
+
+/// Makes the node's own records. All threads share it; the plugin thread writes the records.
+final class NodeAudit: Sendable {
+    private let node: Node
+    private let startID: String
+    private let number = Atomic<UInt64>(0)
+    private let strangers = Mutex(StrangerTally())
+    /// The latest activation that a client of this member asked for. The replicated state does not name the client.
+    private let requested = Mutex<(activation: UInt64, by: PluginIdentity)?>(nil)
+    /// Dropped records that a summary has reported.
+    private let reportedLosses = Atomic<UInt64>(0)
+
+    init(_ node: Node, startID: String) {
+        self.node = node
+        self.startID = startID
+    }
+
+    private static var now: Double { Double(monotonicNanoseconds()) / 1e9 }
+
+    private func record(
+        _ rpc: RPCKind, _ name: String, by identity: PluginIdentity = PluginIdentity(), _ details: AuditRecord.Details
+    ) -> AuditRecord {
+        var request = PluginRequest(rpc: rpc)
+        request.name = name
+        var record = AuditRecord(
+            stage: .completed, id: "\(startID)-node.\(number.add(1, ordering: .relaxed).newValue)",
+            microseconds: Int64(clamping: wallClockNanoseconds() / 1000), clusterID: node.clusterID,
+            memberID: node.memberID, request: request, identity: identity)
+        record.details = details
+        record.ignoresStages = true
+        return record
+    }
+
+    // MARK: Summaries
+
+    /// Whether a request of a caller without a login gets its own records.
+    func admitsStranger() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
+
+    /// Counts a request that gets no records.
+    func sum(_ record: AuditRecord) { strangers.withLock { $0.add(record, now: Self.now) } }
+
+    /// The summaries that are due.
+    ///
+    /// - Parameter dropped: all records so far for which the queue had no room.
+    func summaries(dropped: UInt64, isLast: Bool) -> [AuditRecord] {
+        var records: [AuditRecord] = []
+        if let details = strangers.withLock({ $0.takeSummary(now: Self.now, isLast: isLast) }) {
+            var summary = record(.summary, "callers without a login", details)
+            summary.isAllowed = (JSONValue.object(details)["rejected"]?.number ?? 0) == 0
+            records.append(summary)
+        }
+        let lost = dropped &- reportedLosses.exchange(dropped, ordering: .relaxed)
+        if lost > 0 { records.append(record(.summary, "lost records", [("count", .integer(Int64(clamping: lost)))])) }
+        return records
+    }
+
+    // MARK: Changes of plugins
+
+    func remember(_ activation: UInt64, by identity: PluginIdentity) {
+        requested.withLock { $0 = (activation, identity) }
+    }
+
+    private func requester(of activation: UInt64) -> PluginIdentity {
+        requested.withLock { $0?.activation == activation ? $0?.by : nil } ?? PluginIdentity()
+    }
+
+    /// The number of a set of the cluster, and its packages.
+    func details(ofSet number: UInt64) -> AuditRecord.Details {
+        Self.details(ofSet: number, in: node.status.plugins.withLock { $0 })
+    }
+
+    private static func details(ofSet number: UInt64, in cluster: PluginState) -> AuditRecord.Details {
+        let packages = (cluster.sets[number]?.packages ?? []).map { package in
+            JSONValue.object([
+                ("name", .string(package.name)), ("version", .string(package.version)),
+                ("digest", .string(package.digest)),
+            ])
+        }
+        return [("set", .counter(number)), ("packages", .array(packages))]
+    }
+
+    /// The record of a replacement that is about to happen.
+    func record(of change: PolicyChange, from old: PluginSet, to new: PluginSet) -> AuditRecord {
+        let (set, activation) = (new.shared?.set ?? 0, new.shared?.activation ?? 0)
+        let details: AuditRecord.Details = [
+            ("set", .counter(set)), ("previous_set", .counter(old.shared?.set ?? 0)),
+            ("activation", .counter(activation)), ("bindings", new.auditedBindings),
+            ("previous_bindings", old.auditedBindings),
+        ]
+        var record =
+            switch change {
+            case .reload(let how, let identity): record(.pluginReload, how, by: identity, details)
+            case .activation: record(.pluginSwitch, "set \(set)", by: requester(of: activation), details)
+            }
+        record.stage = .decided
+        return record
+    }
+
+    /// The record of a reload whose plugins did not load.
+    func record(ofFailedReload how: String, by identity: PluginIdentity, _ problem: String) -> AuditRecord {
+        record(.pluginReload, how, by: identity, []).completed(problem)
+    }
+
+    /// The record of an activation that a member has rejected.
+    func record(ofFailed activation: PluginActivation, _ cluster: PluginState) -> AuditRecord {
+        let details =
+            Self.details(ofSet: activation.set, in: cluster)
+            + [("activation", .counter(activation.id)), ("rejected_by", .id(activation.member))]
+        return record(.pluginSwitch, "set \(activation.set)", by: requester(of: activation.id), details)
+            .completed(activation.reason)
+    }
+}
+
+extension AuditRecord {
+    /// The last stage of a change of plugins.
+    ///
+    /// - Parameter problem: why the old plugins stay; nil if the new ones are in use.
+    func completed(_ problem: String?) -> AuditRecord {
+        var record = self
+        record.stage = .completed
+        record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
+        if let problem { (record.code, record.message) = (Int(RPCCode.failedPrecondition.rawValue), problem) }
+        return record
+    }
+}
+
+extension JSONValue {
+    /// A number that counts from 0, so it stays far below the limit of a double.
+    static func counter(_ number: UInt64) -> JSONValue { .integer(Int64(clamping: number)) }
+
+    /// The id of a member or cluster, as `moonctl` prints it.
+    static func id(_ id: UInt64) -> JSONValue { .string(String(id, radix: 16)) }
+}
