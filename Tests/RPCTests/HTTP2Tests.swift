@@ -186,7 +186,8 @@ import Testing
 
     @Test func aBlockOnAClosedStreamStillChangesTheTable() throws {
         let peer = try greeted()
-        peer.request(1, TestMethod.echo.path, grpcMessage([1]))
+        // The server ends this stream before the client does.
+        peer.request(1, "/no/method", ends: false)
         _ = peer.response(1)
         let indexed: [UInt8] = [0x40, 5] + Array("token".utf8) + [3] + Array("abc".utf8)
         peer.write(.init(type: RawFrame.headers, flags: 5, stream: 1, payload: indexed))

@@ -143,6 +143,9 @@ struct FrameReader {
             return .data(try Self.content(header, payload, skipping: 0))
         case .headers:
             let fragment = try Self.content(header, payload, skipping: header.flags.contains(.priority) ? 5 : 0)
+            if header.flags.contains(.priority) {
+                try Self.checkPriority(header, payload, at: header.flags.contains(.padded) ? 1 : 0)
+            }
             if header.flags.contains(.endHeaders) { return .headers(fragment) }
             block.clear()
             block.add(fragment)
@@ -165,6 +168,13 @@ struct FrameReader {
         let end = payload.count - (isPadded ? Int(payload[0]) : 0)
         guard start <= end else { throw .malformed("padding longer than its frame") }
         return UnsafeRawBufferPointer(rebasing: payload[start..<end])
+    }
+
+    /// Priorities have no effect here, but a stream must not depend on itself (RFC 7540, section 5.3.1).
+    private static func checkPriority(
+        _ header: FrameHeader, _ payload: UnsafeRawBufferPointer, at offset: Int
+    ) throws(Violation) {
+        guard payload.number31(at: offset) != header.stream else { throw .malformed("a stream depends on itself") }
     }
 
     /// Returns whether the block is complete.
@@ -194,6 +204,7 @@ struct FrameReader {
         switch header.kind {
         case .priority:
             try require(stream: !isForConnection, length: length == 5)
+            try checkPriority(header, payload, at: 0)
             return .ignored
         case .reset:
             try require(stream: !isForConnection, length: length == 4)

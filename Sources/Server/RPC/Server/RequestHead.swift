@@ -1,5 +1,3 @@
-import CNGHTTP2
-
 /// What a server must know of a request's header block: whether to refuse it, and how to read its messages.
 struct RequestHead {
     /// The answer to a refused request. The HTTP status is 200 if the gRPC status is enough.
@@ -25,8 +23,7 @@ struct RequestHead {
     private(set) var pageType: String?
     private var isGRPC = false
     private var refused: Refused?
-    /// A name or value is not allowed in HTTP/2. The stream must be reset.
-    private(set) var isMalformed = false
+    private var rules = FieldRules()
     private(set) var timeoutNanoseconds: UInt64?
     /// `grpc-encoding: gzip`: messages with the compressed flag are gzip members.
     private(set) var isGzip = false
@@ -42,17 +39,28 @@ struct RequestHead {
     /// Reads one header.
     @inline(__always)
     mutating func read(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Field {
-        switch name.count {
-        case 2 where name.equals("te"),
-            7 where name.equals(":scheme"),
-            14 where name.equals("content-length"),
-            20 where name.equals("grpc-accept-encoding"):
-            return .done
-        case 5 where name.equals(":path"):
-            return .path
-        case 7 where name.equals(":method"):
+        switch rules.check(name, value) {
+        case .path: return .path
+        case .authority: return .metadata
+        case .method:
             isPost = value.equals("POST")
             if !isPost { pageMethod = String(decoding: value, as: UTF8.self) }
+            return .done
+        case .regular: return readRegular(name, value)
+        case .done: return .done
+        }
+    }
+
+    /// Whether a field breaks a rule of HTTP/2. The stream must be reset.
+    var hasMalformedField: Bool { rules.isBroken }
+    /// Whether the block has the pseudo-headers that its method needs.
+    var isComplete: Bool { rules.isComplete }
+    var contentLength: Int? { rules.contentLength }
+
+    @inline(__always)
+    private mutating func readRegular(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Field {
+        switch name.count {
+        case 20 where name.equals("grpc-accept-encoding"): break
         case 12 where name.equals("content-type"):
             isGRPC = Self.isGRPCContentType(value)
             if !isGRPC {
@@ -74,12 +82,7 @@ struct RequestHead {
                     200, .unimplemented,
                     "grpc: Decompressor is not installed for grpc-encoding \"\(text)\"")
             }
-        case 10 where name.equals(":authority"):
-            // Not checked, because clients put whole URLs here.
-            return .metadata
-        default:
-            if Self.isAllowed(name, value) { return .metadata }
-            isMalformed = true
+        default: return .metadata
         }
         return .done
     }
@@ -117,16 +120,6 @@ struct RequestHead {
                 httpStatus: 200, status: RPCStatus(.unimplemented, "malformed method name: \"\""))
         }
         return nil
-    }
-
-    /// The name must be a token in lower case, and the value must be visible (RFC 9113, section 8.2.1). There are no
-    /// other pseudo-headers.
-    private static func isAllowed(
-        _ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-    ) -> Bool {
-        if name.count > 0 && name[0] == UInt8(ascii: ":") { return false }
-        return nghttp2_check_header_name(name.baseAddress, name.count) != 0
-            && nghttp2_check_header_value(value.baseAddress, value.count) != 0
     }
 
     /// A header's value as an error text repeats it. A long value may have cost the peer one byte.

@@ -9,11 +9,14 @@ extension ServerConnection {
         guard header.stream > lastStream else { return try receivedTrailers(header, block) }
         lastStream = header.stream
         // The GOAWAY has told the peer that this call will not be served.
-        if case .draining = phase { return try ignore(block) }
+        if case .draining = phase {
+            lastAbandonedStream = header.stream
+            return try ignore(block)
+        }
         guard streams.count < loop.configuration.maxConcurrentStreams else {
             try skip(block)
             try peerGuard.provoked("too_many_stream_errors", now: loop.now)
-            peerGuard.endedEarly()
+            endedEarly(header.stream)
             return control.writeReset(stream: header.stream, .refusedStream)
         }
         let call = open(header.stream)
@@ -34,7 +37,8 @@ extension ServerConnection {
                 head.unknownPath = route == nil ? String(decoding: value, as: UTF8.self) : nil
             }
         }
-        try begin(call, head, route)
+        call.stream.missingBytes = head.contentLength
+        try begin(call, head, route, ends: header.flags.contains(.endStream))
         if header.flags.contains(.endStream) { endRequest(call) }
     }
 
@@ -50,14 +54,17 @@ extension ServerConnection {
     }
 
     @inline(__always)
-    private func begin(_ call: ServerCall, _ head: borrowing RequestHead, _ route: RouteTable.Entry?) throws(Violation)
-    {
-        if head.isMalformed {
+    private func begin(
+        _ call: ServerCall, _ head: borrowing RequestHead, _ route: RouteTable.Entry?, ends: Bool
+    ) throws(Violation) {
+        // The fields above the limit have not been read, so they may seem to be missing.
+        let isTooLarge = head.listBytes > loop.configuration.maxHeaderListBytes
+        if head.hasMalformedField || !(head.isComplete || isTooLarge) || !call.stream.countContent(0, ends: ends) {
             call.state.refuse()
             call.metadata.removeAll()
             return try streamError(call, .protocolError)
         }
-        if head.listBytes > loop.configuration.maxHeaderListBytes {
+        if isTooLarge {
             try peerGuard.provoked("header list too large", now: loop.now)
             return refuse(call, RPCStatus(.resourceExhausted, "grpc: request header list too large"))
         }
@@ -99,10 +106,22 @@ extension ServerConnection {
 
     /// A second header block may only end the request. Its fields mean nothing to gRPC.
     private func receivedTrailers(_ header: FrameHeader, _ block: UnsafeRawBufferPointer) throws(Violation) {
-        guard let call = streams[header.stream] else { return try ignore(block) }
-        try skip(block)
+        guard let call = streams[header.stream] else {
+            guard header.stream <= lastAbandonedStream else { throw .malformed("HEADERS on a closed stream") }
+            return try ignore(block)
+        }
+        var areAllowed = true
+        var listBytes = 0
+        let limit = loop.configuration.maxHeaderListBytes
+        try decoder.decode(block) { name, value in
+            // With HPACK a short block can stand for many long fields, so the checks end at the limit.
+            listBytes += name.count + value.count
+            areAllowed = areAllowed && listBytes <= limit && FieldRules.isAllowed(name, value)
+        }
         if call.stream.isHalfClosed { return try streamError(call, .streamClosed) }
-        guard header.flags.contains(.endStream) else { return try streamError(call, .protocolError) }
+        guard header.flags.contains(.endStream), areAllowed, call.stream.countContent(0, ends: true) else {
+            return try streamError(call, .protocolError)
+        }
         endRequest(call)
     }
 
@@ -126,6 +145,12 @@ extension ServerConnection {
             control.writeWindowUpdate(stream: 0, increment: increment)
         }
         guard let call = found, !call.stream.isReset else {
+            if found == nil, header.stream > lastAbandonedStream {
+                // The client knew that the stream was closed. Further frames on it are ignored.
+                try peerGuard.controlFrame(now: loop.now)
+                lastAbandonedStream = header.stream
+                control.writeReset(stream: header.stream, .streamClosed)
+            }
             return try peerGuard.ignored(FrameHeader.size + header.length, now: loop.now)
         }
         let ends = header.flags.contains(.endStream)
@@ -136,6 +161,7 @@ extension ServerConnection {
             return try streamError(call, .flowControlError)
         }
         call.stream.isHalfClosed = ends
+        guard call.stream.countContent(payload.count, ends: ends) else { return try streamError(call, .protocolError) }
         if header.length > payload.count { consume(header.length - payload.count, call) }
         if payload.isEmpty {
         } else if call.page != nil {
@@ -166,6 +192,12 @@ extension ServerConnection {
     }
 
     // MARK: The end
+
+    /// The server has ended a stream before the client did, so frames of the client may still be on their way.
+    func endedEarly(_ stream: Int32) {
+        lastAbandonedStream = max(lastAbandonedStream, stream)
+        peerGuard.endedEarly()
+    }
 
     /// Ends the call of a stream. The caller should hold no reference to the call, because that prevents its reuse.
     func close(_ stream: Int32) {

@@ -96,7 +96,7 @@ extension ServerConnection {
         case .nothing: break
         case .reset(let code):
             out.writeReset(stream: stream, code)
-            if !call.stream.isHalfClosed { peerGuard.endedEarly() }
+            if !call.stream.isHalfClosed { endedEarly(stream) }
             return true
         case .trailersOnly(let httpStatus):
             let list = call.page?.responseHead() ?? HeaderList(httpStatus: Int(httpStatus), call.status, call.trailers)
@@ -168,7 +168,7 @@ extension ServerConnection {
     private func answered(_ call: ServerCall, _ out: inout ByteBuffer) -> Bool {
         peerGuard.sentHeadersOrData()
         if !call.stream.isHalfClosed {
-            peerGuard.endedEarly()
+            endedEarly(call.stream.id)
             out.writeReset(stream: call.stream.id, .noError)
         }
         return true

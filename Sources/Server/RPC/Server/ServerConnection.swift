@@ -52,6 +52,9 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     /// The highest id that the peer has used, and the highest that became a call.
     var lastStream: Int32 = 0
     var lastServedStream: Int32 = 0
+    /// The highest stream that the server has ended before the client did. Late frames up to it are ignored. The client has
+    /// closed all higher streams itself, so DATA or HEADERS on those are errors (RFC 9113, section 5.1).
+    var lastAbandonedStream: Int32 = 0
     var receiveWindow = ReceiveWindow()
     /// Whether the peer has acknowledged the server's SETTINGS. Until then it may rely on the defaults.
     var areSettingsKnown = false

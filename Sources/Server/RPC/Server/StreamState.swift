@@ -23,6 +23,16 @@ struct StreamState {
     var window = ReceiveWindow()
     /// What the call's metadata adds to `ServerConnection.metadataBytes`.
     var metadataBytes = 0
+    /// Bytes that `content-length` has announced and that have not arrived; nil without that header.
+    var missingBytes: Int?
 
     var isReset: Bool { if case .reset = due { true } else { false } }
+
+    /// Counts bytes of the request. Returns false if they contradict `content-length` (RFC 9113, section 8.1.1).
+    @inline(__always)
+    mutating func countContent(_ bytes: Int, ends: Bool) -> Bool {
+        guard let missing = missingBytes else { return true }
+        missingBytes = missing - bytes
+        return ends ? bytes == missing : bytes <= missing
+    }
 }
