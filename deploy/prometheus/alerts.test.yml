@@ -226,6 +226,112 @@ tests:
               runbook_url: docs/runbook.md#the-log-loses-lines
               summary: "a:2379 could not write 30 lines of its log."
 
+  - name: A plugin fails, and members differ
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_plugin_errors_total{job="moonraft",instance="a:2379",plugin="limits",hook="authz",reason="lua"}', values: '0+1x300'}
+      - {series: 'moonraft_plugin_healthy{job="moonraft",instance="a:2379",plugin="limits"}', values: '0x300'}
+      - {series: 'moonraft_plugin_differences{job="moonraft",instance="a:2379",member="b1"}', values: '1x300'}
+      - {series: 'moonraft_plugin_differences{job="moonraft",instance="a:2379",member="c1"}', values: '2x300'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: MoonraftPluginFails
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", hook: "authz", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-plugin-fails
+              summary: "The hook authz of limits fails on a:2379."
+      - eval_time: 30m
+        alertname: MoonraftPluginUnhealthy
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#a-plugin-fails
+              summary: "The plugin limits on a:2379 reports a problem."
+      - {eval_time: 10m, alertname: MoonraftPluginsDiffer, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MoonraftPluginsDiffer
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#members-have-different-plugins
+              summary: "a:2379 has other plugins than another member."
+
+  - name: The audit disk stalls, then records are lost
+    interval: 1m
+    input_series:
+      - {series: 'moonraft_plugin_audit_failing{job="moonraft",instance="a:2379"}', values: '1x20 0x280'}
+      - {series: 'moonraft_plugin_thread_stall_seconds{job="moonraft",instance="a:2379"}', values: '5+60x20 0x280'}
+      - {series: 'moonraft_plugin_audit_refusals_total{job="moonraft",instance="a:2379"}', values: '0+1x40 40x260'}
+      - {series: 'moonraft_plugin_audit_gaps_total{job="moonraft",instance="a:2379"}', values: '0x70 2x230'}
+      - {series: 'moonraft_plugin_audit_dropped_total{job="moonraft",instance="a:2379"}', values: '0x70 5x230'}
+      - {series: 'moonraft_plugin_sink_errors_total{job="moonraft",instance="a:2379",plugin="audit-log"}', values: '0x70 1x230'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: MoonraftAuditFails
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#audit-records-cannot-be-written
+              summary: "a:2379 rejects requests because it cannot write their audit records."
+      - eval_time: 30m
+        alertname: MoonraftAuditFails
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#audit-records-cannot-be-written
+              summary: "a:2379 rejects requests because it cannot write their audit records."
+      - eval_time: 10m
+        alertname: MoonraftPluginThreadStalled
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#audit-records-cannot-be-written
+              summary: "Audit records and change feeds on a:2379 wait for a stalled disk."
+      - {eval_time: 60m, alertname: MoonraftAuditFails, exp_alerts: []}
+      - {eval_time: 60m, alertname: MoonraftAuditGap, exp_alerts: []}
+      - eval_time: 90m
+        alertname: MoonraftAuditGap
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-audit-has-a-gap
+              summary: "a:2379 has lost 7 audit records."
+      - eval_time: 90m
+        alertname: MoonraftSinkFails
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "audit-log", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#the-audit-has-a-gap
+              summary: "The plugin audit-log on a:2379 could not write some of its lines."
+
+  - name: A policy rejects most writes, as intended
+    interval: 1m
+    input_series:
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+100x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="FailedPrecondition"}', values: '0+100x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="ResourceExhausted"}', values: '0+100x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="PermissionDenied"}', values: '0+100x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="InvalidArgument"}', values: '0+100x300'}
+      - {series: 'moonraft_plugin_denies_total{job="moonraft",instance="a:2379",plugin="quota",hook="admit_validate"}', values: '0+400x300'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: MoonraftRequestsFail, exp_alerts: []}
+      - {eval_time: 30m, alertname: MoonraftPluginFails, exp_alerts: []}
+
+  - name: The same codes without a policy
+    interval: 1m
+    input_series:
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: '0+100x300'}
+      - {series: 'grpc_server_handled_total{job="moonraft",instance="a:2379",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="ResourceExhausted"}', values: '0+100x300'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: MoonraftRequestsFail
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", grpc_method: "Put", grpc_service: "etcdserverpb.KV", severity: "warning"}
+            exp_annotations:
+              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              summary: "a:2379 fails more than 5 % of its Put calls."
+
   - name: Plugins have trouble
     interval: 1m
     input_series:

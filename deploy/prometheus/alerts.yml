@@ -67,9 +67,14 @@ groups:
 
   - name: moonraft-requests
     rules:
+      # A policy rejects requests with ResourceExhausted and FailedPrecondition, too. So these two codes do not count on a
+      # member whose plugins have rejected a request. Plugins that fail have alerts of their own.
       - alert: MoonraftRequestsFail
         expr: >
-          sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|ResourceExhausted|FailedPrecondition|Internal|Unavailable|DataLoss"}[5m]))
+          sum by (job, instance, grpc_service, grpc_method) (
+          rate(grpc_server_handled_total{grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])
+          or (rate(grpc_server_handled_total{grpc_code=~"ResourceExhausted|FailedPrecondition"}[5m])
+          unless on (job, instance) moonraft_plugin_denies_total > 0))
           > 0.05 * sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total[5m]))
         for: 5m
         labels: {severity: warning}
@@ -200,6 +205,61 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot load the plugins of the cluster and refuses requests."
           runbook_url: docs/runbook.md#plugins-are-missing
+
+      # A rejection is no error of a hook, so it does not count here.
+      - alert: MoonraftPluginFails
+        expr: sum by (job, instance, plugin, hook) (rate(moonraft_plugin_errors_total[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hook {{ $labels.hook }} of {{ $labels.plugin }} fails on {{ $labels.instance }}."
+          runbook_url: docs/runbook.md#a-plugin-fails
+
+      - alert: MoonraftPluginUnhealthy
+        expr: moonraft_plugin_healthy == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} reports a problem."
+          runbook_url: docs/runbook.md#a-plugin-fails
+
+      - alert: MoonraftPluginsDiffer
+        expr: max without (member) (moonraft_plugin_differences) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has other plugins than another member."
+          runbook_url: docs/runbook.md#members-have-different-plugins
+
+      - alert: MoonraftAuditFails
+        expr: moonraft_plugin_audit_failing == 1 or rate(moonraft_plugin_audit_refusals_total[5m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests because it cannot write their audit records."
+          runbook_url: docs/runbook.md#audit-records-cannot-be-written
+
+      - alert: MoonraftPluginThreadStalled
+        expr: moonraft_plugin_thread_stall_seconds > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Audit records and change feeds on {{ $labels.instance }} wait for a stalled disk."
+          runbook_url: docs/runbook.md#audit-records-cannot-be-written
+
+      - alert: MoonraftAuditGap
+        expr: increase(moonraft_plugin_audit_gaps_total[1h]) + increase(moonraft_plugin_audit_dropped_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost {{ printf \"%.0f\" $value }} audit records."
+          runbook_url: docs/runbook.md#the-audit-has-a-gap
+
+      - alert: MoonraftSinkFails
+        expr: increase(moonraft_plugin_sink_errors_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} could not write some of its lines."
+          runbook_url: docs/runbook.md#the-audit-has-a-gap
 
       - alert: MoonraftFeedBehind
         expr: moonraft_plugin_event_lag_seconds > 300
