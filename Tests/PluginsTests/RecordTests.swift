@@ -209,7 +209,7 @@ import Text
             let events = try EventHooks(set)
             if isRelieved {
                 let scribe = RecordScribe(set)
-                #expect(!scribe.hasOthers)
+                #expect(!records.contains(where: scribe.othersUse))
                 for record in records {
                     scribe.take(record)
                     #expect(events.audit(record, isSeen: true).isOptional)

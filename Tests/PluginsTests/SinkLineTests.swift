@@ -62,7 +62,7 @@ import Testing
             "sink.open{ url = 'http://h', source = 'mine' }:records{}", ["audit": "hook.records"],
             manifest: "failure.audit = \"open\"")
         // Event loops only write lines for files.
-        #expect(RecordScribe(hooks.set).hasOthers)
+        #expect(RecordScribe(hooks.set).othersUse(.of(put("/a")) { _ in }))
         #expect(hooks.audit([.of(put("/a")) { $0.stage = .completed }]) == [.written])
         let start =
             #"{"specversion":"1.0","id":"r1/completed","source":"mine","type":"moonraft.audit","#

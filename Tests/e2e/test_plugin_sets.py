@@ -15,6 +15,7 @@ from accounts import add_user, password, switch_on
 from cluster import Cluster
 from clusters import FLAGS, endpoints, http_status
 from harness import ROOT, Client, Command, eventually, failure, moonctl_binary, prefix_end, run
+from receivers import Webhook
 from test_plugins import Plugins
 from test_snapshot import restored
 from wire import METHODS
@@ -182,8 +183,9 @@ def test_a_set_that_forbids_everything_can_be_taken_back(shared):
     """The command also tells the outcome then."""
     deny = "return { authz = function() return false end }"
     assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is in force after revision")
-    shared.push("broken", "init", 'return { init = function() return false, "not here" end }')
-    assert "not here\nNothing has changed" in shared.ctl("activate", check=False).stderr
+    folder = shared.plugins.write("broken", ["init"], "return { init = function() end }", '[config.list]\ntype = "file"\n')
+    shared.ctl("push", str(folder), shared.bindings('[[plugin]]\nname = "broken"\nconfig = { list = "missing" }\n'))
+    assert "No such file or directory\nNothing has changed" in shared.ctl("activate", check=False).stderr
     assert shared.ctl("deactivate").stdout.startswith("No set is in force after revision")
     assert shared.cluster.list()[0].client.put(b"k")
 
@@ -229,10 +231,10 @@ def test_push_refuses_a_set_that_cannot_be_activated(shared):
     shared.push("limit", "admit_validate", LIMIT % 5)
     other = str(shared.plugins.write("other", ["admit_validate"], LIMIT % 9))
     binding = '[[plugin]]\nname = "other"\n'
-    for more, part in (("", '"other" and "limit" both have order'), ('order = 1\npath = "x"\n', "has a path"),
-                       ('order = 1\ndigest = "sha256:%s"\n' % ("0" * 64), "another digest")):
+    for more, part in (("", '"other" and "limit" both have order'), ('order = 1\npath = "x"\n', "plugin.path"),
+                       ('order = 1\ndigest = "sha256:%s"\n' % ("0" * 64), "has the digest")):
         assert part in shared.refusal("push", other, shared.bindings(binding + more))
-    assert "needs plugin.config.rules" in shared.refusal("push", str(ROOT / "plugins/quota"))
+    assert "plugin.config.rules" in shared.refusal("push", str(ROOT / "plugins/quota"))
     misspelt = shared.bindings('[[plugin]]\nname = "quota"\nconfig = { rule = [] }\n')
     assert "did you mean" in shared.refusal("push", str(ROOT / "plugins/quota"), misspelt)
     assert len(shared.list()["sets"]) == 1
@@ -252,6 +254,47 @@ def test_push_checks_the_configuration_but_not_the_secrets_of_members(shared):
     for config in ('word = { env = "ONLY_ON_MEMBERS" }', 'word = { file = "only-on-members" }'):
         shared.ctl("push", folder, shared.bindings(binding % config))
         assert "members" in shared.refusal("activate").lower()
+
+
+def test_push_runs_the_checks_of_the_members(shared):
+    audit, feed = str(ROOT / "plugins/audit-log"), str(ROOT / "plugins/change-feed")
+    shared.ctl("push", audit)
+    log = '[[plugin]]\nname = "audit-log"\n'
+    for text, part in (
+            (log + 'budget.time = "1h"', "plugin.budget.time"),
+            (log + 'config = { path = "" }', "set path, url or syslog"),
+            (log + 'config = { path = "../audit" }', "must be relative"),
+            (log + 'config = { rules = [{ level = "none", rpcs = ["ranges"] }] }', "ranges"),
+            (log + 'config = { url = { env = "URL" }, chain_key = { file = "key" }, syslog = "udp:/x" }', "syslog must be"),
+            (log + 'id = "copy"', "another plugin has it open"),
+            (log + 'id = "copy"\nconfig = { path = "audit" }', "clashes with the sink audit/audit.jsonl")):
+        assert part in shared.refusal("push", shared.bindings(text + "\n")), text
+    assert "set url, syslog or both" in shared.refusal("push", feed)
+    wrong_hook = shared.plugins.write("limit", ["authz"], LIMIT % 5)
+    assert "which hooks does not list" in shared.refusal("push", str(wrong_hook))
+    assert len(shared.list()["sets"]) == 1
+
+
+def test_push_leaves_to_the_members_what_depends_on_their_files(shared):
+    secrets = 'config = { url = { env = "URL" }, ca = "ca.pem", sign_key = { file = "key.pem" } }\n'
+    issuer = 'config = { jwt = [{ keys = "keys.json" }], tokens = [{ user = "a", secret = { env = "TOKEN" } }] }\n'
+    bindings = shared.bindings('[[plugin]]\nname = "audit-log"\n%s[[plugin]]\nname = "auth"\n%s' % (secrets, issuer))
+    assert shared.ctl("push", str(ROOT / "plugins/audit-log"), str(ROOT / "plugins/auth"), bindings).stderr == ""
+    reads = "return { init = function(conf) return conf.list:read() ~= '' end }"
+    bindings = shared.bindings('[[plugin]]\nname = "reads"\nconfig = { list = "list" }\n')
+    done = shared.push("reads", "init", reads, bindings, manifest='[config.list]\ntype = "file"\n')
+    assert "Warning: reads: init needs a secret or file that only the members have" in done.stderr
+
+
+def test_a_set_takes_several_receivers_of_one_kind(shared):
+    binding = '[[plugin]]\nname = "%s"\nid = "%s"\nconfig = { url = "%s", syslog = "udp://127.0.0.1:%d" }\n'
+    with Webhook() as audit, Webhook() as first, Webhook() as second:
+        receivers = (("audit-log", "audit", audit), ("change-feed", "first", first), ("change-feed", "second", second))
+        bindings = shared.bindings("".join(binding % (name, id, hook.url, hook.port) for name, id, hook in receivers))
+        shared.ctl("push", str(ROOT / "plugins/audit-log"), str(ROOT / "plugins/change-feed"), bindings)
+        shared.ctl("activate")
+        shared.cluster.list()[0].client.put(b"/heard", b"v")
+        eventually(lambda: all("/heard" in json.dumps(hook.events) for _, _, hook in receivers), 20)
 
 
 def test_push_does_not_print_a_token_in_place_of_its_hash(shared):
@@ -279,6 +322,9 @@ config = { prefixes = ["/"] }
 [[plugin]]
 name = "rate-limit"
 config = { writes_per_second = 50 }
+[[plugin]]
+name = "change-feed"
+config = { syslog = "udp://127.0.0.1" }
 """)
     done = shared.ctl("push", *map(str, sorted((ROOT / "plugins").iterdir())), bindings, "--replace")
     assert "plugins/types: it is not a plugin" in done.stderr
@@ -421,10 +467,12 @@ name = "audit-log"
         assert failure(member.client.put, b"longer")[1].startswith("plugin key-validation: ")
         assert not (member.data / "plugin-tests").exists()
         assert eventually(lambda: list((member.data / "sinks").iterdir()))
-    # Two plugins cannot write one file. That is found before the set takes effect.
-    bindings.write_text('[[plugin]]\nname = "audit-log"\nid = "second"\n')
+    # A member cannot use this file as certificates. That is found before the set takes effect.
+    bindings.write_text('[[plugin]]\nname = "audit-log"\nconfig = { url = "https://127.0.0.1", ca = "ca.pem" }\n')
+    for member in shared.cluster.list():
+        (member.directory / "ca.pem").write_text("no certificate")
     shared.ctl("push", "--bindings", str(bindings))
-    assert "another plugin has it open" in shared.ctl("activate", check=False).stderr
+    assert "cannot open the sink webhook" in shared.refusal("activate")
 
 
 def test_a_snapshot_keeps_the_set(shared, tmp_path):

@@ -228,6 +228,7 @@ package struct NodeConfiguration: Equatable, Sendable {
 
         package var folder = "plugins"
         package var auditRule = AuditRule.each
+        package var auditTimeout = Duration.seconds(5)
         /// Values below these prefixes stay out of all files but those of the database.
         package var secretPrefixes: [String] = []
         /// The `[[plugin]]` tables in file order; the plugin host reads and checks them.

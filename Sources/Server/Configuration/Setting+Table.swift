@@ -125,6 +125,12 @@ extension Setting {
             each: a request waits for the record of every required audit plugin (failure.audit = "closed"). any: one \
             of them is enough, but a write that none of them records is refused.
             """),
+        .duration(
+            "plugins.audit-timeout", \.plugins.auditTimeout, in: .milliseconds(100)...(.seconds(600)),
+            """
+            How long a request waits for its required audit record. It is then rejected and has no effect. If a write to \
+            a plugin's file takes longer, the member reports a stall.
+            """),
         .strings(
             "plugins.secret-prefixes", \.plugins.secretPrefixes,
             """

@@ -8,6 +8,10 @@ import Synchronization
 package final class OwnedThread: Sendable {
     private let handle = Mutex<pthread_t?>(nil)
 
+    private let completion = Completion()
+
+    private final class Completion: Sendable { let isDone = Atomic(false) }
+
     private final class Start {
         let name: String
         let nice: Int32
@@ -27,7 +31,11 @@ package final class OwnedThread: Sendable {
     ///   - name: the system shows at most 15 bytes.
     ///   - nice: 0 for threads that clients wait for.
     package init(name: String, nice: Int32 = 0, body: @escaping @Sendable () -> Void) {
-        let start = Unmanaged.passRetained(Start(name: name, nice: nice, body: body))
+        let start = Unmanaged.passRetained(
+            Start(name: name, nice: nice) { [completion] in
+                body()
+                completion.isDone.store(true, ordering: .releasing)
+            })
         var thread = pthread_t()
         let status = pthread_create(
             &thread, nil,
@@ -50,6 +58,20 @@ package final class OwnedThread: Sendable {
             return handle
         }
         if let thread { pthread_detach(thread) }
+    }
+
+    /// Waits for a thread that may hang in a system call. Returns false, and detaches it, once `givesUp` returns true.
+    @discardableResult
+    package func join(until givesUp: () -> Bool) -> Bool {
+        while !completion.isDone.load(ordering: .acquiring) {
+            if givesUp() {
+                detach()
+                return false
+            }
+            usleep(1_000)
+        }
+        join()
+        return true
     }
 
     /// Waits for the thread to end; later calls return at once.

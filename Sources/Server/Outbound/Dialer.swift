@@ -21,6 +21,10 @@ struct Dialer: Sendable {
         self.loop = loop
         self.threads = threads
         timeout = .microseconds(Int64(options.timeout * 1e6))
+        credentials = try Self.credentials(options, protocols: protocols)
+    }
+
+    static func credentials(_ options: DeliveryOptions, protocols: [String] = []) throws(SinkError) -> TLSCredentials {
         var files = TLSFiles()
         files.authorities = options.tls.authorities
         files.certificate = options.tls.certificate
@@ -28,7 +32,7 @@ struct Dialer: Sendable {
         var tls = TLSContext.Options(.client)
         tls.protocols = protocols
         do throws(TLSFiles.Problem) {
-            credentials = try TLSCredentials(tls, files: files)
+            return try TLSCredentials(tls, files: files)
         } catch {
             throw SinkError(error.description)
         }

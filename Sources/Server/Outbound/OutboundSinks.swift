@@ -52,6 +52,15 @@ package final class OutboundSinks: Sendable {
         }
     }
 
+    /// Reads the certificates for a receiver as ``open(_:)`` does, but sends nothing.
+    package func checkReceiver(_ options: SinkOptions) throws(SinkError) {
+        switch options.target {
+        case .file: break
+        case .webhook(let target): _ = try Dialer.credentials(target.delivery)
+        case .syslog(let target): if case .tcp = target.transport { _ = try Dialer.credentials(target.delivery) }
+        }
+    }
+
     private static let syslogLines = 1_000
 
     private func start() -> Network {

@@ -29,7 +29,10 @@ final class SpoolBacklog: Backlog {
     private static let segmentBytes = 8 << 20
     private let directory: String
     private let maximumBytes: Int
+    /// This lock is held while the disk is written.
     private let state = Mutex(State())
+    /// The size without the lock. ``Courier`` reads it under a lock that event loops take for `/metrics`.
+    private let publishedSize = Atomic(0)
 
     /// Opens the folder and cuts an incomplete last line, which was never acknowledged.
     init(directory: String, maximumBytes: Int) throws(SinkError) {
@@ -43,7 +46,7 @@ final class SpoolBacklog: Backlog {
         }
         let position = Self.readPosition(directory)
         let found = segments
-        state.withLock { state in
+        change { state in
             state.segments = found
             if let first = found.first, position.number == first.number {
                 state.offset = min(position.offset, first.size)
@@ -58,8 +61,16 @@ final class SpoolBacklog: Backlog {
         }
     }
 
-    var size: Int { state.withLock { Self.size($0) } }
+    var size: Int { publishedSize.load(ordering: .relaxed) }
     var isFull: Bool { size > maximumBytes / 2 }
+
+    /// Runs something that changes the size.
+    private func change<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
+        state.withLock { state in
+            defer { publishedSize.store(Self.size(state), ordering: .relaxed) }
+            return body(&state)
+        }
+    }
 
     private static func size(_ state: State) -> Int { state.segments.reduce(0) { $0 + $1.size } - state.offset }
 
@@ -78,7 +89,7 @@ final class SpoolBacklog: Backlog {
     // MARK: - Writing
 
     func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
-        let problem = state.withLock { state -> String? in
+        let problem = change { state -> String? in
             guard Self.size(state) + lines.count <= maximumBytes else {
                 return "more than \(maximumBytes >> 20) MiB wait for the receiver"
             }
@@ -169,7 +180,7 @@ final class SpoolBacklog: Backlog {
     }
 
     func drop(_ parcel: Parcel) -> Bool {
-        state.withLock { state in
+        change { state in
             state.offset += parcel.bytes.count
             savePosition(&state, force: false)
             return true

@@ -26,10 +26,12 @@ struct LoadedPlugins {
         environment.log = log
         environment.keepsState = true
         environment.auditRule = settings.plugins.auditRule
+        environment.auditTimeout = settings.plugins.auditTimeout
         environment.secrets = SecretPrefixes(settings.plugins.secretPrefixes)
         environment.idPrefix = PluginEnvironment.idPrefix(ofMember: settings.member.name)
         let sinks = OutboundSinks(directory: environment.sinkDirectory, log: log)
         environment.openSink = { options throws(SinkError) in try sinks.open(options) }
+        environment.checkReceiver = { options throws(SinkError) in try sinks.checkReceiver(options) }
         folder = Self.folder(settings.plugins.folder, base: base)
         self.environment = environment
         let bindings = try PluginBinding.parse(settings.plugins.bindings)

@@ -21,7 +21,7 @@ final class ConsoleActivity {
     private let node: Node
     private let policy: PolicyEngine?
     private let leases = NextLeases()
-    private var tail: AuditTail?
+    private var tail: AuditFollower?
     private var isWatched = false
     private var state = Moonraftpb_ConsoleActivityResponse()
     private var sentState = Moonraftpb_ConsoleActivityResponse()
@@ -40,7 +40,7 @@ final class ConsoleActivity {
         if isWatched { return }
         isWatched = true
         policy?.decisions.watch(true)
-        tail = policy.map { AuditTail(directory: $0.sinkDirectory) }
+        tail = policy.map { AuditFollower(directory: $0.sinkDirectory) }
         update([])
     }
 

@@ -247,7 +247,7 @@ final class HTTPEndpoints {
                 } else {
                     lines += "[+]\(name) ok\n"
                 }
-                if name == "plugins", let gate { lines += gate.feedLines }
+                if name == "plugins", let gate { lines += gate.statusLines }
             }
             if failed { return text(responder, 503, lines) }
             text(responder, 200, isVerbose ? lines + "ok\n" : "ok\n")

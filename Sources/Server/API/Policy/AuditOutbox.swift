@@ -8,6 +8,7 @@ import RPC
 final class AuditOutbox {
     private let thread: PluginThread
     private let loop: ServerLoop
+    private let waiters: AuditWaiters
     /// A pool of records for requests in progress.
     var entries = AuditEntryPool()
     /// Records of this turn for which no request waits. They are sent when the turn ends, or when there are
@@ -39,6 +40,7 @@ final class AuditOutbox {
         self.recent = recent
         self.memberPrefix = memberPrefix
         self.loop = loop
+        waiters = AuditWaiters(thread, loop)
         idPrefix = Array("\(startID)-\(loop.index).".utf8)
         loop.turnEnded = { [unowned self] in handOverGathered() }
     }
@@ -65,7 +67,9 @@ final class AuditOutbox {
 
     /// Queues a copy of a record for which no request waits. The caller keeps the entry for the next stage.
     func handOverCopy(_ entry: AuditEntry) {
-        if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes { return handOver(AuditEntry(entry.record)) }
+        if entry.bytes > AuditEntryPool.keptBytes && scribe.othersUse(entry) {
+            return handOver(AuditEntry(entry.record))
+        }
         gatherWaiting()
         gather(entry)
         if loop.turnEnded == nil { sendGathered() } else { loop.gathered() }
@@ -88,7 +92,7 @@ final class AuditOutbox {
     private func gatherWaiting() {
         if waiting.isEmpty { return }
         for entry in waiting {
-            if scribe.hasOthers && entry.bytes > AuditEntryPool.keptBytes {
+            if entry.bytes > AuditEntryPool.keptBytes && scribe.othersUse(entry) {
                 scribe.take(entry)
                 sendGathered()
                 thread.audit(entry)
@@ -102,7 +106,7 @@ final class AuditOutbox {
 
     private func gather(_ entry: AuditEntry) {
         scribe.take(entry)
-        if scribe.hasOthers { gathered.append(entry) }
+        if scribe.othersUse(entry) { gathered.append(entry) }
         if max(gathered.count, scribe.count) >= Self.gatherLimit || scribe.bytes >= Self.gatherBytes { sendGathered() }
     }
 
@@ -113,18 +117,16 @@ final class AuditOutbox {
         gathered = AuditBatch()
     }
 
+    /// Whether a required plugin may write this record, so that its request must wait.
+    func isRequired(_ entry: AuditEntry) -> Bool { scribe.isRequired(entry) }
+
     /// Calls `body` with nil once the record is written, or with an error text.
     func whenWritten(_ record: AuditEntry, _ body: @escaping (String?) -> Void) {
         // Send earlier records first to keep the order.
         gatherWaiting()
         scribe.take(record)
         sendGathered()
-        let loop = loop
-        let back = LoopReturn(body)
-        let isQueued = thread.audit(record) { failure in
-            loop.eventLoop.execute { loop.batch { back.body(failure) } }
-        }
-        if !isQueued { back.body("plugin audit: too many records wait to be written") }
+        waiters.wait(for: record, body)
     }
 
     /// Returns a new request id.

@@ -9,6 +9,7 @@ final class CredentialWorker: Sendable {
     private enum Job: Sendable {
         case authenticate(AuthnRequest, @Sendable (AuthnOutcome) -> Void)
         case replace(PluginSet)
+        case retire(Handover<HookChain>)
         case stop
     }
 
@@ -21,15 +22,8 @@ final class CredentialWorker: Sendable {
     func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
         let box = Handover(PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
-        let handle = OwnedThread(name: "credentials") { [self] in run(set, box.view) }
+        let handle = OwnedThread(name: "credentials") { [self] in run(set, box.value) }
         thread.withLock { $0 = handle }
-    }
-
-    private final class Handover: @unchecked Sendable {
-        // Unchecked: written before the thread starts, read by it once.
-        let view: PolicyStoreView
-
-        init(_ view: PolicyStoreView) { self.view = view }
     }
 
     /// Calls `done` on the worker's thread. Returns false if too many logins wait.
@@ -40,6 +34,9 @@ final class CredentialWorker: Sendable {
     }
 
     func replace(_ set: PluginSet) { jobs.post(.replace(set)) }
+
+    /// Runs the `shutdown` hooks of an event loop's old VMs, because they may be slow, too.
+    func retire(_ chain: HookChain) { jobs.post(.retire(Handover(chain))) }
 
     func stop() {
         jobs.post(.stop)
@@ -60,6 +57,7 @@ final class CredentialWorker: Sendable {
                 case .replace(let set):
                     plugins.shutdown()
                     plugins = HookChain(set, role: .worker, storeView: view)
+                case .retire(let chain): chain.value.shutdown()
                 case .stop:
                     plugins.shutdown()
                     return

@@ -297,13 +297,16 @@ final class EventDeliveries {
     // MARK: - Positions
 
     /// Gives other systems some time to receive what waits, so that a restart repeats nothing.
-    func finish(_ plugins: EventHooks, before deadline: UInt64) {
+    ///
+    /// - Parameter progress: called again and again, because this wait is no stall.
+    func finish(_ plugins: EventHooks, before deadline: UInt64, progress: () -> Void) {
         store(plugins)
         func isWaiting(_ feed: ChangeFeed) -> Bool {
             feed.unfinished != feed.durable && feed.remotes.allSatisfy { $0.state.problem == nil }
         }
         while feeds.contains(where: isWaiting), monotonicNanoseconds() < deadline {
             usleep(5_000)
+            progress()
             store(plugins)
         }
     }

@@ -2,6 +2,7 @@
 
 import CSupport
 import Events
+import Glibc
 import Logging
 import MVCC
 import Node
@@ -16,6 +17,8 @@ struct PluginThreadStatistics: Sendable {
     var auditRefusals: UInt64 = 0
     var droppedFacts: UInt64 = 0
     var feeds: [FeedStatistics] = []
+    var isAuditFailing = false
+    var stallSeconds = 0.0
 }
 
 /// Runs the ``EventHooks`` of all plugins on one thread.
@@ -31,8 +34,9 @@ final class PluginThread: Sendable {
         case own(AuditRecord)
         case events
         case collect(@Sendable () -> Void)
-        /// The callback gets nil, or the reason why the old set continues.
-        case replace(PluginSet, PolicyChange, @Sendable (String?) -> Void)
+        /// The callback gets nil, or the reason why the old set continues. It returns false if the new set is no longer
+        /// wanted.
+        case replace(Handover<EventHooks>, PolicyChange, @Sendable (String?) -> Bool)
         case stop
     }
 
@@ -40,6 +44,7 @@ final class PluginThread: Sendable {
     /// counted, and requests that need a required record are refused.
     private let jobs = Mailbox<Job>(capacity: 65_536)
     let nodeAudit: NodeAudit
+    let watchdog: PluginWatchdog
     private let node: Node
     private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
@@ -70,8 +75,9 @@ final class PluginThread: Sendable {
 
     init(
         node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
-        startID: String, logger: Logger, fatal: @escaping FatalHandler
+        startID: String, watchdog: PluginWatchdog, logger: Logger, fatal: @escaping FatalHandler
     ) {
+        self.watchdog = watchdog
         self.node = node
         nodeAudit = NodeAudit(node, startID: startID)
         self.sharedFeeds = sharedFeeds
@@ -95,38 +101,29 @@ final class PluginThread: Sendable {
     /// Builds the VMs on the calling thread, so that an error stops the start of the node, then starts the thread.
     func start(_ set: PluginSet) throws {
         let view = PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written)
-        let plugins = try hooks(set, view)
+        let plugins = try prepare(set).value
+        try plugins.start(storeView: view)
         let deliveries = EventDeliveries(
             node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, isFirstRun: times.isEmpty, logger: logger,
             fatal: fatal)
         watch(plugins, deliveries)
-        // The thread is the only user from here on.
-        let box = Handover(plugins, deliveries, view)
-        let handle = OwnedThread(name: "plugins") { [self] in run(box.plugins, box.deliveries, box.view) }
+        let box = Handover((plugins: plugins, deliveries: deliveries, view: view))
+        let handle = OwnedThread(name: "plugins") { [self] in
+            run(box.value.plugins, box.value.deliveries, box.value.view)
+        }
         thread.withLock { $0 = handle }
     }
 
-    private func hooks(_ set: PluginSet, _ view: PolicyStoreView) throws(PluginError) -> EventHooks {
+    /// Builds the VMs of a set on the calling thread, so that no request waits for their `init`.
+    func prepare(_ set: PluginSet) throws(PluginError) -> Handover<EventHooks> {
         let jobs = jobs
-        return try EventHooks(set, storeView: view, onSinkRoom: { _ = jobs.offer(.events, urgent: false) })
+        return Handover(try EventHooks(preparing: set, onSinkRoom: { _ = jobs.offer(.events, urgent: false) }))
     }
 
-    private final class Handover: @unchecked Sendable {
-        // Unchecked: written before the thread starts, read by it once.
-        let plugins: EventHooks
-        let deliveries: EventDeliveries
-        let view: PolicyStoreView
-
-        init(_ plugins: EventHooks, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
-            self.plugins = plugins
-            self.deliveries = deliveries
-            self.view = view
-        }
-    }
-
-    func stop() {
+    /// Returns false if the thread is stalled. The records that wait for it are then lost.
+    func stop() -> Bool {
         jobs.post(.stop)
-        thread.withLock { $0 }?.join()
+        return thread.withLock { $0 }?.join(until: { watchdog.stall != nil }) ?? true
     }
 
     // MARK: From other threads
@@ -160,13 +157,11 @@ final class PluginThread: Sendable {
     /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
     /// written, or an error text.
     func audit(_ record: AuditEntry, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
-        if offer(.record(record, done), bytes: record.bytes, urgent: true) { return true }
-        noteRefusal(record, "too many records wait to be written")
-        return false
+        offer(.record(record, done), bytes: record.bytes, urgent: true)
     }
 
     /// Counts and logs a request that is refused because its audit record could not be written.
-    private func noteRefusal(_ entry: AuditEntry, _ reason: String) {
+    func noteRefusal(_ entry: AuditEntry, _ reason: String) {
         counters.withLock { $0.auditRefusals += 1 }
         let now = Double(monotonicNanoseconds()) / 1e9
         guard let dropped = refusalLines.withLock({ $0.take(now: now) }) else { return }
@@ -199,20 +194,42 @@ final class PluginThread: Sendable {
     /// the revision of the activation.
     func follow(_ cluster: PluginState) { self.cluster.withLock { $0 = cluster } }
 
-    /// Replaces the plugin set. If that fails, the old one continues. `done` then gets the error, on the plugin thread.
-    func replace(_ set: PluginSet, _ change: PolicyChange, _ done: @escaping @Sendable (String?) -> Void) {
-        jobs.post(.replace(set, change, done))
+    /// Replaces the plugin set. If that fails, the old one continues. `failed` then gets the error, on the plugin thread.
+    func replace(_ plugins: Handover<EventHooks>, _ change: PolicyChange, failed: @escaping @Sendable (String) -> Void)
+    {
+        jobs.post(
+            .replace(plugins, change) { problem in
+                problem.map(failed)
+                return true
+            })
     }
 
-    /// Replaces the plugin set and waits. If that fails, the old one continues, and this throws the error.
-    func replace(_ set: PluginSet, _ change: PolicyChange) throws {
-        let reply = Mailbox<String?>(capacity: 1)
-        replace(set, change) { reply.post($0) }
-        var result: [String?] = []
-        while result.isEmpty {
-            reply.take(into: &result, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+    /// Replaces the plugin set and waits. If that fails or the thread stalls, the old one continues, and this throws.
+    func replace(_ plugins: Handover<EventHooks>, _ change: PolicyChange) throws {
+        let replacement = Replacement()
+        jobs.post(.replace(plugins, change, replacement.finish))
+        while replacement.isPending {
+            usleep(1_000)
+            if let stall = watchdog.stall { _ = replacement.finish(stall) }
         }
-        if let text = result.first ?? nil { throw PolicyError(description: text) }
+        if let problem = replacement.problem { throw PolicyError(description: problem) }
+    }
+
+    /// The first result counts: that of the plugin thread, or the stall that the waiting thread has seen.
+    private final class Replacement: Sendable {
+        private let state = Mutex((isPending: true, problem: String?.none))
+
+        var isPending: Bool { state.withLock { $0.isPending } }
+        var problem: String? { state.withLock { $0.problem } }
+
+        /// Returns whether this is the first result.
+        @Sendable func finish(_ problem: String?) -> Bool {
+            state.withLock { state in
+                guard state.isPending else { return false }
+                state = (false, problem)
+                return true
+            }
+        }
     }
 
     /// The problem that a critical plugin reports; nil if there is none.
@@ -231,10 +248,12 @@ final class PluginThread: Sendable {
         var isStopping = false
         var nextTick = monotonicNanoseconds() &+ Self.tickNanoseconds
         while true {
+            watchdog.beginWaiting()
             jobs.take(
                 into: &batch, deadline: min(nextTick, deliveries.due))
             var taken = 0
             for job in batch {
+                watchdog.begin(.audit)
                 switch job {
                 case .records(let records):
                     taken += records.heldBytes
@@ -249,10 +268,7 @@ final class PluginThread: Sendable {
                     continue
                 case .record(let entry, let done):
                     taken += entry.bytes
-                    receipts.append(
-                        Receipt(
-                            plugins.audit(entry, isSeen: true), entry.record.stage,
-                            done.map { (entry: entry, done: $0) }))
+                    receipts.append(Receipt(plugins.audit(entry, isSeen: true), entry.record.stage, done))
                     continue
                 default: if taken > 0 { finishAudit(plugins, &receipts) }
                 }
@@ -260,12 +276,14 @@ final class PluginThread: Sendable {
                 case .records, .lines, .record, .events: break
                 case .own(let record): write([record], plugins)
                 case .collect(let done):
+                    watchdog.begin(.metrics)
                     plugins.collectMetrics()
                     publish(deliveries)
                     done()
-                case .replace(let set, let change, let done):
+                case .replace(let new, let change, let done):
+                    watchdog.begin(.reload)
                     deliveries.store(plugins)
-                    plugins = replace(plugins, by: set, change, view, done)
+                    plugins = replace(plugins, by: new.value, change, view, done)
                     Self.schedule(for: plugins.set)
                     watch(plugins, deliveries)
                 case .stop: isStopping = true
@@ -276,18 +294,23 @@ final class PluginThread: Sendable {
                 queuedBytes.subtract(taken, ordering: .relaxed)
             }
             if isStopping {
-                deliveries.finish(plugins, before: monotonicNanoseconds() &+ Self.finishNanoseconds)
-                noteTime(isLast: true)
+                watchdog.begin(.maintenance)
+                deliveries.finish(plugins, before: monotonicNanoseconds() &+ Self.finishNanoseconds) {
+                    watchdog.begin(.maintenance)
+                }
+                saveTimes(isLast: true)
                 writeSummaries(plugins, isLast: true)
                 return plugins.shutdown()
             }
+            watchdog.begin(.events)
             deliveries.take(subscriber.take())
             let hasDelivered = deliveries.deliver(to: plugins)
             let now = monotonicNanoseconds()
             if now >= nextTick {
                 nextTick = now &+ Self.tickNanoseconds
+                watchdog.begin(.maintenance)
                 tick(plugins)
-                noteTime()
+                saveTimes()
                 deliveries.store(plugins)
                 publish(deliveries)
             }
@@ -304,9 +327,9 @@ final class PluginThread: Sendable {
         _ = moonraft_thread_set_slice(set.holdsRequestsForRecords ? 0 : longSliceNanoseconds)
     }
 
-    /// Remembers when the newest revision was written.
-    private func noteTime(isLast: Bool = false) {
+    private func saveTimes(isLast: Bool = false) {
         let now = Double(wallClockNanoseconds()) / 1e9
+        // The watchdog notes the time once a second, but the file must not lag behind it.
         times.note(node.store.currentRevision, now: now)
         do throws(SinkError) {
             try times.save(now: now, isLast: isLast)
@@ -338,12 +361,12 @@ final class PluginThread: Sendable {
     private struct Receipt {
         let receipt: EventHooks.AuditReceipt
         let stage: AuditRecord.Stage
-        /// The record of the waiting request, and its callback.
-        let waiting: (entry: AuditEntry, done: @Sendable (String?) -> Void)?
+        /// The callback of the waiting request.
+        let waiting: (@Sendable (String?) -> Void)?
 
         init(
             _ receipt: EventHooks.AuditReceipt, _ stage: AuditRecord.Stage,
-            _ waiting: (entry: AuditEntry, done: @Sendable (String?) -> Void)? = nil
+            _ waiting: (@Sendable (String?) -> Void)? = nil
         ) {
             self.receipt = receipt
             self.stage = stage
@@ -354,15 +377,17 @@ final class PluginThread: Sendable {
     /// Flushes the sinks once for all records since the last flush, then notifies the waiting requests.
     private func finishAudit(_ plugins: EventHooks, _ receipts: inout [Receipt]) {
         let flush = plugins.flushAudit()
+        if let last = receipts.last(where: { !$0.receipt.isOptional }) {
+            // A hook that rejects a single record says nothing about the member, so only the failure of a sink counts.
+            let isWritten = flush.outcome(last.receipt) == .written
+            watchdog.noteRequiredRecord(sinkFailure: isWritten ? nil : plugins.requiredSinkFailure)
+        }
         for receipt in receipts {
             switch flush.outcome(receipt.receipt) {
-            case .written: receipt.waiting?.done(nil)
+            case .written: receipt.waiting?(nil)
             case .failed(let text):
                 if receipt.stage == .completed { counters.withLock { $0.auditGaps += 1 } }
-                if let waiting = receipt.waiting {
-                    noteRefusal(waiting.entry, text)
-                    waiting.done(text)
-                }
+                receipt.waiting?(text)
             }
         }
         receipts.removeAll(keepingCapacity: true)
@@ -382,7 +407,6 @@ final class PluginThread: Sendable {
     private func tick(_ plugins: EventHooks) {
         writeSummaries(plugins, isLast: false)
         plugins.tick()
-        plugins.set.environment.rates.share()
         let sick = plugins.health().first { !$0.isHealthy && $0.isCritical }
         let stuck = statistics.feeds.first { $0.isCritical && $0.problem != nil }
         problem.withLock { problem in
@@ -395,26 +419,33 @@ final class PluginThread: Sendable {
     /// A sink's file can have only one writer, so the old set must close before the new one opens. The old set
     /// records that it ends, because the new one may have no audit plugin.
     private func replace(
-        _ old: EventHooks, by set: PluginSet, _ change: PolicyChange, _ view: PolicyStoreView, _ done: (String?) -> Void
+        _ old: EventHooks, by new: EventHooks, _ change: PolicyChange, _ view: PolicyStoreView,
+        _ done: (String?) -> Bool
     ) -> EventHooks {
-        let record = nodeAudit.record(of: change, from: old.set, to: set)
+        let record = nodeAudit.record(of: change, from: old.set, to: new.set)
         writeSummaries(old, isLast: true)
         write([record], old)
         old.shutdown()
+        let problem: String
         do {
-            let new = try hooks(set, view)
-            write([record.completed(nil)], new)
-            done(nil)
-            return new
-        } catch {
-            done("\(error)")
-            do {
-                let restarted = try hooks(old.set, view)
-                write([record.completed("\(error)")], restarted)
-                return restarted
-            } catch {
-                fatal("cannot start the previous plugins again: \(error)")
+            try new.start(storeView: view)
+            if done(nil) {
+                write([record.completed(nil)], new)
+                return new
             }
+            new.shutdown()
+            problem = "the change was given up because the plugin thread was stalled"
+        } catch {
+            problem = "\(error)"
+            _ = done(problem)
+        }
+        do {
+            let restored = try prepare(old.set).value
+            try restored.start(storeView: view)
+            write([record.completed(problem)], restored)
+            return restored
+        } catch {
+            fatal("cannot start the previous plugins again: \(error)")
         }
     }
 }

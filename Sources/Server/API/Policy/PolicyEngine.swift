@@ -24,6 +24,10 @@ package final class PolicyEngine: Sendable {
     let isStuck = Atomic<Bool>(false)
     /// Requests that were judged again because the cluster changed its plugins.
     let judgedAgain = Atomic<UInt64>(0)
+    /// The number of event loops that have a ``PolicyGate``.
+    let gateCount = Atomic(0)
+    /// VMs of the current set that their event loops have not taken yet.
+    private let spareChains = Mutex([Handover<HookChain>]())
     /// When revisions were written.
     let times: WriteTimes
     /// Identifies this run of the process in audit records.
@@ -47,7 +51,10 @@ package final class PolicyEngine: Sendable {
         startID = String(wallClockNanoseconds() / 1_000_000, radix: 36)
         thread = PluginThread(
             node: node, sharedFeeds: sharedFeeds, sinkDirectory: environment.sinkDirectory, times: times,
-            idPrefix: environment.idPrefix, startID: startID, logger: logger, fatal: fatal)
+            idPrefix: environment.idPrefix, startID: startID,
+            watchdog: PluginWatchdog(
+                timeout: environment.auditTimeout, sinkDirectory: environment.sinkDirectory, logger: logger),
+            logger: logger, fatal: fatal)
         worker = CredentialWorker()
     }
 
@@ -63,12 +70,22 @@ package final class PolicyEngine: Sendable {
         }
         try thread.start(holder.current)
         try worker.start(holder.current, node, times)
+        // Request hooks depend on both, so a stalled disk must not stop them.
+        thread.watchdog.start { [times, node, environment] in
+            times.note(node.store.currentRevision, now: Double(wallClockNanoseconds()) / 1e9)
+            environment.rates.share()
+        }
     }
 
     /// Runs the `shutdown` hooks and ends the threads.
     package func stop() {
         worker.stop()
-        thread.stop()
+        thread.watchdog.stop()
+        guard thread.stop() else {
+            return logger.error(
+                "stopping without the plugin thread; the audit records that wait for it are lost",
+                metadata: ["reason": "\(thread.watchdog.stall ?? "")"])
+        }
         // Event loops may have changed the state after the thread's last look.
         holder.current.saveState()
     }
@@ -84,13 +101,13 @@ package final class PolicyEngine: Sendable {
         _ own: [PluginBinding]? = nil, shared: SharedBindings? = nil, for change: PolicyChange
     ) throws -> PluginSet {
         while true {
+            if let stall = thread.watchdog.stall { throw PluginError(message: stall) }
             let loaded = try load(own, shared: shared)
             // The new set can open its sinks only after the old one has closed them. So the plugin thread switches first,
             // and switches back if that fails.
-            try thread.replace(loaded.set, change)
+            try thread.replace(loaded.events, change)
             // The cluster may have switched to another set in the meantime.
-            guard holder.replace(loaded.set, since: loaded.generation) else { continue }
-            adopted(loaded.set)
+            guard publish(loaded) else { continue }
             logger.info("plugins reloaded", metadata: ["plugins": "\(loaded.set.plugins.map(\.id))"])
             return loaded.set
         }
@@ -101,11 +118,14 @@ package final class PolicyEngine: Sendable {
         thread.audit(own: thread.nodeAudit.record(ofFailedReload: how, by: identity, problem))
     }
 
-    /// A checked set that is not in use yet.
+    /// A checked set that is not in use yet. Its VMs have run `init`, so the switch keeps no request waiting.
     struct Loaded: Sendable {
         let set: PluginSet
         /// The generation of the set that it can replace.
         let generation: UInt64
+        /// The VMs for the plugin thread, and for each event loop.
+        let events: Handover<EventHooks>
+        let chains: [Handover<HookChain>]
     }
 
     /// Loads and checks a set beside the present one.
@@ -117,7 +137,9 @@ package final class PolicyEngine: Sendable {
         let set = try PluginSet(
             bindings: own ?? old.own.map(\.binding), folder: folder, environment: environment, shared: newest,
             previous: old)
-        return Loaded(set: set, generation: generation)
+        return Loaded(
+            set: set, generation: generation, events: try thread.prepare(set),
+            chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in Handover(HookChain(set)) })
     }
 
     /// Starts the plugins of a new shared set for a moment, without using them.
@@ -134,16 +156,29 @@ package final class PolicyEngine: Sendable {
     /// - Parameter failed: gets the error if the plugin thread cannot switch.
     /// - Returns: false if the loaded set does not fit any more.
     func adopt(_ loaded: Loaded, failed: @escaping @Sendable (String) -> Void) -> Bool {
-        let isInUse = holder.replace(loaded.set, since: loaded.generation) {
-            thread.replace(loaded.set, .activation) { if let problem = $0 { failed(problem) } }
-        }
-        if isInUse { adopted(loaded.set) }
-        return isInUse
+        publish(loaded) { thread.replace(loaded.events, .activation, failed: failed) }
     }
 
-    private func adopted(_ set: PluginSet) {
-        worker.replace(set)
+    /// - Parameter first: runs before other threads see the set.
+    /// - Returns: false if another set has come since this one was loaded.
+    private func publish(_ loaded: Loaded, first: () -> Void = {}) -> Bool {
+        let isInUse = holder.replace(loaded.set, since: loaded.generation) {
+            first()
+            spareChains.withLock { $0 = loaded.chains }
+        }
+        guard isInUse else { return false }
+        worker.replace(loaded.set)
         tokens.removeAll()
+        return true
+    }
+
+    /// Takes the VMs of an event loop and returns those of the current set. Usually the loop runs no Lua for this.
+    func exchange(_ old: HookChain) -> HookChain {
+        let set = holder.current
+        if old.set === set { return old }
+        worker.retire(old)
+        let spare = spareChains.withLock { $0.last?.value.set === set ? $0.popLast() : nil }
+        return spare?.value ?? HookChain(set)
     }
 
     /// The loaded plugins as a JSON array, for operators.
@@ -169,19 +204,32 @@ package final class PolicyEngine: Sendable {
     /// Whether this member binds plugins in its own configuration.
     package var hasOwnBindings: Bool { !holder.current.own.isEmpty }
 
+    /// Why requests that need an audit record are rejected; nil if they are not.
+    var auditProblem: String? { holder.current.holdsRequestsForRecords ? thread.watchdog.auditProblem : nil }
+
     // MARK: Metrics
+
+    /// A scrape gets the earlier values of the `metrics_collect` hooks if the plugin thread takes longer than this.
+    private static let collectNanoseconds: UInt64 = 250_000_000
 
     /// Runs the `metrics_collect` hooks, then returns the metrics of the plugins and of their host as text.
     func metricsText(on loop: any EventLoop) -> EventLoopFuture<String> {
-        let promise = loop.makePromise(of: String.self)
-        let finish: @Sendable () -> Void = { [self] in
-            promise.succeed(
-                PolicyMetrics.text(
-                    holder.current, thread.statistics, required: required.load(ordering: .relaxed),
-                    judgedAgain: judgedAgain.load(ordering: .relaxed)))
+        let collected = loop.makePromise(of: Void.self)
+        if thread.watchdog.busyNanoseconds < Self.collectNanoseconds, thread.collectMetrics({ collected.succeed() }) {
+            // A promise ignores its second result.
+            let timer = loop.scheduleTask(in: .nanoseconds(Int64(Self.collectNanoseconds))) { collected.succeed() }
+            collected.futureResult.whenComplete { _ in timer.cancel() }
+        } else {
+            collected.succeed()
         }
-        if !thread.collectMetrics(finish) { finish() }
-        return promise.futureResult
+        return collected.futureResult.map { [self] in
+            var statistics = thread.statistics
+            statistics.isAuditFailing = auditProblem != nil
+            statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : Double(thread.watchdog.busyNanoseconds) / 1e9
+            return PolicyMetrics.text(
+                holder.current, statistics, required: required.load(ordering: .relaxed),
+                judgedAgain: judgedAgain.load(ordering: .relaxed))
+        }
     }
 }
 

@@ -23,7 +23,8 @@ extension PolicyGate {
         outlivesCall: Bool = false,
         _ body: @escaping (Admission) -> Void
     ) {
-        settle(judge(call, method, message, from: caller, outlivesCall: outlivesCall), call, message, body)
+        let verdict = judge(call, method, message, from: caller, outlivesCall: outlivesCall)
+        settle(verdict, call, message, outlivesCall: outlivesCall, body)
     }
 
     /// Carries out a verdict.
@@ -31,7 +32,7 @@ extension PolicyGate {
     /// - Parameter hasReadPoint: whether the hooks have waited for a read index.
     func settle(
         _ verdict: Verdict, _ call: ServerCall, _ message: UnsafeRawBufferPointer, hasReadPoint: Bool = false,
-        _ body: @escaping (Admission) -> Void
+        outlivesCall: Bool = false, _ body: @escaping (Admission) -> Void
     ) {
         switch verdict {
         case .pass(let trail): body(.admitted(message, trail, hasReadPoint: hasReadPoint))
@@ -41,16 +42,21 @@ extension PolicyGate {
         case .awaits(let record, let then):
             let kept = message.array
             outbox.whenWritten(record) { [self] failure in
+                // A client that has given up may have written a newer value by now.
+                let abandoned: RPCStatus? = outlivesCall || call.isOpen ? nil : .abandoned
+                let status = failure.map { RPCStatus(.failedPrecondition, $0) } ?? abandoned
                 kept.withUnsafeBytes {
-                    settle(failure.map(then.failed) ?? then, call, $0, hasReadPoint: hasReadPoint, body)
+                    settle(status.map(then.failed) ?? then, call, $0, hasReadPoint: hasReadPoint, body)
                 }
             }
         case .holds(let held):
             hold(held, call, message) { [self] verdict, message in
-                settle(verdict, call, message, hasReadPoint: true, body)
+                settle(verdict, call, message, hasReadPoint: true, outlivesCall: outlivesCall, body)
             }
         case .asks(let question):
-            ask(question, call, message) { [self] verdict, message in settle(verdict, call, message, body) }
+            ask(question, call, message) { [self] verdict, message in
+                settle(verdict, call, message, outlivesCall: outlivesCall, body)
+            }
         }
     }
 
@@ -171,7 +177,7 @@ extension PolicyGate {
         // A refusal shows its id even if no plugin wants the result.
         let needsTrail = completed != .none || requirements != nil || denial != nil
         entry.record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
-        if decided == .required {
+        if decided == .required && outbox.isRequired(entry) {
             // Each stage needs its own entry, because the first is written while the second is not complete yet.
             return (entry, needsTrail ? trail(AuditEntry(entry.record)) : nil)
         }
@@ -233,10 +239,10 @@ extension PolicyGate {
 }
 
 extension PolicyGate.Verdict {
-    /// The verdict if the required audit record could not be written. It refuses the request.
-    fileprivate func failed(_ reason: String) -> Self {
+    /// The verdict if the required audit record could not be written in time. It refuses the request.
+    fileprivate func failed(_ status: RPCStatus) -> Self {
         switch self {
-        case .pass(let trail), .changed(_, let trail): .refused(RPCStatus(.failedPrecondition, reason), trail)
+        case .pass(let trail), .changed(_, let trail): .refused(status, trail)
         case .refused, .awaits, .holds, .asks: self
         }
     }

@@ -27,6 +27,7 @@ final class PolicyGate {
         outbox = AuditOutbox(
             engine.thread, context.loop, engine.decisions, startID: engine.startID,
             memberPrefix: engine.holder.current.environment.idPrefix)
+        engine.gateCount.add(1, ordering: .relaxed)
         generation = engine.holder.generation
         plugins = HookChain(engine.holder.current, storeView: view)
         outbox.use(plugins.set)
@@ -81,22 +82,26 @@ final class PolicyGate {
 
     private func refresh(to current: UInt64) {
         generation = current
-        plugins.shutdown()
-        plugins = HookChain(engine.holder.current, storeView: view)
+        plugins = engine.exchange(plugins)
+        plugins.attach(view)
         outbox.use(plugins.set)
         activation = plugins.set.shared?.activation ?? 0
     }
 
     /// The plugin problem that makes the node not ready; nil if there is none.
     var readinessProblem: String? {
-        isOutdated ? "this member has not loaded the plugins of the cluster" : engine.thread.criticalProblem
+        if isOutdated { return "this member has not loaded the plugins of the cluster" }
+        return engine.auditProblem.map { "audit records cannot be written: \($0)" } ?? engine.thread.criticalProblem
     }
 
     /// What plugins in mode `warn` would have refused lately, one line each.
     var recentWarnings: [String] { engine.holder.current.recentWarnings }
 
-    /// The state of the change feeds, one line each.
-    var feedLines: String { engine.thread.statistics.feeds.map(\.line).joined() }
+    /// A stall that rejects no request, and the state of the change feeds; one line each.
+    var statusLines: String {
+        let stall = engine.auditProblem == nil ? engine.thread.watchdog.stall : nil
+        return (stall.map { "    \($0)\n" } ?? "") + engine.thread.statistics.feeds.map(\.line).joined()
+    }
 
     // MARK: The hooks
 

@@ -35,6 +35,14 @@ enum PolicyMetrics {
             "moonraft_plugin_audit_refusals_total", .counter,
             "Requests refused because their required audit record could not be written.", Double(thread.auditRefusals))
         out.single(
+            "moonraft_plugin_audit_failing", .gauge,
+            "1 while requests are rejected because the sink of their required audit record fails or is stalled.",
+            thread.isAuditFailing ? 1 : 0)
+        out.single(
+            "moonraft_plugin_thread_stall_seconds", .gauge,
+            "How long the thread that writes audit records and delivers events has been stalled; 0 if it is not.",
+            thread.stallSeconds)
+        out.single(
             "moonraft_plugin_events_dropped_total", .counter,
             "Events without a revision that were dropped because too many waited.", Double(thread.droppedFacts))
         func feeds(_ name: String, _ type: MetricType, _ help: String, _ value: (FeedStatistics) -> Double) {

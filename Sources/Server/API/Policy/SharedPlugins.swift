@@ -36,6 +36,8 @@ package final class SharedPlugins: Sendable {
     private let changed: @Sendable (PluginSet) -> Void
 
     private static let tickNanoseconds: UInt64 = 1_000_000_000
+    /// How long a stop waits for the check of a set.
+    private static let stopNanoseconds: UInt64 = 10_000_000_000
     /// The pause before a set that does not load is tried again. The reason may lie outside, such as a missing file.
     private static let retryNanoseconds: UInt64 = 5_000_000_000
 
@@ -71,7 +73,9 @@ package final class SharedPlugins: Sendable {
     package func stop() {
         state.withLock { $0.isStopping = true }
         wakeUps.post(())
-        thread.withLock { $0 }?.join()
+        // The trial of a set opens files on the disk of the sinks, which may be stalled.
+        let deadline = monotonicNanoseconds() &+ Self.stopNanoseconds
+        thread.withLock { $0 }?.join(until: { monotonicNanoseconds() > deadline })
     }
 
     /// Waits until the plugins in force are loaded. Returns false when they cannot be, or when that takes longer than
@@ -96,7 +100,10 @@ package final class SharedPlugins: Sendable {
         let ready = state.withLock { state -> PolicyEngine.Loaded? in
             let isNew = cluster.activation != state.cluster.activation
             state.cluster = cluster
-            guard isNew else { return nil }
+            guard isNew else {
+                if cluster.pending == nil { state.prepared = nil }
+                return nil
+            }
             state.failure = nil
             state.problem = nil
             engine.isStuck.store(false, ordering: .relaxed)

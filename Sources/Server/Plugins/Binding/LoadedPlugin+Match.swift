@@ -53,4 +53,9 @@ struct AuditFilter: Sendable {
         else { return false }
         return !looksAtRequests || plugin.matches(entry.record.request.ops, entry.record.identity)
     }
+
+    /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.
+    func uses(_ entry: AuditEntry) -> Bool {
+        wants(entry) && plugin.recordLevels?.contains { $0.choose(entry).level != .none } ?? true
+    }
 }

@@ -5,7 +5,7 @@ import Synchronization
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
 /// `@unchecked Sendable`: `init` writes the C sources behind the pointer, `deinit` frees them, and nobody writes in
-/// between. `hooks` and `recordPlan` change only while the set is checked, before other threads see the object. Everything else is
+/// between. `hooks`, `recordPlan` and `recordLevels` change only while the set is checked, before other threads see the object. Everything else is
 /// immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     package let id: String
@@ -38,10 +38,14 @@ package final class LoadedPlugin: @unchecked Sendable {
     private let openHooks: HookSet
     /// What the node does with the plugin's audit records without Lua; nil if the plugin thread must see them.
     private(set) var recordPlan: RecordPlan?
+    /// The levels at which the plugin writes audit records, if it does nothing else with them; otherwise nil.
+    private(set) var recordLevels: [AuditLevels]?
     /// The encoded configuration for `init`.
     let configuration: [UInt8]
     let configurationDigest: ConfigurationDigest
     let secrets: [[UInt8]]
+    /// The numbers of the secrets that are placeholders, because only the members can read them.
+    let placeholders: Set<Int>
     let files: [ConfiguredFile]
     let keySets: Mutex<KeySetCache>
     let sources: OpaquePointer
@@ -116,7 +120,8 @@ package final class LoadedPlugin: @unchecked Sendable {
                         + SettingText.text(size: limits.maximumMemory))
             }
             var values = ConfigValues(
-                directory: environment.configurationDirectory, isConfined: binding.isShared)
+                directory: environment.configurationDirectory, isOnMember: environment.isOnMember,
+                isConfined: binding.isShared)
             let location = binding.config?.location ?? binding.location
             let config = try ConfigSchema.read(
                 fields: manifest.config, reader: binding.config.map { TOMLReader($0, path: "plugin.config") },
@@ -124,6 +129,7 @@ package final class LoadedPlugin: @unchecked Sendable {
             configuration = LuaEncoder.encode(config)
             configurationDigest = ConfigurationDigest(config, values)
             secrets = values.secrets
+            placeholders = values.placeholders
             files = values.files
         } catch let error as ConfigurationError {
             throw PluginError(error)
@@ -218,6 +224,9 @@ package final class LoadedPlugin: @unchecked Sendable {
         // A request waits until a required record is written.
         if !needsRecord { recordPlan = plan }
     }
+
+    /// Lets event loops decide which records the plugin ignores. Only the check of a set may call this.
+    func writesRecords(at levels: [AuditLevels]?) { recordLevels = levels }
 
     package func failurePolicy(_ hook: PluginHook) -> FailurePolicy { openHooks.contains(hook) ? .open : .closed }
 

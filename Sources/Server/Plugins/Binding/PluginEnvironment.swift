@@ -32,12 +32,18 @@ package struct PluginEnvironment: Sendable {
     /// Values that must not get into files.
     package var secrets = SecretPrefixes()
     package var auditRule = NodeConfiguration.Plugins.AuditRule.each
+    /// How long a request waits for a required audit record.
+    package var auditTimeout = NodeConfiguration().plugins.auditTimeout
+    /// False where the files and environment variables of the members are unknown, as in `moonctl plugin push`.
+    package var isOnMember = true
     /// What comes before the ids of requests: `MEMBER/`, or nothing.
     package var idPrefix = ""
     /// Counts for `limit.take`, which all bindings share.
     package var rates = PluginRates()
     /// Opens a sink. Tests replace it with one in memory.
     package var openSink: SinkFactory
+    /// Throws if a sink to another system could not be opened.
+    package var checkReceiver: @Sendable (SinkOptions) throws(SinkError) -> Void = { _ in }
     /// Seed of math.random in every VM.
     package var seed: UInt64 = 0
     /// The period of the count hook. With 1, tests get exact instruction counts.

@@ -16,7 +16,7 @@ package struct SharedBindings: Sendable {
         self.activation = activation
         self.set = set
         do {
-            bindings = try BindingText.tables(text, file: "bindings (set \(set))").map { table in
+            bindings = try BindingText.tables(text, file: Self.fileName(set: set)).map { table in
                 var binding = table.binding
                 binding.isShared = true
                 return binding
@@ -39,6 +39,9 @@ package struct SharedBindings: Sendable {
             }
         }
     }
+
+    /// What errors call the text of the bindings.
+    static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
 
     /// The bindings after those of the member's own configuration.
     func joined(to own: [PluginBinding]) throws(PluginError) -> [PluginBinding] {

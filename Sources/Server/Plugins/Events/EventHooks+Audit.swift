@@ -101,6 +101,13 @@ extension EventHooks {
         return flush
     }
 
+    /// Why a sink of a required plugin has not taken its last line; nil if all of them have.
+    package var requiredSinkFailure: String? {
+        auditors.lazy.filter(\.isRequired).compactMap { auditor in
+            auditor.vm.functions.sinks.failure.map { "plugin \(auditor.plugin.id): \($0)" }
+        }.first
+    }
+
     /// Runs the hooks for a batch of records and flushes. The outcomes are in the order of `records`.
     package func audit(_ records: [AuditEntry]) -> [AuditOutcome] {
         let receipts = records.map { audit($0) }

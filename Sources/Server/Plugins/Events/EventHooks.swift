@@ -41,12 +41,18 @@ package final class EventHooks {
     ///
     /// - Parameter onSinkRoom: called on any thread when a full sink has room again, see ``deliveries(_:)``.
     /// - Throws: the first plugin whose VM cannot be created, for example because its sink cannot be opened.
-    @_optimize(none)
-    package init(
+    package convenience init(
         _ set: PluginSet, storeView: (any PluginStoreView)? = nil, onSinkRoom: (@Sendable () -> Void)? = nil
     ) throws(PluginError) {
+        try self.init(preparing: set, onSinkRoom: onSinkRoom)
+        try start(storeView: storeView)
+    }
+
+    /// Creates the VMs but opens no sink. So any thread can run the `init` hooks while the old object still works.
+    @_optimize(none)
+    package init(preparing set: PluginSet, onSinkRoom: (@Sendable () -> Void)? = nil) throws(PluginError) {
         self.set = set
-        let scope = HookScope(environment: set.environment, storeView: storeView, onSinkRoom: onSinkRoom)
+        let scope = HookScope(environment: set.environment, storeView: nil, onSinkRoom: onSinkRoom)
         self.scope = scope
         var vms: [PluginVM?] = []
         for plugin in set.plugins {
@@ -55,11 +61,11 @@ package final class EventHooks {
                 continue
             }
             let vm = PluginVM(plugin, role: .events, scope: scope)
+            vm.functions.sinks.isStarted = false
             do {
                 try vm.build()
             } catch {
-                throw PluginError(
-                    location: plugin.binding.location, message: "plugin \"\(plugin.id)\" does not start: \(error.text)")
+                throw Self.doesNotStart(plugin, error.text)
             }
             vms.append(vm)
         }
@@ -68,6 +74,23 @@ package final class EventHooks {
             vms[index].map { Auditor(set.plugins[index], $0) }
         }
         precondition(auditors.count <= UInt64.bitWidth, "\(auditors.count) plugins with an audit hook")
+    }
+
+    /// Opens the sinks of a prepared object. If that fails, none stays open.
+    package func start(storeView: (any PluginStoreView)?) throws(PluginError) {
+        scope.storeView = storeView
+        for case let vm? in vms {
+            do {
+                try vm.functions.sinks.start()
+            } catch {
+                for vm in vms { vm?.close() }
+                throw Self.doesNotStart(vm.plugin, error.message)
+            }
+        }
+    }
+
+    private static func doesNotStart(_ plugin: LoadedPlugin, _ reason: String) -> PluginError {
+        PluginError(location: plugin.binding.location, message: "plugin \"\(plugin.id)\" does not start: \(reason)")
     }
 
     // MARK: - Events

@@ -3,12 +3,16 @@
 package enum PluginTrial {
     /// - Throws: why the plugins would not start.
     package static func run(
-        own: [PluginBinding], folder: String, environment: PluginEnvironment, shared: SharedBindings?
+        own: [PluginBinding], folder: String, environment: PluginEnvironment, shared: SharedBindings?,
+        log: @escaping @Sendable (PluginLogEntry) -> Void = { _ in }
     ) throws(PluginError) {
-        let sinks = TrialSinks(directory: environment.sinkDirectory)
+        let sinks = TrialSinks(directory: environment.isOnMember ? environment.sinkDirectory : nil)
         var environment = environment
-        environment.log = { _ in }
-        environment.openSink = { options throws(SinkError) in try sinks.open(options) }
+        environment.log = log
+        environment.openSink = { [checkReceiver = environment.checkReceiver] options throws(SinkError) in
+            try checkReceiver(options)
+            return try sinks.open(options)
+        }
         // Without the previous set, so that the plugins in use keep their metrics and stores to themselves.
         let set = try PluginSet(bindings: own, folder: folder, environment: environment, shared: shared)
         try EventHooks(set).shutdown()

@@ -41,29 +41,38 @@ package final class RecordScribe {
     /// Records since the last ``finish()``, and the size of their lines.
     package private(set) var count = 0
     package private(set) var bytes = 0
-    /// Whether other plugins need the records themselves.
-    package let hasOthers: Bool
+    /// The plugins that need the records themselves, and those of them that requests wait for.
+    private let others: [AuditFilter]
+    private let required: [AuditFilter]
 
     /// Has no plugins.
     package init() {
         auditors = []
-        hasOthers = false
+        others = []
+        required = []
     }
 
     package init(_ set: PluginSet) {
         var auditors: [Auditor] = []
-        var hasOthers = false
+        var others: [LoadedPlugin] = []
         for index in set.chain(.audit) {
             let plugin = set.plugins[index]
             guard let plan = plugin.recordPlan else {
-                hasOthers = true
+                others.append(plugin)
                 continue
             }
             auditors.append(Auditor(plugin, plan))
         }
         self.auditors = auditors
-        self.hasOthers = hasOthers
+        self.others = others.map(AuditFilter.init)
+        required = others.filter(\.needsRecord).map(AuditFilter.init)
     }
+
+    /// Whether the plugin thread must get the record itself.
+    package func othersUse(_ entry: AuditEntry) -> Bool { others.contains { $0.uses(entry) } }
+
+    /// Whether a required plugin may write the record. Only then does its request depend on the plugin thread.
+    package func isRequired(_ entry: AuditEntry) -> Bool { required.contains { $0.uses(entry) } }
 
     /// Takes a record, which the caller may use again.
     ///

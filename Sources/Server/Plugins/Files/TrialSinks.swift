@@ -5,17 +5,34 @@ import Synchronization
     import Glibc
 #endif
 
-/// Sinks that write nothing. They only find out whether the files of a set could be opened together, while another set
+/// Sinks that write nothing. They only find out whether the sinks of a set could be opened together, while another set
 /// may still write to them.
 final class TrialSinks: Sendable {
-    private let directory: String
-    private let paths = Mutex(Set<String>())
+    private let directory: String?
+    private let paths = Mutex([String]())
 
-    init(directory: String) { self.directory = directory }
+    /// - Parameter directory: nil if it is on another machine.
+    init(directory: String?) { self.directory = directory }
 
     func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
-        let isFirst = paths.withLock { $0.insert(options.path).inserted }
-        guard isFirst else { throw SinkError("another plugin has it open") }
+        // The name of a sink to another system belongs to its binding, so it cannot clash with that of another binding.
+        if options.target == .file {
+            try claim(options.path)
+            if let directory { try Self.probe(options, in: directory) }
+        }
+        return try MemorySink(options: options, target: MemorySink.Lines())
+    }
+
+    private func claim(_ path: String) throws(SinkError) {
+        let clash = paths.withLock { paths in
+            defer { paths.append(path) }
+            return paths.first { $0 == path || $0.hasPrefix(path + "/") || path.hasPrefix($0 + "/") }
+        }
+        guard let clash else { return }
+        throw SinkError(clash == path ? "another plugin has it open" : "it clashes with the sink \(clash)")
+    }
+
+    private static func probe(_ options: SinkOptions, in directory: String) throws(SinkError) {
         try FileSink.makeDirectories(directory, below: options.path)
         let path = "\(directory)/\(options.path)"
         let isNew = access(path, F_OK) != 0
@@ -23,6 +40,5 @@ final class TrialSinks: Sendable {
         guard descriptor >= 0 else { throw SinkError("\(path): \(FileReading.reason(errno))") }
         close(descriptor)
         if isNew { unlink(path) }
-        return try MemorySink(options: options, target: MemorySink.Lines())
     }
 }

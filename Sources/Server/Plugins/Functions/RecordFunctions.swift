@@ -137,6 +137,9 @@ final class RecordFunctions {
         return plan
     }
 
+    /// The levels of all writers; nil if records are also counted.
+    var levels: [AuditLevels]? { metrics.followsRecords ? nil : writers.map(\.levels) }
+
     /// `hook.records`, when a script calls it.
     func take(_ call: HostCall) throws(HostError) {
         guard call.isHandle(0, MOONRAFT_HANDLE_REC) else { throw HostError("rec must be a record") }

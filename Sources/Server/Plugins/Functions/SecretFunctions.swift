@@ -46,6 +46,10 @@ enum SecretFunctions {
 
     static func read(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let path = try context.file(call, 0, "self").path
+        guard context.plugin.environment.isOnMember else {
+            context.hasUsedPlaceholder = true
+            throw HostError("\(path) is a file of the members")
+        }
         let bytes: [UInt8]
         do throws(FileReading.Failure) {
             bytes = try FileReading.read(path, maximum: 1 << 20, followLinks: true)

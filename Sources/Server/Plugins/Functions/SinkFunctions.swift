@@ -14,9 +14,9 @@ final class SinkFunctions {
         let options: SinkOptions
         let form: SinkForm
         /// Nil if the VM may not open it.
-        let sink: (any PluginSink)?
+        var sink: (any PluginSink)?
         /// Nil unless it sends audit records to another system.
-        let sequence: SinkSequence?
+        var sequence: SinkSequence?
         /// Why the last line was not written; nil if it was.
         var problem: String?
     }
@@ -33,6 +33,9 @@ final class SinkFunctions {
     /// The write error of a VM that has been destroyed. The next flush reports it.
     private var lost: SinkError?
 
+    /// False if `sink.open` only notes its options, and ``start()`` opens the sinks.
+    var isStarted = true
+
     init(_ context: VMContext) { self.context = context }
 
     /// Closes all sinks.
@@ -48,22 +51,30 @@ final class SinkFunctions {
         guard !sinks.contains(where: { $0.options.path == options.path }) else {
             throw HostError("the sink \(options.path) is already open")
         }
-        var sink: (any PluginSink)?
-        var sequence: SinkSequence?
-        if context.role == .events && !context.isCheck {
-            do {
-                if !form.isPlain && context.plugin.hooks.contains(.audit) { sequence = try self.sequence(options) }
-                sink = try context.plugin.environment.openSink(options)
-            } catch {
-                throw HostError("cannot open the sink \(options.path): \(error.message)")
-            }
-            if let delivery = sink?.delivery {
-                delivery.onRoom(context.scope.onSinkRoom)
-                context.plugin.shared.follow(delivery)
-            }
-        }
-        sinks.append(Opened(options: options, form: form, sink: sink, sequence: sequence))
+        var opened = Opened(options: options, form: form)
+        if isStarted && context.role == .events && !context.isCheck { try open(&opened) }
+        sinks.append(opened)
         call.push(.handle(kind: MOONRAFT_HANDLE_SINK.int32, number: Int32(sinks.count)))
+    }
+
+    func start() throws(HostError) {
+        isStarted = true
+        for index in sinks.indices { try open(&sinks[index]) }
+    }
+
+    private func open(_ opened: inout Opened) throws(HostError) {
+        do {
+            if !opened.form.isPlain && context.plugin.hooks.contains(.audit) {
+                opened.sequence = try sequence(opened.options)
+            }
+            opened.sink = try context.plugin.environment.openSink(opened.options)
+        } catch {
+            throw HostError("cannot open the sink \(opened.options.path): \(error.message)")
+        }
+        if let delivery = opened.sink?.delivery {
+            delivery.onRoom(context.scope.onSinkRoom)
+            context.plugin.shared.follow(delivery)
+        }
     }
 
     private func sequence(_ options: SinkOptions) throws(SinkError) -> SinkSequence {
@@ -77,6 +88,9 @@ final class SinkFunctions {
         guard case .syslog(let form) = sinks[place].form else { return LineLimit.bytes }
         return form.room - SinkSequence.addedBytes
     }
+
+    /// Why a sink has not taken its last line; nil if all have.
+    var failure: String? { sinks.lazy.compactMap(\.problem).first }
 
     /// What other systems receive from this VM.
     var deliveries: [SinkDelivery] { sinks.compactMap { $0.sink?.delivery } }
@@ -132,7 +146,7 @@ final class SinkFunctions {
                 options.chainKey = key
             case "sign_key":
                 guard let key = context.configuredSecret(value) else { throw bad("a secret of the configuration") }
-                guard CheckpointSigner(pem: key) != nil else {
+                guard context.isPlaceholder(value) || CheckpointSigner(pem: key) != nil else {
                     throw bad("a private key in PEM form: Ed25519, an elliptic curve or RSA, without a password")
                 }
                 options.signingKey = key

@@ -42,6 +42,9 @@ final class TokenFunctions {
         do {
             if call.isHandle(0, MOONRAFT_HANDLE_SECRET) {
                 keys = try JWTKeySet(secret: try context.secret(call, 0), algorithms: algorithms)
+            } else if call.isHandle(0, MOONRAFT_HANDLE_FILE) && !context.plugin.environment.isOnMember {
+                // Only the members have the file. Any key lets `init` go on.
+                keys = try JWTKeySet(secret: ConfigValues.placeholder(0), algorithms: [.hs256])
             } else {
                 let path = try context.file(call, 0, "source").path
                 keys = try context.plugin.keySets.withLock { (cache) throws(JWTError) in

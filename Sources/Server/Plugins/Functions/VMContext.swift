@@ -23,6 +23,8 @@ final class VMContext {
     let scope: HookScope
     /// During the check of a set nothing outside the VM is touched: sinks are not opened.
     let isCheck: Bool
+    /// Whether the script has looked into a secret or file that only the members have. If it fails, it may work there.
+    var hasUsedPlaceholder = false
 
     init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool) {
         self.plugin = plugin
@@ -48,6 +50,7 @@ final class VMContext {
     /// The bytes of the secret at an argument.
     func secret(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {
         let number = try call.handle(index, MOONRAFT_HANDLE_SECRET, "self")
+        if plugin.placeholders.contains(number) { hasUsedPlaceholder = true }
         let bytes: [UInt8]?
         switch number {
         case SecretNumber.password: bytes = scope.password
@@ -70,6 +73,12 @@ final class VMContext {
             plugin.secrets.indices.contains(Int(number) - 1)
         else { return nil }
         return plugin.secrets[Int(number) - 1]
+    }
+
+    /// Whether a value refers to a secret that only the members can read.
+    func isPlaceholder(_ value: LuaValue) -> Bool {
+        guard case .handle(MOONRAFT_HANDLE_SECRET.int32, let number) = value else { return false }
+        return plugin.placeholders.contains(Int(number))
     }
 
     /// The file of the configuration at an argument.

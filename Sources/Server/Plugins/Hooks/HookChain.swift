@@ -109,6 +109,9 @@ package final class HookChain {
         }
     }
 
+    /// Sets what `kv.*` reads, after another thread has created the VMs. It is held weakly.
+    package func attach(_ storeView: any PluginStoreView) { scope.storeView = storeView }
+
     /// Starts a request.
     ///
     /// - Parameter hasReadPoint: whether the store has every write that was acknowledged before the request arrived. If

@@ -6,6 +6,9 @@ enum PluginCheck {
     /// Lines that one plugin's mistakes may take in the log.
     private static let maximumMistakes = 10
 
+    /// The log message about an `init` that has failed after it read a placeholder.
+    static let undecided = "init needs a secret or file that only the members have"
+
     static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
         for mistake in PluginLint.mistakes(plugin.package, plugin.manifest).prefix(maximumMistakes) {
@@ -25,12 +28,18 @@ enum PluginCheck {
             let vm = PluginVM(plugin, role: role, scope: scope, isCheck: true)
             do {
                 try vm.build()
+            } catch  where vm.functions.context.hasUsedPlaceholder {
+                plugin.log(.warning, undecided, [("error", error.text)])
+                return plugin.skip(.everything)
             } catch {
                 // Lua's messages start with file and line.
                 var problem = PluginError(
                     location: plugin.binding.location, message: "plugin \"\(plugin.id)\" does not load: \(error.text)")
                 if error.refusesConfiguration { problem.refusal = error.text }
                 throw problem
+            }
+            if vm.leavesRecords, plugin.hooks.contains(.audit), role == .events {
+                plugin.writesRecords(at: vm.functions.records.levels)
             }
             if vm.leavesRecords, plugin.hooks.contains(.audit), let plan = vm.functions.records.plan {
                 plugin.leaveRecords(to: plan)

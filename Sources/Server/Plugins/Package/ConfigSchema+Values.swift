@@ -127,8 +127,9 @@ extension ConfigSchema {
         } else {
             throw fail("expected a secret (text, { file = \"…\" } or { env = \"…\" }), found \(value.typeName)")
         }
-        if let bytes { try check(Double(bytes.count), "bytes", fail) }
-        return values.addSecret(bytes ?? [])
+        guard let bytes else { return values.addPlaceholder() }
+        try check(Double(bytes.count), "bytes", fail)
+        return values.addSecret(bytes)
     }
 
     private func check(

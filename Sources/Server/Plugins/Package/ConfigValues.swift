@@ -9,6 +9,8 @@ import Configuration
 struct ConfigValues: Sendable {
     private(set) var secrets: [[UInt8]] = []
     private(set) var files: [ConfiguredFile] = []
+    /// The numbers of the secrets that are placeholders.
+    private(set) var placeholders: Set<Int> = []
     private let directory: String
     /// False where the files and the environment of the member are unknown: for the defaults in a manifest, and for a set
     /// that is about to be pushed.
@@ -26,6 +28,17 @@ struct ConfigValues: Sendable {
     mutating func addSecret(_ bytes: [UInt8]) -> LuaValue {
         secrets.append(bytes)
         return .handle(kind: MOONRAFT_HANDLE_SECRET.int32, number: Int32(secrets.count))
+    }
+
+    /// Adds a secret that only the members can read.
+    mutating func addPlaceholder() -> LuaValue {
+        placeholders.insert(secrets.count + 1)
+        return addSecret(Self.placeholder(secrets.count + 1))
+    }
+
+    /// It is valid as a URL, as a header and as a key of HMAC, so `init` can go on to the rest of its configuration.
+    static func placeholder(_ number: Int) -> [UInt8] {
+        Array("https://placeholder.invalid/for-a-secret-that-only-the-members-can-read/\(number)".utf8)
     }
 
     mutating func addFile(

@@ -42,7 +42,7 @@ enum PluginPush {
         let state = try await PluginSetCommands.sets(session)
         let base = invocation.bool("replace") ? nil : state.sets.first { $0.number == state.head }
         let (set, bindings, unbound) = try self.set(pushed, changes, from: file, base: base)
-        try await check(set, bindings, pushed, session)
+        try await check(set, pushed, session)
         // Without a file and without --replace, the simplest binding is what the operator asks for.
         for name in unbound where !file.isEmpty || invocation.bool("replace") {
             session.warn("Warning: \(name) has no [[plugin]] table, so it gets the simplest one and is enforced")
@@ -130,7 +130,7 @@ enum PluginPush {
 
     /// Checks the bindings against their packages, also those that the set inherits.
     private static func check(
-        _ set: Moonraftpb_PluginSet, _ bindings: [PluginBinding], _ pushed: [Pushed], _ session: Session
+        _ set: Moonraftpb_PluginSet, _ pushed: [Pushed], _ session: Session
     ) async throws(CommandError) {
         var packages: [String: PluginPackage] = [:]
         for entry in set.packages {
@@ -142,7 +142,9 @@ enum PluginPush {
             }
         }
         do throws(SetCheck.Problem) {
-            try SetCheck.run(bindings, packages: packages)
+            for warning in try SetCheck.run(set.bindings, packages: Array(packages.values)) {
+                session.warn("Warning: \(warning)")
+            }
         } catch {
             throw CommandError(.error, error.message, hint: "Nothing was pushed. \(error.advice)")
         }

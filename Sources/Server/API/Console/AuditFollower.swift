@@ -1,0 +1,31 @@
+// Reads new audit records for the console without depending on their disk.
+
+import Node
+import Plugins
+
+/// Runs each read of an ``AuditTail`` on a thread of its own. While a read hangs, the console gets no records, but
+/// everything else. Confined to the thread of the feed.
+final class AuditFollower {
+    private static let waitNanoseconds: UInt64 = 250_000_000
+
+    /// Nil while a thread reads.
+    private var tail: AuditTail?
+    private let results = Mailbox<Handover<(tail: AuditTail, lines: AuditTail.Lines)>>(capacity: 1)
+
+    init(directory: String) { tail = AuditTail(directory: directory) }
+
+    /// The lines since the last call. The lines of a slow read come with a later call.
+    func read() -> AuditTail.Lines {
+        if let idle = tail.take().map(Handover.init) {
+            OwnedThread(name: "console-audit") { [results] in
+                var tail = idle.value
+                let lines = tail.read()
+                results.post(Handover((tail, lines)))
+            }.detach()
+        }
+        var finished: [Handover<(tail: AuditTail, lines: AuditTail.Lines)>] = []
+        results.take(into: &finished, deadline: monotonicNanoseconds() &+ Self.waitNanoseconds)
+        tail = finished.first?.value.tail
+        return finished.first?.value.lines ?? AuditTail.Lines()
+    }
+}

@@ -1,0 +1,78 @@
+import Configuration
+import Synchronization
+
+/// Finds errors in a new set for the cluster before it is stored, because later sets would inherit them.
+///
+/// It runs the ``PluginTrial`` that each member runs before an activation, but needs no member. So it cannot find errors in
+/// the members' files, environment variables or own bindings.
+package enum SetCheck {
+    /// Why a set must not be stored, and what the operator can do.
+    package struct Problem: Error, Sendable {
+        package let message: String
+        package let advice: String
+    }
+
+    /// - Parameter text: the `[[plugin]]` tables of the set.
+    /// - Returns: a warning for each plugin that only the members can check.
+    /// - Throws: the first error.
+    package static func run(_ text: String, packages: [PluginPackage]) throws(Problem) -> [String] {
+        let bindings = (try? BindingText.tables(text, file: "").map(\.binding)) ?? []
+        var environment = PluginEnvironment(configurationDirectory: "", sinkDirectory: "")
+        environment.isOnMember = false
+        let warnings = Mutex([String]())
+        do throws(PluginError) {
+            let shared = try SharedBindings(activation: 0, set: 0, text: text, packages: packages)
+            try PluginTrial.run(own: [], folder: "", environment: environment, shared: shared) { entry in
+                guard entry.message == PluginCheck.undecided else { return }
+                let error = entry.fields.first?.value ?? ""
+                warnings.withLock { $0.append("\(entry.plugin): \(entry.message); here it fails with: \(error)") }
+            }
+        } catch {
+            throw problem(error, in: bindings)
+        }
+        for shadow in bindings where shadow.mode != .off {
+            if let original = bindings.first(where: { $0.id == shadow.shadowOf }) {
+                try check(shadow: shadow, of: original)
+            }
+        }
+        return warnings.withLock { $0 }
+    }
+
+    /// The operator has never seen the merged text of the set, so this names the binding instead of a line.
+    private static func problem(_ error: PluginError, in bindings: [PluginBinding]) -> Problem {
+        guard let place = error.location, place.file == SharedBindings.fileName(set: 0),
+            let binding = bindings.last(where: { $0.location.line <= place.line })
+        else { return Problem(message: "\(error)", advice: "Correct the package and push its folder again.") }
+        return Problem(
+            message: "the binding \"\(binding.id)\": \(error.message)", advice: "Correct it in the file of --bindings.")
+    }
+
+    /// A set has one package of each name. So a new version under the old name would also run in the binding that decides.
+    private static func check(shadow: PluginBinding, of original: PluginBinding) throws(Problem) {
+        guard shadow.name == original.name, shadow.match == original.match, shadow.budget == original.budget,
+            isSame(shadow.config, original.config)
+        else { return }
+        throw Problem(
+            message: "the shadow \"\(shadow.id)\" has the same package and configuration as \"\(original.id)\"; "
+                + "a new version of \"\(original.name)\" would replace the old one in both",
+            advice: "Give the new version another package name, in plugin.toml and as its folder, and bind that name "
+                + "with shadow_of. With --replace, put both bindings into the file.")
+    }
+
+    // Equality of TOML values includes their places in the file.
+    private static func isSame(_ one: TOMLTable?, _ other: TOMLTable?) -> Bool {
+        let keys = Set(one?.keys ?? []).union(other?.keys ?? [])
+        return keys.allSatisfy { key in
+            guard let first = one?[key], let second = other?[key] else { return false }
+            return isSame(value: first, second)
+        }
+    }
+
+    private static func isSame(value one: TOMLValue, _ other: TOMLValue) -> Bool {
+        if let first = one.table, let second = other.table { return isSame(first, second) }
+        if let first = one.array, let second = other.array {
+            return first.elementsEqual(second) { isSame(value: $0, $1) }
+        }
+        return one.content == other.content
+    }
+}

@@ -1,0 +1,52 @@
+/* A disk that hangs or is full, for one process, by LD_PRELOAD.
+ *
+ * It concerns the files below a directory `sinks`. While the working directory has a file `stall-CALL`, that call does not
+ * return, and it creates the file `stalled`. While it has a file `full`, writes fail with ENOSPC.
+ */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static int is_sink(const char *path) { return strstr(path, "/sinks/") != NULL && strstr(path, "/sinks/.") == NULL; }
+
+static int is_sink_descriptor(int descriptor) {
+    char link[64], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
+    return readlink(link, path, sizeof path - 1) > 0 && is_sink(path);
+}
+
+static void hang(const char *marker) {
+    if (access(marker, F_OK) != 0) return;
+    close((int)syscall(SYS_openat, AT_FDCWD, "stalled", O_CREAT | O_WRONLY, 0600));
+    while (access(marker, F_OK) == 0) usleep(10000);
+}
+
+int fdatasync(int descriptor) {
+    if (is_sink_descriptor(descriptor)) hang("stall-sync");
+    return (int)syscall(SYS_fdatasync, descriptor);
+}
+
+ssize_t write(int descriptor, const void *bytes, size_t count) {
+    if (is_sink_descriptor(descriptor)) {
+        hang("stall-write");
+        if (access("full", F_OK) == 0) {
+            errno = ENOSPC;
+            return -1;
+        }
+    }
+    return syscall(SYS_write, descriptor, bytes, count);
+}
+
+int open(const char *path, int flags, ...) {
+    va_list arguments;
+    va_start(arguments, flags);
+    mode_t mode = flags & O_CREAT ? va_arg(arguments, mode_t) : 0;
+    va_end(arguments);
+    if (is_sink(path)) hang("stall-open");
+    return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+}
