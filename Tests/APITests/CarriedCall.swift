@@ -26,14 +26,14 @@ final class CarriedCall: CallCarrier, @unchecked Sendable {
         atOnce: @escaping @Sendable () -> Void = {}
     ) throws {
         loop = try #require(served.server.rpc.loops.first)
-        let peer = PeerAddress(try SocketAddress(ipAddress: address, port: 4711))
+        var peer = PeerAddress(try SocketAddress(ipAddress: address, port: 4711))
+        peer.certificateName = certificate
         let metadata = token.map { (name: Array($0.0.utf8), value: Array($0.1.utf8)) }
-        try served.onLoop { [self] services in
+        try served.onLoop { [self, peer] services in
             let routes = RouteTable(zip(API.Method.allCases, services.path.handlers).map { Route($0.path, $0.id, $1) })
             loop.batch {
                 call = ServerCall.begin(
                     method.id, routes, on: loop, carrier: self, metadata: metadata, timeoutNanoseconds: nil, peer: peer)
-                call?.formerPeer?.certificateName = certificate
                 call?.receive(framed: [0, 0, 0, 0, 0] + message, ends: method.flow != .bidirectional)
                 if isCancelled { call.take()?.cancel() }
             }

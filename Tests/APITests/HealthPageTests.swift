@@ -148,6 +148,16 @@ import Testing
         }
     }
 
+    @Test(arguments: ["/plugins", "//plugins", "/plugins//reload/", "//plugins/reload", "//console/"])
+    func noSpellingOfAnAdministrativePathIsOpenToOtherOrigins(path: String) throws {
+        try withStillNode(options: { $0.http.hasConsole = true }) { still in
+            for method in ["OPTIONS", "GET"] {
+                let response = try still.http(method, path, ["Origin": "https://elsewhere.example"])
+                #expect(response.status != 404 && response.headers["access-control-allow-origin"] == nil)
+            }
+        }
+    }
+
     @Test func theConsoleRunsOnlyItsOwnScriptsAndInNoFrame() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
             let moved = try still.http("GET", "/console")

@@ -80,7 +80,7 @@ import Wire
             still.node.status.isLearner.store(true, ordering: .relaxed)
             let refusal = RPCStatus(.failedPrecondition, "etcdserver: rpc not supported for learner")
             let served = try methods(of: still, notRefusedWith: refusal)
-            #expect(served == [.status, .range, .consoleFigures, .consoleActivity])
+            #expect(served == [.status, .range, .consoleFigures, .consoleActivity, .pluginStatus, .pluginReload])
             #expect(still.isWaiting(try still.open(.snapshot)))
             #expect(try still.outcome(.range, Encoded.range("k")) == refusal)
             #expect(try still.outcome(.range, Encoded.range("k") { $0.serializable = true }) == .ok)
@@ -89,6 +89,7 @@ import Wire
 
     @Test func nobodySeesDataOrUsersWhileTheyMoveIn() throws {
         try withStillNode { still throws in
+            still.lead()
             still.node.store.seal(true)
             defer { still.node.store.seal(false) }
             let refusal = RPCStatus(ApplyError.importing)
@@ -96,7 +97,7 @@ import Wire
                 .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,
                 .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
                 .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
-                .consoleFigures,
+                .pluginStatus, .pluginReload, .consoleFigures,
             ]
             #expect(try methods(of: still, notRefusedWith: refusal) == expected)
             #expect(try still.outcome(.snapshot) == refusal)

@@ -180,7 +180,9 @@ import Wire
                 #expect(try served.outcome(method, message) == .pluginsMissing, "\(method)")
             }
             #expect(try served.open(.watch, Encoded.watch("k")).take(Etcdserverpb_WatchResponse.self).canceled)
-            // The operator must be able to replace them.
+            // The operator must be able to replace them, unless they may be the ones that identify administrators.
+            #expect(served.call(.pluginList) == .pluginsMissing)
+            engine.missingSetAuthenticates.store(false, ordering: .relaxed)
             #expect(served.call(.pluginList) == .ok)
             #expect(try served.http("GET", "/readyz/plugins").status == 503)
             expect(try served.metrics(), toHave: ["moonraft_plugin_set_loaded": 0])

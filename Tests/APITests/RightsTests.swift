@@ -84,6 +84,7 @@ func withUsers(
         }
         let always: Set<API.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
+            .pluginStatus, .pluginReload,
         ]
         #expect(served(Encoded.range("k"), Encoded.txn(reading: "k")) == always)
         #expect(served(Encoded.range("k"), Encoded.txn(putting: ["k"])) == always)

@@ -203,7 +203,8 @@ import Wire
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
             still.lead()
             let methods: [API.Method] = [
-                .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .consoleActivity,
+                .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
+                .pluginReload, .consoleActivity,
             ]
             for method in methods {
                 #expect(try CarriedCall(still, method, from: "10.0.0.7").end()?.code == .permissionDenied, "\(method)")

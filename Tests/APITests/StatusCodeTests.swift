@@ -70,6 +70,7 @@ import Testing
 
     @Test func aMessageThatCannotBeDecodedIsAnInternalErrorAsInGRPC() throws {
         try withStillNode { still throws in
+            still.lead()
             let others: [API.Method] = [.snapshot, .downgrade, .consoleFigures, .consoleActivity, .importData]
             for method in API.Method.allCases where !others.contains(method) {
                 #expect(try still.outcome(method, [0xFF]).code == .internal, "\(method)")

@@ -84,7 +84,7 @@ import Testing
         return try #require(
             ServerCall.begin(
                 MethodID(rawValue: 1), server.routes, on: server.loop, carrier: carrier,
-                metadata: [(Array("token".utf8), [0x74])], timeoutNanoseconds: nil, peer: peer))
+                metadata: [(Array("token".utf8), [0x74])], timeoutNanoseconds: nil, peer: peer.anonymous))
     }
 
     @Test func aCarriedCallHasNoCertificateAndWaitsForItsCarrier() throws {

@@ -20,7 +20,7 @@ final class APILoop {
     /// - Parameter console: nil while the console is switched off.
     init(
         _ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread, _ passwords: PasswordThread,
-        _ console: ConsoleFeed?
+        _ console: ConsoleFeed?, _ admin: PluginAdministration?
     ) {
         self.context = context
         self.console = console
@@ -33,7 +33,7 @@ final class APILoop {
         cluster = ClusterService(context)
         auth = AuthService(path, passwords)
         election = ElectionService(queues)
-        plugins = PluginService(context)
+        plugins = PluginService(context, admin)
         hub.subscribe()
         queues.followers.subscribe()
     }
@@ -41,7 +41,7 @@ final class APILoop {
     func services(_ collector: MetricsCollector) -> LoopServices {
         path.handlers = Method.allCases.map(kind)
         let routes = RouteTable(zip(Method.allCases, path.handlers).map { Route($0.path, $0.id, $1) })
-        let http = HTTPEndpoints(path, admin: collector.admin, gateway: Gateway(path, routes)) {
+        let http = HTTPEndpoints(path, gateway: Gateway(path, routes)) {
             collector.collect(on: $0)
         }
         return LoopServices(routes: routes) { request, loop, responder in
@@ -101,11 +101,13 @@ final class APILoop {
         case .leader: path.unary(election.leader)
         case .observe: path.handled { [queues] in ObserveCall(queues, $0) }
         case .resign: path.unary(election.resign)
-        case .pluginPutPiece: path.audited(method, plugins.putPiece)
-        case .pluginPutSet: path.audited(method, plugins.putSet)
-        case .pluginActivate: path.audited(method, plugins.activate)
-        case .pluginList: path.audited(method, plugins.list)
-        case .pluginGetPiece: path.audited(method, plugins.getPiece)
+        case .pluginPutPiece: path.administrative(plugins.putPiece)
+        case .pluginPutSet: path.administrative(plugins.putSet)
+        case .pluginActivate: path.administrative(plugins.activate)
+        case .pluginList: path.administrative(plugins.list)
+        case .pluginGetPiece: path.administrative(plugins.getPiece)
+        case .pluginStatus: path.administrative(plugins.status)
+        case .pluginReload: path.administrative(auditsItself: plugins.canReload, plugins.reload)
         case .importData: path.unary(Migration.step)
         case .consoleFigures, .consoleActivity:
             path.handled { [path, console] _ in ConsoleCall(path, console, method) }

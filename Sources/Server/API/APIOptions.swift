@@ -51,6 +51,8 @@ package struct APIOptions: Sendable {
     package var signedTokens: SignedTokens?
     /// How expensive new password hashes are (`auth.bcrypt-cost`).
     package var passwordCost = 10
+    /// Whether clients with TLS must show a certificate (`client-cert-auth`, `trusted-ca-file`).
+    package var asksForClientCertificates = false
     /// Rules for requests over HTTP (`clients.json-gateway`, `clients.cors`, `clients.hosts`).
     package var http = HTTPAccess()
 

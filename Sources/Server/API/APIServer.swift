@@ -53,7 +53,7 @@ package final class APIServer: Sendable {
         let slow = options.slowRequestNanoseconds
         let sharedCounters = SharedCounters(agreement)
         let collector = MetricsCollector(
-            node: node, options: options, policy: policy, admin: admin, sharedCounters: sharedCounters,
+            node: node, options: options, policy: policy, sharedCounters: sharedCounters,
             peers: peers)
         self.collector = collector
         let console =
@@ -70,7 +70,7 @@ package final class APIServer: Sendable {
                     observer: RequestObserver(report: node.report, slowNanoseconds: slow),
                     sharedCounters: sharedCounters)
                 let served = APILoop(
-                    context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console)
+                    context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console, admin)
                 loops.all.append(served)
                 loop.userState = served
                 return served.services(collector)
@@ -114,7 +114,7 @@ package final class APIServer: Sendable {
             guard let served = loops.all.first(where: { $0.context.loop.index == loop.index }) else {
                 preconditionFailure("no services on loop \(loop.index)")
             }
-            let http = HTTPEndpoints(served.path, admin: nil, gateway: nil) { collector.collect(on: $0) }
+            let http = HTTPEndpoints(served.path, gateway: nil) { collector.collect(on: $0) }
             return LoopServices(routes: RouteTable([])) { request, loop, responder in
                 http.handleMonitoring(request, loop, responder)
             }

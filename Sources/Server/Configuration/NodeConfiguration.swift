@@ -42,6 +42,8 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var listenHTTP: [EndpointURL] = []
         /// Never empty after loading; sorted.
         package var advertise: [EndpointURL] = []
+        /// Path of a Unix socket; empty for none.
+        package var adminSocket = ""
         package var hasGateway = true
         package var hasConsole = false
         /// Origins of web pages; `*` stands for all.

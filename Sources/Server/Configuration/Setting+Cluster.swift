@@ -41,6 +41,12 @@ extension Setting {
             """
             Serves the API as JSON over HTTP, under /v3/ on the same addresses.
             """),
+        .string(
+            "clients.admin-socket", \.clients.adminSocket,
+            """
+            Path of a Unix socket that only the server's own system user can open. Its clients may manage plugins without \
+            a login, and are root while users are on. Never let a proxy forward to it. Empty opens none.
+            """),
         .boolean(
             "clients.console", \.clients.hasConsole,
             """

@@ -6,8 +6,13 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
     package let socketAddress: SocketAddress?
     /// See ``ServerCall/certificateName``.
     package var certificateName: String?
+    /// Whether the client came through the Unix socket that only the operator can open.
+    package internal(set) var isAdminSocket = false
 
     init(_ address: SocketAddress?) { socketAddress = address }
+
+    /// The address alone, without what the connection proves about the client.
+    package var anonymous: PeerAddress { PeerAddress(socketAddress) }
 
     /// Whether the peer is on this machine: loopback, or a Unix socket.
     package var isLocal: Bool {
@@ -24,6 +29,7 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
     }
 
     package var description: String {
+        if isAdminSocket { return "admin-socket" }
         guard let socketAddress else { return "unknown" }
         if let path = socketAddress.pathname { return path.isEmpty ? "unix" : path }
         let host = Self.withoutMapping(socketAddress.ipAddress ?? "?")

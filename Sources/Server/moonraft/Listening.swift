@@ -49,6 +49,17 @@ enum Listening {
         }
     }
 
+    /// Opens `clients.admin-socket`, if it is set.
+    static func serveAdminSocket(of loaded: LoadedConfiguration, _ server: RPCServer) throws {
+        let path = loaded.configuration.clients.adminSocket
+        if path.isEmpty { return }
+        do {
+            try server.bind(adminSocket: path)
+        } catch {
+            throw loaded.failure("clients.admin-socket", "cannot listen on \(path): \(error)")
+        }
+    }
+
     private static func isWithoutIPv6(_ error: IOError) -> Bool {
         error.errnoCode == EAFNOSUPPORT || error.errnoCode == EADDRNOTAVAIL
     }

@@ -90,6 +90,9 @@ extension APIOptions {
         slowRequestNanoseconds = settings.log.slowRequest.limit
         servesCallDurations = settings.metrics.level == .extensive
         passwordCost = settings.auth.bcryptCost
+        asksForClientCertificates =
+            settings.clientTLS.asksForCertificates
+            && (settings.clients.listen + settings.clients.listenHTTP).contains(where: \.isSecure)
         http.hasGateway = settings.clients.hasGateway
         http.hasConsole = settings.clients.hasConsole
         http.origins = Set(settings.clients.origins)

@@ -106,6 +106,7 @@ final class RunningNode {
         tls?.watchFiles(on: clients.loops[0].eventLoop)
         try Listening.serve(on: "clients.listen", settings.clients.listen, of: loaded, clients, tls)
         try Listening.serve(on: "clients.listen-http", settings.clients.listenHTTP, of: loaded, clients, tls)
+        try Listening.serveAdminSocket(of: loaded, clients)
         if !settings.metrics.listen.isEmpty {
             let metrics = try server.makeMetricsServer()
             try Listening.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)

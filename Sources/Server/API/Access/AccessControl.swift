@@ -186,13 +186,10 @@ final class AccessControl {
         return .success(user)
     }
 
-    /// Without a token, the common name of a verified certificate names the user. A gateway uses its own certificate
-    /// for all its clients, so its name means nothing.
+    /// Without a token, the connection names the user.
     private func certified(_ call: ServerCall) -> Result<SignedInUser, RPCStatus> {
-        guard let name = call.certificateName, !name.isEmpty, !call.metadata.contains("grpcgateway-accept") else {
-            return .failure(RPCStatus(ApplyError.userNameEmpty))
-        }
-        return user(AuthName(name)).map { .success($0) } ?? .failure(.permissionDenied)
+        guard let name = call.connectionUser else { return .failure(RPCStatus(ApplyError.userNameEmpty)) }
+        return user(name).map { .success($0) } ?? .failure(.permissionDenied)
     }
 
     /// The token of a call. As in etcd, `token` wins over `authorization`, and "Bearer " may stand before it.
@@ -204,4 +201,16 @@ final class AccessControl {
         return call.metadata.withValue("token", withoutScheme)
             ?? call.metadata.withValue("authorization", withoutScheme)
     }
+}
+
+extension ServerCall {
+    /// The user whom the connection proves: root on the admin socket, or the common name of a verified certificate. A
+    /// gateway uses its own certificate for all its clients, so its name means nothing.
+    var connectionUser: AuthName? {
+        if peer.isAdminSocket { return AuthState.root }
+        guard let name = certificateName, !name.isEmpty, !metadata.contains("grpcgateway-accept") else { return nil }
+        return AuthName(name)
+    }
+
+    var isRootByConnection: Bool { connectionUser == AuthState.root }
 }

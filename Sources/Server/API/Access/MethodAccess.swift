@@ -29,7 +29,8 @@ extension Method {
     /// knows.
     func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {
         switch self {
-        case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity:
+        case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
+            .pluginStatus, .pluginReload:
             true
         case .range, .rangeStream: (try? RangeRequestView(message))?.serializable == true
         case .txn: (try? TxnRequestView(message)).map { isReadOnly($0) && isSerializable($0) } == true

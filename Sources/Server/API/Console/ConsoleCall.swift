@@ -13,6 +13,8 @@ final class ConsoleCall: CallHandler {
     private var isClosed = false
     private var viewer: ConsoleFeed.ViewerID?
     private var caller: Caller?
+    /// Of the plugins that have admitted the caller.
+    private var generation: UInt64?
 
     init(_ path: RequestPath, _ feed: ConsoleFeed?, _ method: Method) {
         self.path = path
@@ -29,12 +31,14 @@ final class ConsoleCall: CallHandler {
         }
         path.admit(call, method, message) { [self] admission, user in
             switch admission {
-            case .admitted(_, let trail, _):
-                let problem = refusal(user, call)
-                trail?.completed(problem ?? .ok, revision: 0, index: 0, term: 0)
-                if let problem { return call.finish(problem) }
-                caller = user?.caller
-                follow(feed, call)
+            case .admitted(let message, let trail, _):
+                checkViewer(call, user, message) { [self] problem in
+                    trail?.completed(problem ?? .ok, revision: 0, index: 0, term: 0)
+                    if let problem { return call.finish(problem) }
+                    caller = user?.caller
+                    generation = path.gate?.generation
+                    follow(feed, call)
+                }
             case .refused(let status, let trail):
                 call.finish(trail?.shown(status, on: call) ?? status)
                 trail?.completed(status, revision: 0, index: 0, term: 0)
@@ -42,12 +46,13 @@ final class ConsoleCall: CallHandler {
         }
     }
 
-    /// Without users there is no root who could see what others do. Then only clients on this machine may, as with the
-    /// pages under /plugins.
-    private func refusal(_ user: SignedInUser?, _ call: ServerCall) -> RPCStatus? {
-        guard method == .consoleActivity, user == nil, !call.peer.isLocal else { return nil }
-        return RPCStatus(
-            .permissionDenied, "moonraft: without users, the activity is only shown on the member's own machine")
+    /// Only administrators see what other clients do.
+    private func checkViewer(
+        _ call: ServerCall, _ user: SignedInUser?, _ message: UnsafeRawBufferPointer,
+        _ body: @escaping (RPCStatus?) -> Void
+    ) {
+        guard method == .consoleActivity else { return body(nil) }
+        path.checkAdministrator(call, method, user, message) { rejection, _ in body(rejection) }
     }
 
     private func follow(_ feed: ConsoleFeed, _ call: ServerCall) {
@@ -69,6 +74,12 @@ final class ConsoleCall: CallHandler {
             guard let caller, let user = path.access.user(caller) else { return call.finish(.invalidToken) }
             let refusal = user.refusal(method, UnsafeRawBufferPointer(start: nil, count: 0))
             if let refusal { return call.finish(refusal) }
+        } else if method == .consoleActivity, let gate = path.gate {
+            gate.refreshIfReloaded()
+            if gate.generation != generation, let rejection = path.administratorRejection(call) {
+                return call.finish(rejection)
+            }
+            generation = gate.generation
         }
         // A browser that does not read misses messages. The next one has the present state.
         if call.isWritable { call.send(message) }

@@ -41,12 +41,25 @@ final class Gateway {
         call.serve(request.body, responder)
     }
 
+    /// Serves a page under `/plugins` by its method. Web pages of other sites can neither change nor read anything
+    /// here, so the client's certificate counts.
+    func servePage(_ method: Method, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
+        let call = ServerCall.begin(
+            method.id, routes, on: loop, carrier: PluginPageCall(responder), metadata: Self.metadata(request),
+            timeoutNanoseconds: request.timeoutNanoseconds, peer: request.peer)
+        responder.onClose = { call?.cancel() }
+        call?.receive(framed: [0, 0, 0, 0, 0], ends: true)
+    }
+
     private func call(
         _ transport: GatewayCall.Transport, _ route: GatewayRoute, _ request: HTTPRequest,
         _ metadata: [(name: [UInt8], value: [UInt8])], _ loop: ServerLoop
     ) -> GatewayCall {
         // Without the request, whose body is no longer needed then.
-        let (timeout, peer) = (request.timeoutNanoseconds, request.peer)
+        let timeout = request.timeoutNanoseconds
+        // A browser shows its certificate for any web page that makes it send a request, so the certificate does not say
+        // who wants the call. It does for the console's own calls, which need it only while there are no users.
+        let peer = route.method.isForOwnPages && !path.access.isOn ? request.peer : request.peer.anonymous
         return GatewayCall(transport, route, text) { [routes] carrier in
             ServerCall.begin(
                 route.method.id, routes, on: loop, carrier: carrier, metadata: metadata, timeoutNanoseconds: timeout,
@@ -90,7 +103,6 @@ final class Gateway {
         _ route: GatewayRoute, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder
     ) {
         var metadata = Self.metadata(request)
-        if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }
         guard let key = request.header("sec-websocket-key"), request.header("sec-websocket-version") == "13" else {
             responder.respond(400, headers: [("Sec-WebSocket-Version", "13")])
             return
@@ -106,6 +118,7 @@ final class Gateway {
             metadata.append((Array("authorization".utf8), Array("Bearer \(protocols[1])".utf8)))
             headers.append(("Sec-WebSocket-Protocol", "Bearer"))
         }
+        if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }
         guard let webSocket = responder.upgrade(headers: headers) else {
             return refuse(RPCStatus(.unimplemented, "moonraft: a WebSocket needs HTTP/1.1"), responder)
         }

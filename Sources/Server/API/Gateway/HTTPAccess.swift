@@ -47,15 +47,14 @@ package struct HTTPAccess: Sendable {
     /// Answers a request itself if it goes no further.
     ///
     /// - Returns: whether the request goes on.
-    func admit(_ request: HTTPRequest, _ responder: HTTPResponder) -> Bool {
+    func admit(_ request: HTTPRequest, to page: HTTPPage, _ responder: HTTPResponder) -> Bool {
         if !request.isSecure, !allowsAllHosts, !Self.allows(Self.hostName(request), hosts) {
             responder.respond(
                 421, headers: [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")],
                 body: Array(Self.unknownHost(Self.hostName(request)).utf8))
             return false
         }
-        // No page of another site may manage this node, so its browser gets no permission for these.
-        if request.path(after: "/plugins") != nil || request.path(after: "/console") != nil { return true }
+        if !page.allowsOtherOrigins { return true }
         if allowsAllOrigins {
             responder.commonHeaders = Self.openHeaders
         } else if let origin = request.header("origin"), origins.contains(origin) {

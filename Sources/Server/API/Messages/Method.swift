@@ -22,7 +22,7 @@ enum Method: Int, CaseIterable {
     case healthCheck, healthWatch
     case lock, unlock
     case campaign, proclaim, leader, observe, resign
-    case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece
+    case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece, pluginStatus, pluginReload
     case importData
     case consoleFigures, consoleActivity
 
@@ -44,7 +44,9 @@ enum Method: Int, CaseIterable {
         case .healthCheck, .healthWatch: "grpc.health.v1.Health"
         case .lock, .unlock: "v3lockpb.Lock"
         case .campaign, .proclaim, .leader, .observe, .resign: "v3electionpb.Election"
-        case .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece: "moonraftpb.Plugins"
+        case .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
+            .pluginReload:
+            "moonraftpb.Plugins"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity: "moonraftpb.Console"
         default: "etcdserverpb.Auth"
@@ -109,6 +111,8 @@ enum Method: Int, CaseIterable {
         case .pluginActivate: "Activate"
         case .pluginList: "List"
         case .pluginGetPiece: "GetPiece"
+        case .pluginStatus: "Status"
+        case .pluginReload: "Reload"
         case .importData: "Import"
         case .consoleFigures: "Figures"
         case .consoleActivity: "Activity"
@@ -138,7 +142,12 @@ enum Method: Int, CaseIterable {
     var isForOwnPages: Bool { self == .consoleFigures || self == .consoleActivity }
 
     /// Whether a learner serves the method. It serves only serializable ranges (etcd v3rpc/util.go, interceptor.go).
-    var isServedByLearner: Bool { self == .status || self == .snapshot || self == .range || isForOwnPages }
+    var isServedByLearner: Bool {
+        switch self {
+        case .status, .snapshot, .range, .consoleFigures, .consoleActivity, .pluginStatus, .pluginReload: true
+        default: false
+        }
+    }
 
     /// Whether the method is served while data moves in from etcd: what concerns the members, and what `moonctl migrate`
     /// needs. Nobody may see the data until the users and roles are final.
@@ -146,7 +155,8 @@ enum Method: Int, CaseIterable {
         switch self {
         case .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm, .defragment,
             .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote, .memberList,
-            .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .consoleFigures:
+            .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
+            .consoleFigures:
             true
         default: false
         }

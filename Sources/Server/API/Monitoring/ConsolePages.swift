@@ -38,13 +38,14 @@ enum ConsolePages {
         ("X-Frame-Options", "DENY"),
     ]
 
-    static func serve(_ request: HTTPRequest, _ responder: HTTPResponder) {
+    /// - Parameter path: the file below `/console/`; nil for `/console`.
+    static func serve(_ path: String?, _ request: HTTPRequest, _ responder: HTTPResponder) {
         guard request.method == "GET" || request.method == "HEAD" else {
             return responder.respond(405, headers: [("Allow", "GET, HEAD")])
         }
         // The files name each other relative to the folder.
-        if request.path == "/console" { return responder.respond(308, headers: [("Location", "console/")]) }
-        guard let file = files[String(request.path.dropFirst("/console/".utf8.count))] else {
+        guard let path else { return responder.respond(308, headers: [("Location", "console/")]) }
+        guard let file = files[path] else {
             return responder.respond(
                 404, headers: [("Content-Type", "text/plain; charset=utf-8")], body: Array("404 page not found\n".utf8))
         }

@@ -1,10 +1,9 @@
-// HTTP on the client port: /health, /livez, /readyz, /version, /metrics, /console, and /v3 for the JSON gateway.
+// HTTP on the client port: /health, /livez, /readyz, /version, /metrics, /plugins, /console, and /v3 for the JSON gateway.
 
 import KVCodec
 import MVCC
 import NIOCore
 import Node
-import Plugins
 import RPC
 import Text
 
@@ -14,56 +13,52 @@ final class HTTPEndpoints {
     private let gate: PolicyGate?
     private let collectMetrics: (any EventLoop) -> EventLoopFuture<[UInt8]>
 
-    private let admin: PluginAdministration?
     private let gateway: Gateway?
 
     init(
-        _ path: RequestPath, admin: PluginAdministration?, gateway: Gateway?,
+        _ path: RequestPath, gateway: Gateway?,
         collectMetrics: @escaping (any EventLoop) -> EventLoopFuture<[UInt8]>
     ) {
         context = path.context
         gate = path.gate
-        self.admin = admin
         self.gateway = gateway
         self.collectMetrics = collectMetrics
     }
 
     func handle(_ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
-        guard context.options.http.admit(request, responder) else { return }
-        if context.options.http.hasGateway, let gateway,
-            let route = request.path(after: "/v3/") ?? request.path(after: "/v3beta/")
-        {
-            return gateway.serve(route, request, loop, responder)
-        }
-        page(request, responder)
-    }
-
-    private func page(_ request: HTTPRequest, _ responder: HTTPResponder) {
-        let parts = request.path.split(separator: "/", omittingEmptySubsequences: true)
-        switch parts.first {
-        case "health" where parts.count == 1: onlyGet(request, responder) { health(request, $0) }
-        case "livez" where parts.count <= 2:
-            onlyGet(request, responder) { checks(.livez, parts.dropFirst().first, request, $0) }
-        case "readyz" where parts.count <= 2:
-            onlyGet(request, responder) { checks(.readyz, parts.dropFirst().first, request, $0) }
-        case "version" where parts.count == 1: onlyGet(request, responder) { version($0) }
-        case "metrics" where parts.count == 1: onlyGet(request, responder) { metrics($0) }
-        case "plugins" where parts.count <= 2: plugins(parts, request, responder)
-        case "console" where context.options.http.hasConsole: ConsolePages.serve(request, responder)
-        case "v2": missing("etcd's v2 API is not in this version; use the v3 API", responder)
-        case "v3" where !context.options.http.hasGateway, "v3beta" where !context.options.http.hasGateway:
-            missing("the JSON gateway is switched off; see clients.json-gateway", responder)
-        default: text(responder, 404, "404 page not found\n")
-        }
+        let page = HTTPPage(request)
+        if context.options.http.admit(request, to: page, responder) { serve(page, request, loop, responder) }
     }
 
     /// Serves the listeners that are only for monitoring.
-    func handleMonitoring(
-        _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder
-    ) {
-        switch request.path.split(separator: "/", omittingEmptySubsequences: true).first {
-        case "metrics", "health", "livez", "readyz": page(request, responder)
-        default: text(responder, 404, "404 page not found\n")
+    func handleMonitoring(_ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
+        let page = HTTPPage(request)
+        serve(page.isForMonitoring ? page : .unknown, request, loop, responder)
+    }
+
+    private func serve(_ page: HTTPPage, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
+        switch page {
+        case .gateway(let route):
+            guard context.options.http.hasGateway, let gateway else {
+                return missing("the JSON gateway is switched off; see clients.json-gateway", responder)
+            }
+            gateway.serve(route, request, loop, responder)
+        case .health: onlyGet(request, responder) { health(request, $0) }
+        case .livez(let check): onlyGet(request, responder) { checks(.livez, check, request, $0) }
+        case .readyz(let check): onlyGet(request, responder) { checks(.readyz, check, request, $0) }
+        case .version: onlyGet(request, responder) { version($0) }
+        case .metrics: onlyGet(request, responder) { metrics($0) }
+        case .plugins: onlyGet(request, responder) { gateway?.servePage(.pluginStatus, request, loop, $0) }
+        case .pluginReload:
+            guard request.method == "POST" else { return text(responder, 405, "Method Not Allowed\n") }
+            // A web page can make a browser send a plain form, but not this header.
+            guard request.header("content-type")?.hasPrefix("application/json") == true else {
+                return text(responder, 415, "content-type must be application/json\n")
+            }
+            gateway?.servePage(.pluginReload, request, loop, responder)
+        case .console(let file) where context.options.http.hasConsole: ConsolePages.serve(file, request, responder)
+        case .v2: missing("etcd's v2 API is not in this version; use the v3 API", responder)
+        case .console, .unknown: text(responder, 404, "404 page not found\n")
         }
     }
 
@@ -73,42 +68,6 @@ final class HTTPEndpoints {
     private func missing(_ what: String, _ responder: HTTPResponder) {
         let text = "moonraft: \(what)"
         json(responder, 501, "{\"error\":\"\(text)\",\"code\":12,\"message\":\"\(text)\"}")
-    }
-
-    // MARK: /plugins, for operators on this machine
-
-    private func plugins(
-        _ parts: [Substring], _ request: HTTPRequest, _ responder: HTTPResponder
-    ) {
-        guard request.peer.isLocal else { return text(responder, 403, "local clients only\n") }
-        if parts.count == 1 {
-            return onlyGet(request, responder) { json($0, 200, admin?.list() ?? "[]") }
-        }
-        guard parts[1] == "reload" else { return text(responder, 404, "404 page not found\n") }
-        guard request.method == "POST" else {
-            return text(responder, 405, "Method Not Allowed\n")
-        }
-        // A web page can make a local browser send a plain form, but not this header.
-        guard request.header("content-type")?.hasPrefix("application/json") == true else {
-            return text(responder, 415, "content-type must be application/json\n")
-        }
-        guard let admin else {
-            return json(responder, 200, "{\"ok\":false,\"error\":\"no plugin is bound\"}")
-        }
-        let loop = context.loop
-        let back = LoopReturn { [self] (problem: String?) in
-            json(
-                responder, 200,
-                problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" }
-                    ?? "{\"ok\":true}")
-        }
-        let caller = PluginIdentity(peer: "\(request.peer)")
-        // Loading waits for the plugin thread, so it must not block the event loop.
-        let reload = OwnedThread(name: "reload") {
-            let problem = admin.reload(caller)
-            loop.eventLoop.execute { back.body(problem) }
-        }
-        reload.detach()
     }
 
     private func json(_ responder: HTTPResponder, _ status: Int, _ body: String) {
@@ -214,7 +173,7 @@ final class HTTPEndpoints {
     private static let agreementCheck = "plugin_agreement"
 
     private func checks(
-        _ probe: Probe, _ single: Substring?, _ request: HTTPRequest, _ responder: HTTPResponder
+        _ probe: Probe, _ single: String?, _ request: HTTPRequest, _ responder: HTTPResponder
     ) {
         let query = QueryItems(request.query)
         var names = probe.checks
@@ -224,10 +183,10 @@ final class HTTPEndpoints {
             names.append(Self.agreementCheck)
         }
         if let single {
-            guard names.contains(String(single)) else {
+            guard names.contains(single) else {
                 return text(responder, 404, "404 page not found\n")
             }
-            names = [String(single)]
+            names = [single]
         }
         let excluded = Set(query.all("exclude"))
         let isVerbose = query.contains("verbose")

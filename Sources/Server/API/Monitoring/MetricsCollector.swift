@@ -18,14 +18,11 @@ final class MetricsCollector: @unchecked Sendable {
     private let options: APIOptions
     private let policy: PolicyEngine?
 
-    /// Handles the pages under `/plugins`; nil without plugins.
-    let admin: PluginAdministration?
-
     private let sharedCounters: SharedCounters
     private let peers: @Sendable () -> [PeerCounters]
 
     init(
-        node: Node, options: APIOptions, policy: PolicyEngine?, admin: PluginAdministration?,
+        node: Node, options: APIOptions, policy: PolicyEngine?,
         sharedCounters: SharedCounters, peers: @escaping @Sendable () -> [PeerCounters]
     ) {
         self.peers = peers
@@ -33,7 +30,6 @@ final class MetricsCollector: @unchecked Sendable {
         self.node = node
         self.options = options
         self.policy = policy
-        self.admin = admin
     }
 
     func collect(on eventLoop: any EventLoop) -> EventLoopFuture<[UInt8]> {

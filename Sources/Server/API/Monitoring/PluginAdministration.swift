@@ -1,8 +1,8 @@
-// The pages under /plugins.
+// What the Plugins service needs of the program around it.
 
 import Plugins
 
-/// Plugin functions for operators, over HTTP and from this machine only.
+/// Lists and reloads the plugins of this member.
 package struct PluginAdministration: Sendable {
     /// The loaded plugins as a JSON array.
     package let list: @Sendable () -> String

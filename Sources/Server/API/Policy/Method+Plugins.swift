@@ -47,7 +47,8 @@ extension Method {
         case .roleGrantPermission: .roleGrantPermission
         case .roleRevokePermission: .roleRevokePermission
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
-            .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .importData:
+            .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
+            .importData:
             nil
         }
     }
@@ -62,7 +63,8 @@ extension Method {
         case .pluginPutPiece: .pluginUpload
         case .pluginPutSet: .pluginPush
         case .pluginActivate: .pluginActivate
-        case .pluginList: .pluginList
+        case .pluginList, .pluginStatus: .pluginList
+        case .pluginReload: .pluginReload
         case .pluginGetPiece: .pluginDownload
         case .importData: .importData
         default: pluginKind

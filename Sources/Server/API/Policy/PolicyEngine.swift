@@ -22,6 +22,8 @@ package final class PolicyEngine: Sendable {
     let required = Atomic<UInt64>(0)
     /// Whether the required plugins cannot be loaded. Requests are then refused at once.
     let isStuck = Atomic<Bool>(false)
+    /// While `isStuck`: whether the plugins that cannot be loaded may check credentials.
+    let missingSetAuthenticates = Atomic<Bool>(true)
     /// Requests that were judged again because the cluster changed its plugins.
     let judgedAgain = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.

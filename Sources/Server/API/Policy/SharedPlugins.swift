@@ -177,7 +177,9 @@ package final class SharedPlugins: Sendable {
             } catch {
                 retry = (cluster.activation, now &+ SharedPlugins.retryNanoseconds)
                 owner.state.withLock { $0.problem = "\(error)" }
-                engine.isStuck.store(true, ordering: .relaxed)
+                let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
+                engine.missingSetAuthenticates.store(missing?.mayAuthenticate ?? true, ordering: .relaxed)
+                engine.isStuck.store(true, ordering: .releasing)
                 if problem == "\(error)" { return }
                 owner.logger.error(
                     "the plugins of the cluster cannot be loaded; requests are refused",

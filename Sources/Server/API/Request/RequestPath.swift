@@ -39,15 +39,6 @@ final class RequestPath {
         }
     }
 
-    /// The same for a method that is recorded although no hook decides about it.
-    func audited(_ method: Method, _ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void) -> MethodKind {
-        unary { [gate] request, message in
-            var request = request
-            request.trail = gate?.trail(request.call, method, message, request.user)
-            do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
-        }
-    }
-
     func run(
         _ request: Request, _ message: UnsafeRawBufferPointer,
         _ serve: (Request, UnsafeRawBufferPointer) throws -> Void

@@ -1,5 +1,5 @@
-// moonraftpb.Plugins: the plugins that all members share. Plugins are not asked about these calls, so none can prevent
-// its own removal.
+// moonraftpb.Plugins: the plugins that all members share, and those of this member. Only administrators get here
+// (RequestPath+Administrators.swift), because a plugin sees all requests and its configuration can hold secrets.
 
 import FoundationEssentials
 import KVCodec
@@ -7,26 +7,48 @@ import Node
 import RPC
 import Sorting
 import StateMachine
+import SwiftProtobuf
+import Text
 import Wire
 
 /// The Plugins service of one event loop.
 final class PluginService {
     private let context: LoopContext
+    /// Nil on a member that cannot run plugins.
+    private let admin: PluginAdministration?
 
-    init(_ context: LoopContext) { self.context = context }
-
-    /// While authentication is on, only root gets here. Otherwise only clients on this machine may use the service, as
-    /// with the pages under /plugins: a plugin sees all requests, and its configuration can hold secrets.
-    private func check(_ request: Request) throws(RPCStatus) {
-        if request.user == nil, !request.call.peer.isLocal {
-            throw RPCStatus(
-                .permissionDenied,
-                "moonraft: without users, the plugins of the cluster can only be managed on a member's own machine")
-        }
+    init(_ context: LoopContext, _ admin: PluginAdministration?) {
+        self.context = context
+        self.admin = admin
     }
 
+    // MARK: This member
+
+    var canReload: Bool { admin != nil }
+
+    func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let _: Google_Protobuf_Empty = try decodeMessage(message)
+        request.reply(encodeMessage(Google_Protobuf_StringValue(admin?.list() ?? "[]")))
+    }
+
+    func reload(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        let _: Google_Protobuf_Empty = try decodeMessage(message)
+        let back = LoopReturn { (problem: String?) in
+            let json = problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" } ?? "{\"ok\":true}"
+            request.reply(encodeMessage(Google_Protobuf_StringValue(json)))
+        }
+        guard let admin else { return back.body("no plugin is bound") }
+        let (loop, caller) = (context.loop, request.administrator)
+        // Loading waits for the plugin thread, so it must not block the event loop.
+        OwnedThread(name: "reload") {
+            let problem = admin.reload(caller)
+            loop.eventLoop.execute { loop.batch { back.body(problem) } }
+        }.detach()
+    }
+
+    // MARK: The cluster
+
     func putPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        try check(request)
         let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message, limit: .max)
         request.propose(
             Command.pluginPiece(
@@ -35,7 +57,6 @@ final class PluginService {
     }
 
     func putSet(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        try check(request)
         let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message, limit: .max)
         let set = PluginSetRecord(
             bindings: new.set.bindings,
@@ -47,7 +68,6 @@ final class PluginService {
     }
 
     func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        try check(request)
         let wanted: Moonraftpb_PluginActivateRequest = try decodeMessage(message)
         let target: PluginState.Target
         switch wanted.target {
@@ -75,7 +95,6 @@ final class PluginService {
     }
 
     func list(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        try check(request)
         let _: Moonraftpb_PluginListRequest = try decodeMessage(message)
         request.whenReadable(serializable: false) { [context] in
             let plugins = context.node.status.plugins.withLock { $0 }
@@ -93,7 +112,6 @@ final class PluginService {
     }
 
     func getPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        try check(request)
         let wanted: Moonraftpb_PluginGetPieceRequest = try decodeMessage(message)
         request.whenReadable(serializable: false) { [context] in
             let package = context.node.status.plugins.withLock { $0.packages[wanted.digest] }

@@ -43,6 +43,11 @@ package struct SharedBindings: Sendable {
     /// What errors call the text of the bindings.
     static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
 
+    /// Whether a package has an `authn` hook, or a manifest that does not say.
+    package var mayAuthenticate: Bool {
+        packages.values.contains { (try? PluginManifest($0))?.hooks.contains(.authn) ?? true }
+    }
+
     /// The bindings after those of the member's own configuration.
     func joined(to own: [PluginBinding]) throws(PluginError) -> [PluginBinding] {
         for binding in bindings {

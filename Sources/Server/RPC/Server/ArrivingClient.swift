@@ -21,6 +21,8 @@ package final class ArrivingClient: @unchecked Sendable {
     /// The transport has verified the client's certificate, which holds this common name.
     package func verified(certificateName: String) { peer.certificateName = certificateName }
 
+    func markAsAdminSocket() { peer.isAdminSocket = true }
+
     /// The connection ends without a request. The first reason is counted and reported.
     package func refused(_ reason: ConnectionRefusal, _ text: String) {
         if isRefused { return }

@@ -86,6 +86,28 @@ package final class RPCServer: Sendable {
             bootstrap.bind(unixDomainSocketPath: unixPath, cleanupExistingSocketFile: true).wait())
     }
 
+    /// Listens on a Unix socket that only the owner of this process can open, and replaces an old socket file. Its
+    /// clients have ``PeerAddress/isAdminSocket``. Waits.
+    package func bind(adminSocket path: String) throws {
+        let address = try SocketAddress(unixDomainSocketPath: path)
+        var old = stat()
+        if lstat(path, &old) == 0, old.st_mode & S_IFMT == S_IFSOCK { unlink(path) }
+        let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        // The file gets the mode of the socket, so it is never open to others, whatever the umask is.
+        guard descriptor >= 0, fchmod(descriptor, 0o600) == 0,
+            address.withSockAddr({ Glibc.bind(descriptor, $0, socklen_t($1)) }) == 0
+        else {
+            let error = IOError(errnoCode: errno, reason: "bind")
+            if descriptor >= 0 { Glibc.close(descriptor) }
+            throw error
+        }
+        let transport: ServerTransport = { _, client in
+            client.markAsAdminSocket()
+            return []
+        }
+        try keep(bootstrap(transport, isTCP: false).withBoundSocket(descriptor).wait())
+    }
+
     /// Stops listening, tells every client to use another connection (GOAWAY), and tells the handler of every stream to
     /// end it. Open calls continue.
     package func beginDrain() {

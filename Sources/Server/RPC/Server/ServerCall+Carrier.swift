@@ -5,8 +5,7 @@ extension ServerCall: FlushedConnection {
     ///
     /// - Parameters:
     ///   - metadata: names in lower case, and their values.
-    ///   - peer: the client. The name in its certificate is left out: a browser shows its certificate for any web page
-    ///     that makes it send a request, so it does not say who wants the call.
+    ///   - peer: the client, with as much of its identity as counts for this call.
     package static func begin(
         _ method: MethodID, _ routes: RouteTable, on loop: ServerLoop, carrier: any CallCarrier,
         metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress
@@ -19,7 +18,7 @@ extension ServerCall: FlushedConnection {
                 field.value.withUnsafeBytes { call.metadata.append(name: name, value: $0) }
             }
         }
-        call.formerPeer = PeerAddress(peer.socketAddress)
+        call.formerPeer = peer
         call.arrivedAt = loop.now
         call.begin(entry, timeoutNanoseconds: timeoutNanoseconds, isGzip: false)
         return call

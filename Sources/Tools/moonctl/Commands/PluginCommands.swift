@@ -1,9 +1,10 @@
 import FoundationEssentials
+import RPC
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
 /// cluster. The other commands are in PluginSetCommands.swift.
 ///
-/// A node answers these requests over plain HTTP, and only to clients on its own machine.
+/// A node answers these requests over HTTP, and only to administrators.
 enum PluginCommands {
     static let group = Command(
         name: "plugin", usage: "plugin <subcommand>", summary: "Plugin related commands",
@@ -80,8 +81,17 @@ enum PluginCommands {
     private static func ask<Answer: Decodable>(
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
     ) async throws(ConnectError) -> Answer {
+        // A token that a plugin has given out holds on one member only.
+        let client = ClusterClient([endpoint], session.options)
+        client.waitsForServer = false
+        do throws(RPCStatus) {
+            try await client.authenticate()
+        } catch {
+            throw ConnectError(client.connectFailure ?? "\(endpoint.text): \(error.clientText)")
+        }
         let reply = try await HTTPExchange.send(
-            method, path, to: endpoint, session.options.security, timeout: session.options.commandTimeout)
+            method, path, to: endpoint, session.options.security, token: client.token,
+            timeout: session.options.commandTimeout)
         do {
             return try JSONDecoder().decode(Answer.self, from: Data(reply.body))
         } catch {

@@ -81,7 +81,11 @@ enum PluginSetCommands {
         let deadline = ContinuousClock.now + invocation.duration("wait")
         while ContinuousClock.now < deadline {
             // A member that is behind, or has just lost its leader, does not know the outcome yet.
-            let state = try await sets(session)
+            guard let state = try await setsUnlessLockedOut(session) else {
+                let set = reply.activation.set
+                session.line(set == 0 ? "No set is in force" : "Set \(set) is in force")
+                return session.warn("From now on, managing plugins needs other credentials than those of this command")
+            }
             if let ended = state.ended.last(where: { $0.id == reply.activation.id }) {
                 return try await tell(ended, session)
             }
@@ -89,6 +93,23 @@ enum PluginSetCommands {
         }
         throw CommandError(
             .error, "the members have not agreed yet; `\(Program.name) plugin list` shows how the activation ends")
+    }
+
+    /// Returns nil if the caller, who has just begun an activation, is no administrator any more. That means that the
+    /// activation has succeeded, because a failed one changes nothing.
+    private static func setsUnlessLockedOut(
+        _ session: Session
+    ) async throws(CommandError) -> Moonraftpb_PluginListResponse? {
+        do throws(RPCStatus) {
+            return try await session.client.call(.pluginList, Moonraftpb_PluginListRequest())
+        } catch {
+            let isLockedOut =
+                error.code == .permissionDenied || error.code == .unauthenticated
+                || error.message.contains("authentication failed")
+            if isLockedOut { return nil }
+            session.explain(session.client)
+            throw CommandError(.error, error.clientText)
+        }
     }
 
     private static func tell(

@@ -14,7 +14,7 @@ final class ClusterClient {
     private var configuration: RPCClientConfiguration
     private var client: RPCClient?
     /// The token of the user. Nil before the first authentication, and while the server needs none.
-    private var token: String?
+    private(set) var token: String?
     private var isAuthenticated: Bool
     private var refusals = 0
     /// The endpoint of `client`.

@@ -11,14 +11,17 @@ enum HTTPExchange {
 
     /// Sends a request without a body and reads the whole answer. The content type proves to the node that the
     /// request does not come from a browser.
-    /// - Parameter timeout: for connecting, and then for the answer.
+    /// - Parameters:
+    ///   - token: the user's, for pages that need one.
+    ///   - timeout: for connecting, and then for the answer.
     static func send(
-        _ method: String, _ path: String, to endpoint: Endpoint, _ security: ClientSecurity, timeout: Duration
+        _ method: String, _ path: String, to endpoint: Endpoint, _ security: ClientSecurity, token: String? = nil,
+        timeout: Duration
     ) async throws(ConnectError) -> Reply {
         let request =
             "\(method) \(path) HTTP/1.0\r\nHost: \(host(endpoint))\r\n"
             + "User-Agent: \(Program.name)\r\nContent-Type: application/json\r\n"
-            + "Content-Length: 0\r\nConnection: close\r\n\r\n"
+            + (token.map { "Authorization: \($0)\r\n" } ?? "") + "Content-Length: 0\r\nConnection: close\r\n\r\n"
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let handshake = try security.handshake(with: endpoint, speaking: .http1, on: loop)
         let answer = loop.makePromise(of: [UInt8].self)

@@ -1,0 +1,59 @@
+// The paths of the client port. Access rules and the router both work from this value, so they cannot disagree about
+// what a path means.
+
+import RPC
+
+/// What an HTTP request asks for.
+enum HTTPPage: Equatable {
+    /// A method of the JSON gateway, by its path after `/v3/`.
+    case gateway(route: String)
+    case health, version, metrics
+    /// All checks of the probe, or only one.
+    case livez(check: String?), readyz(check: String?)
+    case plugins, pluginReload
+    /// A file of the console; nil for its directory without the closing slash.
+    case console(file: String?)
+    case v2
+    case unknown
+
+    /// Empty segments of the path do not count. Dot segments and percent-encoded bytes are not resolved, so a path with
+    /// them names no page.
+    init(_ request: HTTPRequest) {
+        // Most requests go to the gateway, and need no splitting.
+        if let route = request.path(after: "/v3/") {
+            self = .gateway(route: route)
+            return
+        }
+        let segments = request.path.split(separator: "/")
+        let rest = segments.dropFirst().joined(separator: "/")
+        switch (segments.first ?? "", rest) {
+        case ("v3", _), ("v3beta", _): self = .gateway(route: rest)
+        case ("health", ""): self = .health
+        case ("version", ""): self = .version
+        case ("metrics", ""): self = .metrics
+        case ("livez", _): self = .livez(check: rest.isEmpty ? nil : rest)
+        case ("readyz", _): self = .readyz(check: rest.isEmpty ? nil : rest)
+        case ("plugins", ""): self = .plugins
+        case ("plugins", "reload"): self = .pluginReload
+        case ("console", _): self = .console(file: rest.isEmpty && !request.path.hasSuffix("/") ? nil : rest)
+        case ("v2", _): self = .v2
+        default: self = .unknown
+        }
+    }
+
+    /// Whether web pages of other sites may get permission to ask for it. They must not manage this member.
+    var allowsOtherOrigins: Bool {
+        switch self {
+        case .plugins, .pluginReload, .console: false
+        case .gateway, .health, .version, .metrics, .livez, .readyz, .v2, .unknown: true
+        }
+    }
+
+    /// Whether the listeners for monitoring serve it.
+    var isForMonitoring: Bool {
+        switch self {
+        case .health, .metrics, .livez, .readyz: true
+        case .gateway, .version, .plugins, .pluginReload, .console, .v2, .unknown: false
+        }
+    }
+}
