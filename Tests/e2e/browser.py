@@ -32,10 +32,26 @@ AIM = """selector => {
 }"""
 
 
+def install_certificates(profile, authority, identity):
+    """Fills the browser's certificate store, and lets it choose the client certificate without a dialog."""
+    (profile / ".pki/nssdb").mkdir(parents=True)
+    store, bundle = "sql:%s/.pki/nssdb" % profile, str(profile / "identity.p12")
+    authority.openssl("pkcs12", "-export", "-in", identity[0], "-inkey", identity[1], "-out", bundle, "-passout", "pass:")
+    for command in (["certutil", "-N", "--empty-password"], ["pk12util", "-i", bundle, "-W", ""],
+                    ["certutil", "-A", "-n", "authority", "-t", "C,,", "-i", authority.path("ca.crt")]):
+        subprocess.run([*command, "-d", store], check=True, capture_output=True)
+    (profile / "Default").mkdir(exist_ok=True)
+    choice = {"auto_select_certificate": {"https://127.0.0.1:*,*": {"setting": {"filters": [{}]}}}}
+    (profile / "Default/Preferences").write_text(json.dumps({"profile": {"content_settings": {"exceptions": choice}}}))
+
+
 class Browser:
     """One page. Scripts run in it with `run`; `wait` runs one until its result is true."""
 
-    def __init__(self, profile, width=1400, height=1000, flags=()):
+    def __init__(self, profile, width=1400, height=1000, flags=(), certificates=None):
+        """`certificates` is an authority to trust, and the files of a client certificate to show."""
+        if certificates:
+            install_certificates(Path(profile), *certificates)
         to_browser, self._input = os.pipe()
         self._output, from_browser = os.pipe()
 
@@ -50,7 +66,7 @@ class Browser:
              "--disable-background-networking", "--remote-debugging-pipe", "--user-data-dir=%s" % profile,
              *flags, "about:blank"],
             preexec_fn=connect, close_fds=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-            start_new_session=True)
+            env=dict(os.environ, HOME=str(profile)), start_new_session=True)
         os.close(to_browser)
         os.close(from_browser)
         self._buffer, self._number, self._session = b"", 0, None

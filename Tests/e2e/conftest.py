@@ -15,6 +15,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent / "torture")]
 import clusters  # noqa: E402  (these need the path above)
 import harness  # noqa: E402
 from cluster import Cluster  # noqa: E402
+from production import Production  # noqa: E402
 
 
 def pytest_configure(config):
@@ -24,6 +25,15 @@ def pytest_configure(config):
     config.addinivalue_line(
         "markers", "differs_on_351(reason, run=True): etcd 3.5.1 fails this test, newer etcd and moonraft pass it; "
         "run on 3.5.1 as a strict expected failure, unless run is false (it fails by chance)")
+    config.addinivalue_line("markers", "profiles: the tests of `server` also run on the production profile")
+    config.addinivalue_line("markers", "single_member(reason): not on the production profile")
+
+
+def pytest_generate_tests(metafunc):
+    has = metafunc.definition.get_closest_marker
+    if "server" in metafunc.fixturenames and has("profiles") and not harness.IS_ETCD:
+        profiles = ["single"] if has("single_member") else ["single", "production"]
+        metafunc.parametrize("server", profiles, indirect=True, scope="module")
 
 
 def pytest_collection_modifyitems(items):
@@ -84,6 +94,12 @@ def no_server_left_behind():
 def server(request, tmp_path_factory, binary):
     """The module's server; a module names extra flags in FLAGS."""
     flags = getattr(request.module, "FLAGS", ())
+    if getattr(request, "param", "single") == "production":
+        with Production(tmp_path_factory.mktemp("production"), flags) as production:
+            yield production.start().follower()
+            for member in production.members:
+                assert member.alive(), "%s ended during the tests:\n%s" % (member.name, member.tail())
+        return
     member = harness.Server(tmp_path_factory.mktemp("node"), flags=flags).start()
     yield member
     alive = member.alive()

@@ -7,6 +7,8 @@ import socket
 from base64 import b64encode
 from pathlib import Path
 
+import websocket
+
 RECORDINGS = Path(__file__).resolve().parent / "recordings/gateway.txt"
 HEADER = '"header":{"cluster_id":"0","member_id":"0","revision":"0","raft_term":"0"}'
 
@@ -15,12 +17,31 @@ def b64(text):
     return b64encode(text.encode() if isinstance(text, str) else text).decode()
 
 
+def connect(server, timeout):
+    """An HTTP connection, with TLS if the server has it."""
+    if tls := getattr(server, "tls", None):
+        return http.client.HTTPSConnection("127.0.0.1", server.client_port, timeout=timeout, context=tls)
+    return http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=timeout)
+
+
+def with_login(server, headers):
+    return {**getattr(server, "headers", {}), **(headers or {})}
+
+
+def dial(server, path, **options):
+    """A WebSocket. The token travels as a protocol, as it does from a browser."""
+    if "Authorization" in server.headers:
+        options["subprotocols"] = ["Bearer", server.headers["Authorization"]]
+    return websocket.create_connection(server.url.replace("http", "ws", 1) + path, timeout=5,
+                                       sslopt={"context": server.tls}, **options)
+
+
 def ask(server, path, body=None, method="POST", headers=None, timeout=10):
     """(status, text, headers) of one request on its own connection. The body may be text or a value for JSON."""
-    connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=timeout)
+    connection = connect(server, timeout)
     try:
         data = body if body is None or isinstance(body, (str, bytes)) else json.dumps(body)
-        connection.request(method, path, data, headers or {})
+        connection.request(method, path, data, with_login(server, headers))
         reply = connection.getresponse()
         return reply.status, reply.read().decode(), reply.headers
     finally:
@@ -38,8 +59,9 @@ class Stream:
     """The lines of a streaming answer."""
 
     def __init__(self, server, path, body, headers=None, timeout=5):
-        self.connection = http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=timeout)
-        self.connection.request("POST", path, body if isinstance(body, str) else json.dumps(body), headers or {})
+        self.connection = connect(server, timeout)
+        self.connection.request("POST", path, body if isinstance(body, str) else json.dumps(body),
+                                with_login(server, headers))
         self.reply = self.connection.getresponse()
         self.socket = self.connection.sock
 

@@ -108,6 +108,14 @@ class Server:
         self.url = "http://" + self.address
         self.process = None
 
+    #: The `ssl.SSLContext` and the headers that an HTTP client needs.
+    tls, headers = None, {}
+
+    @property
+    def ctl_flags(self):
+        """The flags with which moonctl and etcdctl reach the server."""
+        return ["--endpoints", self.address]
+
     def command(self):
         peer = "http://127.0.0.1:%d" % self.peer_port
         command = [SERVER_BINARY]

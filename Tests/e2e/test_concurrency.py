@@ -16,6 +16,8 @@ from clusters import ELECTION_SECONDS, accepts, leader_and_followers
 from harness import METHODS, M, Server, eventually, failure, prefix_end, put_op, range_op, refused
 from test_plugins import AUDITOR, Plugins
 
+pytestmark = pytest.mark.profiles
+
 
 def lock(client, name, lease, **options):
     return client.call("Lock.Lock", name=name, lease=lease, **options)
@@ -239,6 +241,7 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
 
 
 @pytest.mark.moonraft
+@pytest.mark.single_member("uses a socket without TLS")
 def test_a_place_whose_answer_is_refused_is_given_up(server, client, leases):
     """Who asks for much and reads nothing is refused long answers, and has no lock that it was not told of."""
     client.put(b"unread", bytes(1_400_000))

@@ -7,21 +7,21 @@ import json
 import os
 import socket
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 import grpc
 import pytest
-import websocket
 
 import clusters
 from accounts import FLAGS as CHEAP, READ, add_user, password
 from browser import CHROMIUM, Browser
 from certificates import Authority, SecureServer
 from cluster import Cluster
-from gateway import ask, b64, call
+from gateway import ask, b64, call, dial
 from harness import ROOT, Client, Server, eventually
 
-pytestmark = pytest.mark.moonraft
+pytestmark = [pytest.mark.moonraft, pytest.mark.profiles]
 FLAGS = ["--clients.console", "--quota-backend-bytes", str(64 << 20)]
 #: Seconds between two messages of the console.
 INTERVAL = 2
@@ -35,22 +35,45 @@ def chromium(tmp_path_factory):
         yield browser
 
 
+@contextmanager
+def blank_page(browser):
+    browser.complaints.clear()
+    browser.resize(1400)
+    browser.open("about:blank")
+    yield browser
+    assert browser.complaints == []
+
+
 @pytest.fixture
 def page(chromium):
-    chromium.complaints.clear()
-    chromium.resize(1400)
-    chromium.open("about:blank")
-    yield chromium
-    assert chromium.complaints == []
+    with blank_page(chromium) as page:
+        yield page
+
+
+@pytest.fixture(scope="module")
+def operators_browser(server, chromium, tmp_path_factory):
+    """A browser that the module's server lets in. On the production profile it has a certificate and has signed in."""
+    if not server.tls:
+        yield chromium
+        return
+    certificates = (server.production.authority, server.production.identity)
+    with Browser(tmp_path_factory.mktemp("profile"), certificates=certificates) as browser:
+        browser.open(server.url + "/console/")
+        sign_in(browser, "root")
+        browser.wait_text("Live", "#connection")
+        show(browser, "activity")
+        browser.wait_text("audit-log", "#plugins")
+        yield browser
 
 
 @pytest.fixture
-def console(server, page):
+def console(server, operators_browser):
     """The console of the module's server. The members come last, and change what the views show."""
-    page.open(server.url + "/console")
-    page.wait_text("Live", "#connection")
-    page.wait_text(server.name, "#where")
-    return page
+    with blank_page(operators_browser) as page:
+        page.open(server.url + "/console")
+        page.wait_text("Live", "#connection")
+        page.wait_text(server.name, "#where")
+        yield page
 
 
 def show(page, view):
@@ -116,17 +139,20 @@ def test_the_overview_shows_members_load_and_leases(server, client, console):
     # Until it shows, because rates need two messages with puts between them.
     eventually(lambda: client.put(b"console/busy", b"x")
                and "Put" in console.run("document.getElementById('calls').innerText"), 20)
-    console.wait_text("m1 (this one)", "#members")
+    console.wait_text("%s (this one)" % server.name, "#members")
     console.wait_text("Leader", "#members")
-    console.wait_text("%x" % lease, "#leases")
     console.wait_text("quota 64.0 MiB", "#figures")
+    status = client.call("Maintenance.Status")
+    if status.leader != status.header.member_id:
+        console.wait_text("leader", "#leases")
+        return
+    console.wait_text("%x" % lease, "#leases")
     client.call("Lease.LeaseRevoke", ID=lease)
     console.wait_text("There are no leases.", "#leases")
 
 
 def test_a_client_that_does_not_read_is_shown(server, client, console):
-    lazy = websocket.create_connection("ws://%s/v3/watch" % server.address, timeout=5,
-                                       sockopt=[(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)])
+    lazy = dial(server, "/v3/watch", sockopt=[(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)])
     try:
         lazy.send(json.dumps({"create_request": {"key": b64("lag/"), "range_end": b64("lag0")}}))
         lazy.recv()
@@ -170,6 +196,7 @@ def test_a_hidden_page_asks_for_nothing(server, console):
     eventually(lambda: streams() == 2)
 
 
+@pytest.mark.single_member("takes 20 s, and heartbeats blur the measurement")
 def test_ten_consoles_cost_less_than_a_hundredth_of_a_core(server):
     """A debug build needs about a fifth of that."""
     def seconds():
@@ -182,8 +209,7 @@ def test_ten_consoles_cost_less_than_a_hundredth_of_a_core(server):
         return (seconds() - before) / duration
 
     idle = share()
-    streams = [websocket.create_connection("ws://%s/v3/console/%s" % (server.address, name), timeout=5)
-               for name in ("figures", "activity") for _ in range(10)]
+    streams = [dial(server, "/v3/console/" + name) for name in ("figures", "activity") for _ in range(10)]
     try:
         for stream in streams:
             stream.send("{}")
@@ -291,7 +317,8 @@ def test_a_compaction_asks_first(server, client, console):
     show(console, "operations")
     console.type("[name=revision]", str(revision))
     form = "section[aria-labelledby=operation-compact]"
-    console.wait_text("moonctl compaction --physical %d --endpoints=%s" % (revision, server.url), form)
+    console.wait_text("moonctl compaction --physical %d --endpoints=" % revision, form)
+    console.wait_text(server.url, form)
 
     console.click(form + " form .row button")
     console.wait_text("moonctl compaction --physical %d" % revision, "dialog[open]")
@@ -310,8 +337,8 @@ def test_defragmentation_and_alarms(server, console):
     console.wait_text("No alarm is active.", "section[aria-labelledby=operation-disarm-alarms]")
     own = call(server, "/v3/maintenance/status")["header"]["member_id"]
     call(server, "/v3/maintenance/alarm", {"action": "ACTIVATE", "memberID": own, "alarm": "NOSPACE"})
-    console.wait_text("The database of m1 is full.", "#alerts")
-    carry_out(console, "section[aria-labelledby=operation-disarm-alarms]", "Disarmed: NOSPACE of m1.")
+    console.wait_text("The database of %s is full." % server.name, "#alerts")
+    carry_out(console, "section[aria-labelledby=operation-disarm-alarms]", "Disarmed: NOSPACE of %s." % server.name)
     console.wait("document.getElementById('alerts').innerText === ''")
     assert "alarms" not in call(server, "/v3/maintenance/alarm", {})
 

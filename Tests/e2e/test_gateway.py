@@ -14,11 +14,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import websocket
 
+import gateway
 from accounts import FLAGS, READ, add_user, password, switch_on, token
 from certificates import Authority, SecureServer
 from gateway import Stream, ask, b64, call
 from harness import Server, eventually, prefix_end, put_op, run
 from test_tls import curl
+
+pytestmark = pytest.mark.profiles
 
 moonraft = pytest.mark.moonraft
 
@@ -37,6 +40,7 @@ def start(tmp_path, binary):
 
 
 @moonraft
+@pytest.mark.single_member("uses a socket without TLS")
 def test_a_client_that_closes_its_side(server, prefix):
     """`nc -N` and some proxies do that after their request, and still want the answer."""
     key = b64(prefix)
@@ -54,6 +58,7 @@ def test_a_client_that_closes_its_side(server, prefix):
 # -- Streams
 
 
+@pytest.mark.single_member("uses a socket without TLS")
 def test_a_watch_is_one_line_a_chunk(server, prefix):
     """etcd3gw reads chunk by chunk and expects a whole object in each."""
     body = json.dumps({"create_request": {"key": b64(prefix)}})
@@ -141,9 +146,9 @@ def test_many_long_ranges_at_once(server, client, prefix):
     with ThreadPoolExecutor(8) as pool:
         # Some clients do not wait for their answer.
         for _ in range(5):
-            with socket.create_connection(("127.0.0.1", server.client_port), 5) as gone:
-                text = json.dumps(body)
-                gone.sendall(("POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (len(text), text)).encode())
+            gone = gateway.connect(server, 5)
+            gone.request("POST", "/v3/kv/range", json.dumps(body), server.headers)
+            gone.close()
         answers = list(pool.map(lambda _: call(server, "/v3/kv/range", body), range(12)))
     assert all(answer["count"] == "2500" and len(answer["kvs"]) == 2500 for answer in answers)
 
@@ -165,7 +170,7 @@ def dial(server):
     opened = []
 
     def dial_(path, target=server, **options):
-        opened.append(websocket.create_connection("ws://127.0.0.1:%d%s" % (target.client_port, path), timeout=5, **options))
+        opened.append(gateway.dial(target, path, **options))
         return opened[-1]
     yield dial_
     for one in opened:
@@ -345,6 +350,7 @@ def test_nesting(server):
         assert (status, json.loads(text)["message"]) == (400, "exceeded max depth")
 
 
+@pytest.mark.single_member("uses a socket without TLS")
 def test_a_client_that_waits_before_it_sends_a_body(server, prefix):
     body = json.dumps({"key": b64(prefix)})
     with socket.create_connection(("127.0.0.1", server.client_port), 5) as connection:

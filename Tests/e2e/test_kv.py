@@ -9,6 +9,8 @@ import pytest
 
 from harness import M, failure, prefix_end, refused
 
+pytestmark = pytest.mark.profiles
+
 KEY, VERSION, CREATE, MOD, VALUE = range(5)
 NONE, ASCEND, DESCEND = range(3)
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"

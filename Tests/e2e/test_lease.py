@@ -9,6 +9,8 @@ import pytest
 
 from harness import DELETE, brief, eventually, prefix_end, refused
 
+pytestmark = pytest.mark.profiles
+
 NOT_FOUND = "etcdserver: requested lease not found"
 
 

@@ -19,7 +19,8 @@ from harness import (
     ETCDCTL_35, IS_ETCD, SERVER_BINARY, Command, Server, eventually, free_port, moonctl_binary, run, send_signal)
 from monitoring import scrape
 
-pytestmark = pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")
+pytestmark = [pytest.mark.profiles,
+              pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
 
 
 @pytest.fixture
@@ -28,7 +29,7 @@ def both(server):
     def command(*arguments, stdin=None):
         results = []
         for binary in (ETCDCTL_35, moonctl_binary()):
-            done = run([binary, "--endpoints", server.address, *arguments], stdin=stdin, check=False,
+            done = run([binary, *server.ctl_flags, *arguments], stdin=stdin, check=False,
                        env={"ETCDCTL_API": "3"})
             results.append((done.returncode, done.stdout, done.stderr))
         return results
@@ -124,7 +125,7 @@ def test_same_exit_status_for_wrong_usage(both, arguments):
 
 
 def test_lease_round(server):
-    ctl = [moonctl_binary(), "--endpoints", server.address]
+    ctl = [moonctl_binary(), *server.ctl_flags]
     lease = re.fullmatch(r"lease ([0-9a-f]{16}) granted with TTL\(100s\)\n", run(ctl + ["lease", "grant", "100"]).stdout)[1]
     run(ctl + ["put", "t/leased", "v", "--lease", lease])
     out = run(ctl + ["lease", "timetolive", lease, "--keys"]).stdout
@@ -136,7 +137,7 @@ def test_lease_round(server):
 
 def test_watch(server, client):
     revision = client.put(b"t/w", b"1").header.revision
-    command = Command([moonctl_binary(), "--endpoints", server.address, "watch", "t/w", "--rev", str(revision), "--prev-kv"])
+    command = Command([moonctl_binary(), *server.ctl_flags, "watch", "t/w", "--rev", str(revision), "--prev-kv"])
     try:
         assert command.lines(3) == ["PUT", "t/w", "1"]
         client.put(b"t/w", b"2")
@@ -152,7 +153,7 @@ def test_a_watch_goes_on_after_a_restart_and_repeats_nothing(tmp_path, binary):
     server = Server(tmp_path).start()
     with server.client() as client:
         client.put(b"t/w", b"1")
-    command = Command([moonctl_binary(), "--endpoints", server.address, "watch", "t/w", "--rev", "2"])
+    command = Command([moonctl_binary(), *server.ctl_flags, "watch", "t/w", "--rev", "2"])
     try:
         assert command.lines(3) == ["PUT", "t/w", "1"]
         server.kill()
@@ -169,7 +170,7 @@ def test_a_watch_goes_on_after_a_restart_and_repeats_nothing(tmp_path, binary):
 def test_a_watch_without_an_event_so_far_misses_none(tmp_path, binary):
     """The first change is made between the loss of the connection and the next one."""
     server = Server(tmp_path).start()
-    command = Command([moonctl_binary(), "--endpoints", server.address, "watch", "t/w"])
+    command = Command([moonctl_binary(), *server.ctl_flags, "watch", "t/w"])
     try:
         eventually(lambda: scrape(server)[1]["etcd_debugging_mvcc_watcher_total"] == 1)
         time.sleep(0.2)  # For the answer to reach the client.
@@ -218,6 +219,7 @@ def test_unreachable_endpoint(server):
     assert results[1].returncode == results[0].returncode != 0
 
 
+@pytest.mark.single_member("gives no flags for TLS")
 def test_endpoints_from_the_environment(server):
     for name in ("MOONCTL_ENDPOINTS", "ETCDCTL_ENDPOINTS"):
         done = run([moonctl_binary(), "get", "t/a", "-w", "json"], env={name: server.address}, check=False)
@@ -229,5 +231,5 @@ def test_endpoints_from_the_environment(server):
 
 @pytest.mark.moonraft
 def test_plugin_list(server):
-    done = run([moonctl_binary(), "--endpoints", server.address, "plugin", "list"], check=False)
+    done = run([moonctl_binary(), *server.ctl_flags, "plugin", "list"], check=False)
     assert done.returncode == 0, done.stderr

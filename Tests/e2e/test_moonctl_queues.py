@@ -10,7 +10,8 @@ import pytest
 
 from harness import ETCDCTL_35, Command, eventually, moonctl_binary, run
 
-pytestmark = pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")
+pytestmark = [pytest.mark.profiles,
+              pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
 
 
 @pytest.fixture(params=["moonctl", "etcdctl"])
@@ -24,7 +25,7 @@ def start(server):
     started = []
 
     def begin(tool, *arguments):
-        started.append(Command([tool, "--endpoints", server.address, *arguments], env={"ETCDCTL_API": "3"}))
+        started.append(Command([tool, *server.ctl_flags, *arguments], env={"ETCDCTL_API": "3"}))
         return started[-1]
     yield begin
     for command in started:
@@ -74,7 +75,7 @@ def test_a_lock_of_a_dead_process_ends_with_its_lease(start, client):
 
 
 def test_a_program_runs_with_the_lock(server, client):
-    ctl = [moonctl_binary(), "--endpoints", server.address, "lock", "job", "--"]
+    ctl = [moonctl_binary(), *server.ctl_flags, "lock", "job", "--"]
     done = run([*ctl, "sh", "-c", 'echo "$ETCD_LOCK_KEY $ETCD_LOCK_REV"; exit 7'], check=False)
     key, revision = done.stdout.split()
     assert key.startswith("job/") and int(revision) > 1
@@ -98,5 +99,5 @@ def test_one_leads_at_a_time(start, client, other):
 
 def test_wrong_arguments_have_the_same_exit_status(server, other):
     for arguments in (["lock"], ["elect"], ["elect", "a"], ["elect", "a", "b", "c"]):
-        done = run([other, "--endpoints", server.address, *arguments], check=False, env={"ETCDCTL_API": "3"})
+        done = run([other, *server.ctl_flags, *arguments], check=False, env={"ETCDCTL_API": "3"})
         assert done.returncode == 128

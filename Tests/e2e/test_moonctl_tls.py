@@ -91,9 +91,10 @@ def test_the_reason_is_shown(server, files):
 
 @pytest.mark.moonraft
 @pytest.mark.skipif(IS_ETCD, reason="etcd has no plugins")
-def test_plugin_pages_come_by_tls(server, files):
-    flags = [flag.format(**files) for flag in FILES]
-    done = run([moonctl_binary(), "--endpoints", "https://" + server.address, *flags, "plugin", "list"], check=False)
+def test_plugin_pages_come_by_tls(server, authority, files):
+    certificate, key = authority.issue("root")
+    flags = [flag.format(ca=files["ca"], cert=certificate, key=key) for flag in FILES]
+    done = run([moonctl_binary(), "--endpoints", "https://" + server.address, *flags, "plugin", "bound"], check=False)
     assert done.returncode == 0, done.stderr
 
 

@@ -10,6 +10,8 @@ import pytest
 
 from harness import M, compare, delete_op, exists, prefix_end, put_op, range_op, refused, txn_op
 
+pytestmark = pytest.mark.profiles
+
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 FUTURE = "etcdserver: mvcc: required revision is a future revision"
 TOO_MANY = "etcdserver: too many operations in txn request"

@@ -10,6 +10,8 @@ import pytest
 
 from harness import DELETE, IS_ETCD, METHODS, PUT, M, brief, delete_op, prefix_end, put_op, txn_op
 
+pytestmark = pytest.mark.profiles
+
 FLAGS = ["--%swatch-progress-notify-interval" % ("experimental-" if IS_ETCD else ""), "300ms"]
 NOPUT, NODELETE = 0, 1
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
@@ -74,7 +76,7 @@ def test_a_request_is_the_last_member_of_its_oneof(client, prefix):
     cancel = M.WatchRequest(cancel_request=M.WatchCancelRequest(watch_id=0))
     messages = [create.SerializeToString() + cancel.SerializeToString(), cancel.SerializeToString() + create.SerializeToString()]
     call = client.channel.stream_stream(METHODS["Watch.Watch"].path, response_deserializer=M.WatchResponse.FromString)
-    replies = call(iter(messages), timeout=10)
+    replies = call(iter(messages), timeout=10, metadata=client.metadata)
     first = next(replies)
     client.put(prefix, b"v")
     second = next(replies)

@@ -194,6 +194,8 @@ async function start() {
     if (status.enabled && !session.token) return leave();
   } catch (error) {
     if (error.needsLogin) return;
+    // A plugin denies even this call to callers without a name.
+    if (error.isForbidden && !session.token) return leave();
     // The streams try again by themselves.
   }
   enter();

@@ -2,7 +2,13 @@
 
 const base = new URL("../v3/", document.baseURI);
 const storageName = "moonraft-session";
-const unauthenticated = ["etcdserver: invalid auth token", "etcdserver: user name is empty", "etcdserver: revision of auth store is old"];
+const unauthenticated = [
+  "etcdserver: invalid auth token",
+  "etcdserver: user name is empty",
+  "etcdserver: revision of auth store is old",
+  // A browser with a client certificate and without a token gets this instead of "user name is empty".
+  "CommonName of client sending a request against gateway will be ignored and not used as expected",
+];
 
 export class CallError extends Error {
   /** @param {number} code the code of gRPC; 0 if the server did not answer. */

@@ -1,0 +1,166 @@
+"""The production profile: three members with mutual TLS for clients and peers, users, and a shared set with every bundled
+plugin.
+
+A module with the mark `profiles` runs its tests of `server` twice: on a single plain member, and on a follower of this
+cluster. Clients show a certificate that names no user, and log in as root.
+"""
+
+import ssl
+from pathlib import Path
+
+import grpc
+
+from accounts import FLAGS as CHEAP_HASHES, bearing, password, switch_on, token
+from certificates import Authority, SecureClient
+from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
+from receivers import Webhook
+
+#: Every plugin evaluates requests to all keys, but rejects only below /policy/, which the main suites do not use.
+BINDINGS = """
+[[plugin]]
+name = "auth"
+config = {{ default = "allow", rules = [{{ prefix = "/policy/hidden/", access = "deny", users = ["guest"] }}] }}
+
+[[plugin]]
+name = "key-validation"
+config.rules = [{{ prefix = "", max_depth = 1000 }}, {{ prefix = "/policy/json/", json = true }}]
+
+[[plugin]]
+name = "quota"
+config.rules = [{{ prefix = "", keys = 1000000 }}, {{ prefix = "/policy/few/", keys = 2 }}]
+
+[[plugin]]
+name = "rate-limit"
+config = {{ writes_per_second = 1000000 }}
+
+[[plugin]]
+name = "metrics"
+config = {{ prefixes = ["/policy/"], count_keys = true }}
+
+[[plugin]]
+name = "audit-log"
+failure = {{ audit = "closed" }}
+
+[[plugin]]
+name = "change-feed"
+match = {{ prefixes = ["/policy/"] }}
+config = {{ url = "{changes}" }}
+"""
+
+
+class ProductionMember(Server):
+    """One member of the profile. Its clients have TLS and the token of root."""
+
+    def __init__(self, production, name, flags):
+        directory = production.directory / name
+        directory.mkdir(parents=True)
+        super().__init__(directory, name=name, flags=flags)
+        self.production = production
+        self.url, self.peer_url = "https://" + self.address, "https://127.0.0.1:%d" % self.peer_port
+        self.tls = production.tls
+        self.certificate = production.authority.server(name)
+        self._token = None
+
+    def command(self):
+        (certificate, key), authority = self.certificate, self.production.authority.path("ca.crt")
+        return [
+            SERVER_BINARY, "--name", self.name, "--data-dir", str(self.data),
+            "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+            "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
+            "--initial-cluster", ",".join("%s=%s" % (m.name, m.peer_url) for m in self.production.members),
+            "--cert-file", certificate, "--key-file", key, "--trusted-ca-file", authority, "--client-cert-auth",
+            "--peer-cert-file", certificate, "--peer-key-file", key, "--peer-trusted-ca-file", authority,
+            "--peer-client-cert-auth", *CHEAP_HASHES, *self.flags]
+
+    def stranger(self):
+        """A client with a certificate and without a login."""
+        return SecureClient(self.address, self.production.authority, self.production.identity)
+
+    def client(self, user="root"):
+        client = self.stranger()
+        client.metadata = bearing(token(client, user))
+        return client
+
+    @property
+    def headers(self):
+        if self._token is None:
+            with self.stranger() as client:
+                self._token = token(client, "root")
+        return {"Authorization": self._token}
+
+    @property
+    def ctl_flags(self):
+        certificate, key = self.production.identity
+        return ["--endpoints", self.url, "--cacert", self.production.authority.path("ca.crt"), "--cert", certificate,
+                "--key", key, "--user", "root:" + password("root")]
+
+    def wait_ready(self, timeout=40):
+        """Waits until the member can confirm a read with its leader."""
+        def answers():
+            assert self.alive(), self.tail()
+            with self.stranger() as client:
+                try:
+                    return client.call("Auth.AuthStatus", timeout=2)
+                except grpc.RpcError as error:
+                    return error.code().name == "PERMISSION_DENIED"
+        self._token = None
+        eventually(answers, timeout)
+        return self
+
+    def is_leader(self):
+        with self.client() as client:
+            status = client.call("Maintenance.Status")
+        return status.leader == status.header.member_id
+
+
+class Production:
+    """The three members, their certificate authority, and the receiver of their change feed."""
+
+    def __init__(self, directory, flags=()):
+        self.directory = Path(directory)
+        self.authority = Authority(self.directory / "authority")
+        self.identity = self.authority.issue("workstation")
+        self.tls = ssl.create_default_context(cafile=self.authority.path("ca.crt"))
+        self.tls.load_cert_chain(*self.identity)
+        self.changes = Webhook()
+        self.members = [ProductionMember(self, name, flags) for name in ("m1", "m2", "m3")]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for member in self.members:
+            if member.process:
+                member.kill()
+        self.changes.close()
+
+    def spawn(self):
+        """Starts the members with the data that they have."""
+        for member in self.members:
+            member.spawn()
+        for member in self.members:
+            member.wait_ready()
+        return self
+
+    def start(self):
+        """Bootstraps the cluster, switches on users, and activates the plugins."""
+        self.spawn()
+        with self.members[0].stranger() as client:
+            switch_on(client)
+        bindings = self.directory / "plugins.toml"
+        bindings.write_text(BINDINGS.format(changes=self.changes.url))
+        packages = sorted(manifest.parent for manifest in (ROOT / "plugins").glob("*/plugin.toml"))
+        self.ctl("plugin", "push", *packages, "--bindings", bindings, "--replace")
+        self.ctl("plugin", "activate")
+        return self
+
+    def ctl(self, *arguments, **options):
+        """Runs moonctl as root on the first member that runs."""
+        member = next(member for member in self.members if member.alive())
+        return run([moonctl_binary(), *member.ctl_flags, "--command-timeout", "30s", *arguments], timeout=60, **options)
+
+    def follower(self):
+        return next(member for member in self.members if member.alive() and not member.is_leader())
+
+    def leader(self):
+        return eventually(lambda: [member for member in self.members if member.alive() and member.is_leader()], 30)[0]
