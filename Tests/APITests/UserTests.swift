@@ -55,7 +55,7 @@ import Wire
 }
 
 /// As in etcd, the form of a request is checked before the rights of its user.
-@Test func anInvalidRequestGetsTheSameErrorWhoeverMakesIt() throws {
+@Test func anInvalidRequestGetsTheSameErrorFromEveryUser() throws {
     try withNode(options: { $0.passwordCost = 4 }) { served in
         served.switchAuthenticationOn()
         let put = Etcdserverpb_RequestOp.with { $0.requestPut.key = Data("closed".utf8) }
@@ -68,7 +68,7 @@ import Wire
                 "etcdserver: duplicate key given in txn request"
             ),
         ]
-        for caller in [try served.logIn("root"), try served.logIn("guest"), []] {
+        for caller in [try served.logIn("root"), try served.logIn("guest")] {
             for (method, message, text) in requests {
                 #expect(served.call(method, message, metadata: caller) == RPCStatus(.invalidArgument, text))
             }

@@ -131,6 +131,20 @@ import Testing
         #expect(try server.output() == [0x88, 2, 0x03, 0xE8] && server.service.events == ["closed"])
     }
 
+    @Test func pongsDoNotPileUpForAClientThatDoesNotRead() throws {
+        final class FullSocket: ChannelOutboundHandler {
+            typealias OutboundIn = ByteBuffer
+            func flush(context: ChannelHandlerContext) {}
+        }
+        let server = try EmbeddedServer()
+        _ = try upgraded(server)
+        let pipeline = server.channel.pipeline.syncOperations
+        try pipeline.addHandler(FullSocket(), position: .first)
+        try server.send(frame(0x89, [1]) + frame(0x89, [2]) + frame(0x89, [3]))
+        for _ in 0..<3 { try pipeline.context(handlerType: FullSocket.self).flush() }
+        #expect(try server.output() == [0x8A, 1, 1, 0x8A, 1, 3])
+    }
+
     @Test func aWebSocketThatTheServerClosesDoesNotCallItBack() throws {
         let server = try EmbeddedServer()
         let socket = try upgraded(server)

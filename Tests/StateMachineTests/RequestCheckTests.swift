@@ -106,6 +106,20 @@ private func verdict(_ get: Get) -> ApplyError? {
         #expect(ContinuousClock.now - start < .seconds(10))
     }
 
+    /// Each level of nesting once copied all writes below it.
+    @Test(arguments: [true, false]) func aWriteIsNotCheckedAgainAtEachLevel(isInSuccess: Bool) throws {
+        var operations = (0..<100).map { Operation.put(Put("k\($0)")) }
+        for level in 0..<10 {
+            let other = [Operation.put(Put("k\(level)"))]
+            operations = [.txn(isInSuccess ? Txn(then: operations, else: other) : Txn(then: other, else: operations))]
+        }
+        let updates = try Txn(then: operations).message.withUnsafeBytes {
+            try WriteSet(try TxnRequestView($0).success).updates
+        }
+        // The lone put of each level is added, hidden and added again.
+        #expect(updates == 100 + 10 * 3)
+    }
+
     @Test func everythingInsideATransactionIsChecked() {
         #expect(verdict(Txn([Compare("", "", Outcome.equal, .version(1))])) == .keyEmpty)
         #expect(verdict(Txn(then: [.get(Get(""))])) == .keyEmpty)

@@ -28,16 +28,48 @@ struct KeySlice: Hashable, Comparable {
     func hash(into hasher: inout Hasher) { hasher.combine(bytes: bytes) }
 }
 
-/// The puts and deletes of one branch, including everything nested in it.
+/// Finds overlapping writes in a branch of a transaction, including everything nested in it.
+///
+/// It sorts the keys of all puts once. Each write then covers an interval of their positions. A walk through the branch
+/// adds these intervals to a counter for each position, and a put must find its own counter at zero.
 struct WriteSet {
-    private var puts: Set<KeySlice> = []
-    private var deletedKeys: Set<KeySlice> = []
-    private typealias Ranges = [(from: KeySlice, to: KeySlice)]
-    /// Lists of half-open ranges. The ranges of a list are disjoint and ascending. Each list is more than twice as
-    /// long as the next one, so many nested transactions cost no more than sorting their ranges once.
-    private var deletedRanges: [Ranges] = []
+    /// The writes of a branch, in the order in which they are checked.
+    private struct Branch {
+        var deletes: [DeleteRangeRequestView] = []
+        /// The two branches of each nested transaction. The one with fewer writes is first.
+        var nested: [(smaller: Branch, larger: Branch)] = []
+        var puts: [KeySlice] = []
+        /// Includes the writes of nested transactions.
+        var count = 0
 
-    /// A branch with at most this many operations and no nested transaction is checked pair by pair, without sets.
+        /// Also appends the keys of all puts to `keys`.
+        init(_ operations: [RequestOpView], _ keys: inout [KeySlice]) {
+            for operation in operations {
+                switch operation {
+                case .put(let put): puts.append(KeySlice(put.key))
+                case .deleteRange(let delete): deletes.append(delete)
+                case .txn(let txn):
+                    let (success, failure) = (Branch(txn.success, &keys), Branch(txn.failure, &keys))
+                    nested.append(success.count <= failure.count ? (success, failure) : (failure, success))
+                    count += success.count + failure.count
+                case .range, .none: break
+                }
+            }
+            count += puts.count + deletes.count
+            keys += puts
+        }
+    }
+
+    /// The keys of all puts, ascending. Of equal keys, only the first position is used.
+    private var keys: [KeySlice] = []
+    /// A Fenwick tree. The sum up to a position is the number of writes that cover its key.
+    private var tree: [Int32] = []
+    /// The intervals of all writes so far.
+    private var writes: [Range<Int>] = []
+    /// How often an interval was added or removed. Each time takes a logarithmic number of steps.
+    private(set) var updates = 0
+
+    /// A branch with at most this many operations and no nested transaction is checked pair by pair.
     private static let pairwiseLimit = 16
 
     /// Checks one branch of the outermost transaction.
@@ -72,108 +104,79 @@ struct WriteSet {
         }
     }
 
-    /// Collects the writes of a branch.
+    /// Checks a branch.
     ///
     /// - Throws: `duplicateKey`.
-    private init(_ operations: [RequestOpView]) throws(ApplyError) {
-        var ranges: Ranges = []
-        for operation in operations {
-            guard case .deleteRange(let delete) = operation else { continue }
-            let from = KeySlice(delete.key)
-            if delete.rangeEnd.isEmpty {
-                deletedKeys.insert(from)
-            } else if from < KeySlice(delete.rangeEnd) {
-                ranges.append((from, KeySlice(delete.rangeEnd)))
+    init(_ operations: [RequestOpView]) throws(ApplyError) {
+        let branch = Branch(operations, &keys)
+        if keys.isEmpty { return }
+        keys.sort()
+        tree = [Int32](repeating: 0, count: keys.count + 1)
+        try check(branch)
+    }
+
+    private mutating func check(_ branch: Branch) throws(ApplyError) {
+        for delete in branch.deletes {
+            let first = position(KeySlice(delete.key))
+            if !delete.rangeEnd.isEmpty {
+                record(first..<max(first, position(KeySlice(delete.rangeEnd))))
+            } else if first < keys.count, keys[first] == KeySlice(delete.key) {
+                record(first..<first + 1)
             }
         }
-        ranges.sort { $0.from < $1.from }
-        add(Self.joined(ranges))
-
-        for operation in operations {
-            guard case .txn(let nested) = operation else { continue }
-            let success = try WriteSet(nested.success)
-            let failure = try WriteSet(nested.failure)
-            for key in success.puts { try check(key) }
-            for key in failure.puts { try check(key) }
-            puts.formUnion(success.puts)
-            puts.formUnion(failure.puts)
-            addDeletes(of: success)
-            addDeletes(of: failure)
+        for (smaller, larger) in branch.nested {
+            // Only one of the two runs, so the first is hidden while the second is checked. A write is hidden at most
+            // log n times, because it is in the smaller half each time.
+            let start = writes.count
+            try check(smaller)
+            let hidden = start..<writes.count
+            for index in hidden { cover(writes[index], -1) }
+            try check(larger)
+            for index in hidden { cover(writes[index], 1) }
         }
-
-        // Hashing is most of the work, and a set that grows hashes its keys again.
-        puts.reserveCapacity(puts.count + operations.count)
-        for operation in operations {
-            guard case .put(let put) = operation else { continue }
-            if deletes(KeySlice(put.key)) || !puts.insert(KeySlice(put.key)).inserted { throw .duplicateKey }
+        for key in branch.puts {
+            let position = position(key)
+            if isCovered(position) { throw .duplicateKey }
+            record(position..<position + 1)
         }
     }
 
-    private func check(_ key: KeySlice) throws(ApplyError) {
-        if puts.contains(key) || deletes(key) { throw .duplicateKey }
-    }
-
-    private func deletes(_ key: KeySlice) -> Bool {
-        deletedKeys.contains(key) || deletedRanges.contains { Self.covers($0, key) }
-    }
-
-    private static func covers(_ ranges: Ranges, _ key: KeySlice) -> Bool {
-        // Find the last range that starts at or before the key.
-        var low = 0
-        var high = ranges.count
+    /// The position of the first key that is not before `key`.
+    private func position(_ key: KeySlice) -> Int {
+        var (low, high) = (0, keys.count)
         while low < high {
             let middle = (low + high) / 2
-            if key < ranges[middle].from { high = middle } else { low = middle + 1 }
+            if keys[middle] < key { low = middle + 1 } else { high = middle }
         }
-        return low > 0 && key < ranges[low - 1].to
+        return low
     }
 
-    private mutating func addDeletes(of other: WriteSet) {
-        deletedKeys.formUnion(other.deletedKeys)
-        for ranges in other.deletedRanges { add(ranges) }
+    private mutating func record(_ interval: Range<Int>) {
+        writes.append(interval)
+        cover(interval, 1)
     }
 
-    private mutating func add(_ ranges: Ranges) {
-        if ranges.isEmpty { return }
-        var added = ranges
-        while let last = deletedRanges.last, last.count <= 2 * added.count {
-            deletedRanges.removeLast()
-            added = Self.merged(last, added)
-        }
-        deletedRanges.append(added)
+    private mutating func cover(_ interval: Range<Int>, _ change: Int32) {
+        updates += 1
+        add(change, from: interval.lowerBound)
+        add(-change, from: interval.upperBound)
     }
 
-    private static func merged(_ one: Ranges, _ other: Ranges) -> Ranges {
-        var merged: Ranges = []
-        merged.reserveCapacity(one.count + other.count)
-        var (left, right) = (0, 0)
-        while left < one.count, right < other.count {
-            if other[right].from < one[left].from {
-                merged.append(other[right])
-                right += 1
-            } else {
-                merged.append(one[left])
-                left += 1
-            }
+    private mutating func add(_ change: Int32, from position: Int) {
+        var node = position + 1
+        while node < tree.count {
+            tree[node] += change
+            node += node & -node
         }
-        merged.append(contentsOf: one[left...])
-        merged.append(contentsOf: other[right...])
-        return joined(merged)
     }
 
-    /// Joins overlapping ranges. The input must be sorted by start.
-    private static func joined(_ ranges: Ranges) -> Ranges {
-        if ranges.count < 2 { return ranges }
-        var joined: Ranges = []
-        joined.reserveCapacity(ranges.count)
-        for range in ranges {
-            if let last = joined.last, range.from <= last.to {
-                joined[joined.count - 1].to = Swift.max(last.to, range.to)
-            } else {
-                joined.append(range)
-            }
+    private func isCovered(_ position: Int) -> Bool {
+        var (node, sum) = (position + 1, Int32(0))
+        while node > 0 {
+            sum += tree[node]
+            node -= node & -node
         }
-        return joined
+        return sum > 0
     }
 }
 

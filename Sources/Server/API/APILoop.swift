@@ -6,6 +6,7 @@ import RPC
 final class APILoop {
     let context: LoopContext
     let path: RequestPath
+    let metrics: MetricsPage
     private let hub: WatchHub
     private let queues: QueueSupport
     private let kv: KVService
@@ -20,8 +21,10 @@ final class APILoop {
     /// - Parameter console: nil while the console is switched off.
     init(
         _ context: LoopContext, _ gate: PolicyGate?, _ rangeThread: RangeThread, _ passwords: PasswordThread,
-        _ console: ConsoleFeed?, _ admin: PluginAdministration?
+        _ console: ConsoleFeed?, _ collector: MetricsCollector, _ admin: PluginAdministration?
     ) {
+        let eventLoop = context.loop.eventLoop
+        metrics = MetricsPage(eventLoop) { collector.collect(on: eventLoop) }
         self.context = context
         self.console = console
         path = RequestPath(context, gate)
@@ -38,12 +41,10 @@ final class APILoop {
         queues.followers.subscribe()
     }
 
-    func services(_ collector: MetricsCollector) -> LoopServices {
+    func services() -> LoopServices {
         path.handlers = Method.allCases.map(kind)
         let routes = RouteTable(zip(Method.allCases, path.handlers).map { Route($0.path, $0.id, $1) })
-        let http = HTTPEndpoints(path, gateway: Gateway(path, routes)) {
-            collector.collect(on: $0)
-        }
+        let http = HTTPEndpoints(path, gateway: Gateway(path, routes), metrics: metrics)
         return LoopServices(routes: routes) { request, loop, responder in
             http.handle(request, loop, responder)
         }

@@ -21,7 +21,6 @@ package final class APIServer: Sendable {
     private let rangeThreadHandle: OwnedThread
     private let passwords: PasswordThread
     private let policy: PolicyEngine?
-    private let collector: MetricsCollector
     private let console: ConsoleFeed?
     private let metricsServer = Mutex<RPCServer?>(nil)
 
@@ -55,7 +54,6 @@ package final class APIServer: Sendable {
         let collector = MetricsCollector(
             node: node, options: options, policy: policy, sharedCounters: sharedCounters,
             peers: peers)
-        self.collector = collector
         let console =
             options.http.hasConsole
             ? ConsoleFeed(node: node, options: options, policy: policy, peers: peers) : nil
@@ -70,10 +68,12 @@ package final class APIServer: Sendable {
                     observer: RequestObserver(report: node.report, slowNanoseconds: slow),
                     sharedCounters: sharedCounters)
                 let served = APILoop(
-                    context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console, admin)
+                    context, try policy.map { try PolicyGate($0, context) }, rangeThread, passwords, console,
+                    collector, admin)
                 loops.all.append(served)
                 loop.userState = served
-                return served.services(collector)
+                loop.loginPolicy = served.path
+                return served.services()
             } catch {
                 loops.problem = error
                 return LoopServices(routes: RouteTable([]))
@@ -109,12 +109,12 @@ package final class APIServer: Sendable {
     /// not have access to the data.
     package func makeMetricsServer() throws -> RPCServer {
         let loops = loops
-        let collector = collector
         let server = try RPCServer(group: group, configuration: rpc.configuration) { loop in
             guard let served = loops.all.first(where: { $0.context.loop.index == loop.index }) else {
                 preconditionFailure("no services on loop \(loop.index)")
             }
-            let http = HTTPEndpoints(served.path, gateway: nil) { collector.collect(on: $0) }
+            loop.loginPolicy = NobodyLogsIn()
+            let http = HTTPEndpoints(served.path, gateway: nil, metrics: served.metrics)
             return LoopServices(routes: RouteTable([])) { request, loop, responder in
                 http.handleMonitoring(request, loop, responder)
             }
@@ -144,6 +144,11 @@ package final class APIServer: Sendable {
         for loop in rpc.loops { try loop.eventLoop.submit {}.wait() }
         try group.syncShutdownGracefully()
     }
+}
+
+/// Makes every client of the metrics port a stranger.
+private final class NobodyLogsIn: LoginPolicy {
+    var requiresLogin: Bool { true }
 }
 
 /// Asks for a read index while no client is served yet.

@@ -9,6 +9,7 @@ package struct MessageReader {
     private let schema: MessageSchema
     private var scanner: JSONScanner
     private var valueStart = 0
+    private var isFirst = true
     private var out: ByteWriter
 
     package init(_ body: UnsafeRawBufferPointer, _ schema: MessageSchema = .etcd) {
@@ -27,7 +28,9 @@ package struct MessageReader {
         scanner.skipSpace()
         if scanner.isAtEnd { return nil }
         valueStart = scanner.offset
-        out = ByteWriter(capacity: prefix + 32 + (scanner.bytes.count - valueStart) * 3 / 4)
+        // Only the first message gets room for the whole body. Otherwise each of many short ones would.
+        out = ByteWriter(capacity: prefix + 32 + (isFirst ? (scanner.bytes.count - valueStart) * 3 / 4 : 0))
+        isFirst = false
         for _ in 0..<prefix { out.bytes.append(0) }
         do {
             try message(type, depth: 0)

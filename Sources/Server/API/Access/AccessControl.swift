@@ -67,7 +67,9 @@ final class AccessControl {
         refresh()
         if !isCurrent && method.command(message) == nil { return .undecided }
         switch find(call, isCurrent: isCurrent, usesKeys: method.usesKeys) {
-        case .success(let user): return judge(user, method, message, isCurrent: isCurrent)
+        case .success(let user):
+            call.trustConnection()
+            return judge(user, method, message, isCurrent: isCurrent)
         case .failure(let error): return isCurrent ? .refused(error, nil) : .undecided
         case nil: return .undecided
         }
@@ -139,6 +141,14 @@ final class AccessControl {
     func userIfKnown(_ call: ServerCall) -> SignedInUser? {
         refresh()
         return try? find(call, isCurrent: false)?.get()
+    }
+
+    /// The user of a call, whatever it asks for. Nil if this member must be up to date to tell.
+    func user(of call: ServerCall, isCurrent: Bool) -> Result<SignedInUser, RPCStatus>? {
+        refresh()
+        let found = find(call, isCurrent: isCurrent)
+        if case .failure = found, !isCurrent { return nil }
+        return found
     }
 
     /// - Returns: nil if a plugin must read the store first.

@@ -14,15 +14,11 @@ final class PasswordThread: Sendable {
     private static let maximumWaiting = 1024
     private static let maximumWaitingOfOne = 256
 
-    private struct Job {
-        let work: @Sendable (PasswordThread) -> Void
-        /// Called instead if other clients need the place.
-        let drop: @Sendable () -> Void
-    }
+    private typealias Job = @Sendable (PasswordThread) -> Void
 
     private enum Signal { case job, stop }
 
-    private let jobs = Mutex(FairQueue<String, Job>(limit: maximumWaiting, limitForEach: maximumWaitingOfOne))
+    private let jobs = LoginQueue<Job>(limit: maximumWaiting, limitForEach: maximumWaitingOfOne)
     /// Wakes the thread.
     private let signals = Mailbox<Signal>(capacity: maximumWaiting)
     private let isStopping = Atomic<Bool>(false)
@@ -41,7 +37,7 @@ final class PasswordThread: Sendable {
     /// Hashes a password for a client. `done` gets an error if bcrypt cannot hash it or too many passwords wait. It runs
     /// on any thread.
     func hash(
-        _ password: [UInt8], for client: PeerAddress, _ done: @escaping @Sendable (Result<String, RPCStatus>) -> Void
+        _ password: [UInt8], for client: ServerCall, _ done: @escaping @Sendable (Result<String, RPCStatus>) -> Void
     ) {
         add(for: client) { thread in
             done(Self.hash(password, cost: thread.cost).map { .success($0) } ?? .failure(.unusablePassword))
@@ -54,7 +50,7 @@ final class PasswordThread: Sendable {
     ///
     /// - Parameter hash: nil for a user who does not exist or has no password. The answer is then always false.
     func check(
-        _ password: [UInt8], against hash: String?, for client: PeerAddress,
+        _ password: [UInt8], against hash: String?, for client: ServerCall,
         _ done: @escaping @Sendable (Result<Bool, RPCStatus>) -> Void
     ) {
         add(for: client) { thread in
@@ -66,16 +62,10 @@ final class PasswordThread: Sendable {
     }
 
     private func add(
-        for client: PeerAddress, work: @escaping @Sendable (PasswordThread) -> Void,
+        for client: ServerCall, work: @escaping Job,
         drop: @escaping @Sendable () -> Void
     ) {
-        // Programs on this machine share an address, so there each connection counts by itself.
-        let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
-        switch jobs.withLock({ $0.add(Job(work: work, drop: drop), from: sender) }) {
-        case .added: signals.post(.job)
-        case .replaced(let other): other.drop()
-        case .refused: drop()
-        }
+        if jobs.add(work, for: client, drop: drop) { signals.post(.job) }
     }
 
     func stop() {
@@ -90,7 +80,7 @@ final class PasswordThread: Sendable {
         while !isStopping.load(ordering: .relaxed) {
             signals.removeAll(keepingCapacity: true)
             self.signals.take(into: &signals, deadline: .max)
-            while !isStopping.load(ordering: .relaxed), let job = jobs.withLock({ $0.next() }) { job.work(self) }
+            while !isStopping.load(ordering: .relaxed), let job = jobs.next() { job(self) }
         }
     }
 

@@ -46,7 +46,7 @@ final class Gateway {
     func servePage(_ method: Method, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
         let call = ServerCall.begin(
             method.id, routes, on: loop, carrier: PluginPageCall(responder), metadata: Self.metadata(request),
-            timeoutNanoseconds: request.timeoutNanoseconds, peer: request.peer)
+            timeoutNanoseconds: request.timeoutNanoseconds, peer: request.peer, share: request.share)
         responder.onClose = { call?.cancel() }
         call?.receive(framed: [0, 0, 0, 0, 0], ends: true)
     }
@@ -56,14 +56,14 @@ final class Gateway {
         _ metadata: [(name: [UInt8], value: [UInt8])], _ loop: ServerLoop
     ) -> GatewayCall {
         // Without the request, whose body is no longer needed then.
-        let timeout = request.timeoutNanoseconds
+        let (timeout, share) = (request.timeoutNanoseconds, request.share)
         // A browser shows its certificate for any web page that makes it send a request, so the certificate does not say
         // who wants the call. It does for the console's own calls, which need it only while there are no users.
         let peer = route.method.isForOwnPages && !path.access.isOn ? request.peer : request.peer.anonymous
-        return GatewayCall(transport, route, text) { [routes] carrier in
+        return GatewayCall(transport, route, text, path) { [routes] carrier in
             ServerCall.begin(
                 route.method.id, routes, on: loop, carrier: carrier, metadata: metadata, timeoutNanoseconds: timeout,
-                peer: peer)
+                peer: peer, share: share)
         }
     }
 

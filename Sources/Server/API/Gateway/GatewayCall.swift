@@ -17,6 +17,7 @@ final class GatewayCall: CallCarrier {
 
     private let transport: Transport
     private let route: GatewayRoute
+    private let path: RequestPath
     private let begin: (GatewayCall) -> ServerCall?
     /// The text of the answer so far. For a stream it is shared by all calls of the loop, and holds one line.
     private let text: TextBuffer
@@ -28,11 +29,13 @@ final class GatewayCall: CallCarrier {
 
     /// - Parameter begin: begins the call. It may return nil.
     init(
-        _ transport: Transport, _ route: GatewayRoute, _ text: TextBuffer, begin: @escaping (GatewayCall) -> ServerCall?
+        _ transport: Transport, _ route: GatewayRoute, _ text: TextBuffer, _ path: RequestPath,
+        begin: @escaping (GatewayCall) -> ServerCall?
     ) {
         self.transport = transport
         self.route = route
         self.text = text
+        self.path = path
         self.begin = begin
     }
 
@@ -61,14 +64,33 @@ final class GatewayCall: CallCarrier {
     /// - Parameter isWhole: whether the request ends with these bytes.
     private func receive(_ bytes: [UInt8], isWhole: Bool) {
         if hasEnded || (hasBegun && route.method.flow != .bidirectional) { return }
+        bytes.withUnsafeBytes { body in
+            let cost = path.requiresLogin ? DecodingCost(json: body) : .low
+            if cost == .low { return translate(body, isWhole: isWhole) }
+            start()
+            guard let call else { return }
+            if isWhole || route.method.flow != .bidirectional {
+                guard call.reserve(body.count) else { return call.finish(.strangerLimit) }
+                path.screen(call, body, cost) { [self] in translate($0, isWhole: isWhole) }
+            } else if path.screenAtOnce(call, cost) {
+                // Later messages of a WebSocket must not overtake this one, so it cannot wait.
+                translate(body, isWhole: false)
+            }
+        }
+    }
+
+    private func translate(_ body: UnsafeRawBufferPointer, isWhole: Bool) {
         do {
-            try bytes.withUnsafeBytes { try read($0, isWhole: isWhole) }
+            try read(body, isWhole: isWhole)
         } catch {
             let call = call
-            end(RPCStatus(.invalidArgument, (error as? JSONProblem)?.text ?? "\(error)"), [])
+            end(RPCStatus(.invalidArgument, error.text), [])
             call?.cancel()
         }
     }
+
+    /// All messages of a body are served in one turn, so a stranger may send only a few.
+    private static let maxStrangerMessages = 32
 
     private func read(_ body: UnsafeRawBufferPointer, isWhole: Bool) throws(JSONProblem) {
         var reader = MessageReader(body)
@@ -76,7 +98,13 @@ final class GatewayCall: CallCarrier {
             // As in etcd, an empty body is an empty message, and only the first message counts.
             return take(try reader.next(route.request, prefix: 5) ?? [0, 0, 0, 0, 0], ends: true)
         }
-        while let message = try reader.next(route.request, prefix: 5) { take(message, ends: false) }
+        var count = 0
+        while let message = try reader.next(route.request, prefix: 5) {
+            take(message, ends: false)
+            guard let call, call.isOpen else { return }
+            count += 1
+            if count == Self.maxStrangerMessages, !call.proveIdentity() { return call.finish(.strangerLimit) }
+        }
         guard isWhole else { return }
         start()
         call?.endCarriedRequest()

@@ -11,18 +11,17 @@ import Text
 final class HTTPEndpoints {
     private let context: LoopContext
     private let gate: PolicyGate?
-    private let collectMetrics: (any EventLoop) -> EventLoopFuture<[UInt8]>
+    private let metrics: MetricsPage
 
     private let gateway: Gateway?
 
     init(
-        _ path: RequestPath, gateway: Gateway?,
-        collectMetrics: @escaping (any EventLoop) -> EventLoopFuture<[UInt8]>
+        _ path: RequestPath, gateway: Gateway?, metrics: MetricsPage
     ) {
         context = path.context
         gate = path.gate
         self.gateway = gateway
-        self.collectMetrics = collectMetrics
+        self.metrics = metrics
     }
 
     func handle(_ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
@@ -47,7 +46,7 @@ final class HTTPEndpoints {
         case .livez(let check): onlyGet(request, responder) { checks(.livez, check, request, $0) }
         case .readyz(let check): onlyGet(request, responder) { checks(.readyz, check, request, $0) }
         case .version: onlyGet(request, responder) { version($0) }
-        case .metrics: onlyGet(request, responder) { metrics($0) }
+        case .metrics: onlyGet(request, responder) { metrics.serve(request, $0) }
         case .plugins: onlyGet(request, responder) { gateway?.servePage(.pluginStatus, request, loop, $0) }
         case .pluginReload:
             guard request.method == "POST" else { return text(responder, 405, "Method Not Allowed\n") }
@@ -240,7 +239,7 @@ final class HTTPEndpoints {
         }
     }
 
-    // MARK: /version, /metrics
+    // MARK: /version
 
     private func version(_ responder: HTTPResponder) {
         let body =
@@ -248,18 +247,5 @@ final class HTTPEndpoints {
             + "\"etcdcluster\":\"\(ProductVersion.cluster)\",\"storage\":\"\(ProductVersion.storage)\"}"
         responder.respond(
             200, headers: [("Content-Type", "application/json")], body: Array(body.utf8))
-    }
-
-    private func metrics(_ responder: HTTPResponder) {
-        collectMetrics(context.loop.eventLoop).assumeIsolated().whenComplete { result in
-            switch result {
-            case .success(let body):
-                responder.respond(
-                    200, headers: [("Content-Type", "text/plain; version=0.0.4; charset=utf-8")],
-                    body: body)
-            case .failure(let error):
-                responder.respond(500, body: Array("\(error)\n".utf8))
-            }
-        }
     }
 }

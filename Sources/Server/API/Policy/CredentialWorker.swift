@@ -2,22 +2,25 @@
 
 import Node
 import Plugins
+import RPC
 import Synchronization
 
 /// A thread with its own Lua VMs for `authn` hooks that check passwords.
 final class CredentialWorker: Sendable {
     private enum Job: Sendable {
-        case authenticate(AuthnRequest, @Sendable (AuthnOutcome) -> Void)
+        /// A login has entered `logins`.
+        case login
         case replace(PluginSet)
         case retire(Handover<HookChain>)
         case stop
     }
 
     /// Waiting logins. Further ones are refused, so a flood of logins can queue only a limited amount of work.
+    private let logins = LoginQueue<(AuthnRequest, @Sendable (AuthnOutcome) -> Void)>(limit: 256, limitForEach: 256)
     private let jobs = Mailbox<Job>(capacity: 256)
     private let thread = Mutex<OwnedThread?>(nil)
 
-    /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:_:)`` must wait for a read
+    /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:for:_:drop:)`` must wait for a read
     /// point first.
     func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
@@ -26,11 +29,12 @@ final class CredentialWorker: Sendable {
         thread.withLock { $0 = handle }
     }
 
-    /// Calls `done` on the worker's thread. Returns false if too many logins wait.
+    /// Calls `done` on the worker's thread, or `drop` on any thread if too many logins wait.
     func authenticate(
-        _ request: AuthnRequest, _ done: @escaping @Sendable (AuthnOutcome) -> Void
-    ) -> Bool {
-        jobs.offer(.authenticate(request, done))
+        _ request: AuthnRequest, for call: ServerCall, _ done: @escaping @Sendable (AuthnOutcome) -> Void,
+        drop: @escaping @Sendable () -> Void
+    ) {
+        if logins.add((request, done), for: call, drop: drop) { jobs.post(.login) }
     }
 
     func replace(_ set: PluginSet) { jobs.post(.replace(set)) }
@@ -48,12 +52,12 @@ final class CredentialWorker: Sendable {
         var batch: [Job] = []
         while true {
             batch.removeAll(keepingCapacity: true)
-            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            // The login comes first, so it is checked by plugins that are at least as new as it is.
+            let login = logins.next()
+            jobs.take(into: &batch, deadline: monotonicNanoseconds() &+ (login == nil ? 1_000_000_000 : 0))
             for job in batch {
                 switch job {
-                case .authenticate(let request, let done):
-                    plugins.beginRequest()
-                    done(plugins.authenticate(request))
+                case .login: break
                 case .replace(let set):
                     plugins.shutdown()
                     plugins = HookChain(set, role: .worker, storeView: view)
@@ -62,6 +66,10 @@ final class CredentialWorker: Sendable {
                     plugins.shutdown()
                     return
                 }
+            }
+            if let (request, done) = login {
+                plugins.beginRequest()
+                done(plugins.authenticate(request))
             }
         }
     }

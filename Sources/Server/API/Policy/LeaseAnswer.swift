@@ -17,8 +17,9 @@ struct LeaseQuestion {
 
     init(_ method: Method, _ request: PluginRequest, _ caller: PluginIdentity, outlivesCall: Bool) {
         var leases = request.lease == 0 && !request.ops.isEmpty ? [] : [request.lease]
-        for op in request.ops where op.kind == .put && op.lease != 0 && !leases.contains(op.lease) {
-            leases.append(op.lease)
+        var seen = Set(leases)
+        for op in request.ops where op.kind == .put && op.lease != 0 {
+            if seen.insert(op.lease).inserted { leases.append(op.lease) }
         }
         self.method = method
         self.caller = caller
@@ -37,13 +38,13 @@ struct LeaseAnswer {
     /// All keys, or at least the first and the last of each lease.
     private(set) var keys: [[UInt8]] = []
     /// Leases that do not exist.
-    private var unknown: [Int64] = []
+    private var unknown: Set<Int64> = []
     private let method: Method
 
     init(_ method: Method) { self.method = method }
 
     mutating func add(_ lease: Int64, _ found: LeaseKeys?) {
-        guard let found else { return unknown.append(lease) }
+        guard let found else { return _ = unknown.insert(lease) }
         count += found.count
         keys += found.keys
     }

@@ -130,12 +130,14 @@ extension PolicyGate {
             }
             done(.success(engine.tokens.issue(identity, revision: revision)))
         }
+        let dropped = LoopReturn { (_: Void) in done(.failure(.tooManyRequests)) }
         let ask = { [request] (problem: RPCStatus?) in
             if let problem { return done(.failure(problem)) }
-            let queued = engine.worker.authenticate(request) { outcome in
+            engine.worker.authenticate(request, for: call) { outcome in
                 loop.eventLoop.execute { loop.batch { back.body(outcome) } }
+            } drop: {
+                loop.eventLoop.execute { loop.batch { dropped.body(()) } }
             }
-            if !queued { done(.failure(.tooManyRequests)) }
         }
         if plugins.set.authnReadsStore && !isAtReadPoint { atReadPoint(ask) } else { ask(nil) }
     }

@@ -151,6 +151,7 @@ final class PolicyGate {
             case .failure(let status): return .refused(status, trailOfRefusal(call, method, message))
             }
         }
+        if call.isFromStranger, !identity.user.isEmpty { call.trustConnection() }
         let entry = outbox.entries.take()
         let usesLeases: Bool
         do {

@@ -7,6 +7,8 @@ import KVCodec
 struct ClientVersions: Sendable {
     private(set) var rows: [(version: [UInt8], unary: UInt64, stream: UInt64)] = []
     private static let maxVersions = 16
+    /// Longer texts count as `other` too, because each row appears on the metrics page.
+    private static let maxVersionBytes = 64
     private static let other = Array("other".utf8)
 
     mutating func count(_ version: UnsafeRawBufferPointer?, isUnary: Bool) {
@@ -14,7 +16,7 @@ struct ClientVersions: Sendable {
             guard let version else { return row.version.isEmpty }
             return row.version.elementsEqual(version)
         }
-        if index == nil && rows.count < Self.maxVersions {
+        if index == nil && rows.count < Self.maxVersions && (version?.count ?? 0) <= Self.maxVersionBytes {
             rows.append((version?.array ?? [], 0, 0))
             index = rows.count - 1
         }

@@ -257,6 +257,8 @@ struct Request {
     private func end(
         _ status: @autoclosure () -> RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest
     ) {
+        // Policy serves this client without a login, so it is an ordinary client.
+        if call.isFromStranger, status().code == .ok, Method(call)?.usesKeys == true { call.trustConnection() }
         trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)
         context.observer.finished(call, about())
     }

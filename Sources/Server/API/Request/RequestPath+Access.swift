@@ -39,9 +39,10 @@ extension RequestPath {
                 request.hasReadPoint = hasReadPoint
                 run(request, message, serve)
             case .refused(let status, let user):
-                // As in etcd, a request that is invalid for everybody gets the same error from everybody.
                 report(request.call, method, message, status, user)
-                refuse(request, requestError(method, message) ?? status, message, user)
+                // As in etcd, every user gets the same error for an invalid request. Without a user it is not checked.
+                let error = user == nil ? nil : requestError(method, message)
+                refuse(request, error ?? status, message, user)
             }
         }
     }
@@ -56,7 +57,7 @@ extension RequestPath {
             // Plugins still see who asks.
             return body(.allowed(access.isOn ? access.userIfKnown(call) : nil, hasReadPoint: false), message)
         }
-        decide(method, message, body) { [access] message, isCurrent in
+        decide(call, method, message, body) { [access] message, isCurrent in
             access.judge(call, method, message, isCurrent: isCurrent)
         }
     }
@@ -67,13 +68,13 @@ extension RequestPath {
         _ body: @escaping (AccessDecision, UnsafeRawBufferPointer) -> Void
     ) {
         guard needsUser(method) else { return body(.allowed(nil, hasReadPoint: false), message) }
-        decide(method, message, body) { [access] message, isCurrent in
+        decide(nil, method, message, body) { [access] message, isCurrent in
             access.judge(for: caller, method, message, isCurrent: isCurrent)
         }
     }
 
     private func decide(
-        _ method: Method, _ message: UnsafeRawBufferPointer,
+        _ call: ServerCall?, _ method: Method, _ message: UnsafeRawBufferPointer,
         _ body: @escaping (AccessDecision, UnsafeRawBufferPointer) -> Void,
         judge: @escaping (UnsafeRawBufferPointer, _ isCurrent: Bool) -> AccessControl.Judgement
     ) {
@@ -88,13 +89,16 @@ extension RequestPath {
         case .refused(let status, let user): return body(.refused(status, user), message)
         case .undecided: break
         }
-        context.hold(message, limit: isServedAnyway ? context.options.leaderWait : nil) { error, message in
+        func decideNow(_ error: NodeError?, _ message: UnsafeRawBufferPointer) {
             if let error, !isServedAnyway { return body(.refused(RPCStatus(error), nil), message) }
             switch judge(message, true) {
             case .allowed(let user): body(.allowed(user, hasReadPoint: error == nil), message)
             case .refused(let status, let user): body(.refused(status, user), message)
             case .undecided: body(.refused(.invalidToken, nil), message)
             }
+        }
+        context.hold(message, limit: isServedAnyway ? context.options.leaderWait : nil) { error, message in
+            if let call { call.chargingTime { decideNow(error, message) } } else { decideNow(error, message) }
         }
     }
 

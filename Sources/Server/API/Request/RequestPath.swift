@@ -29,14 +29,25 @@ final class RequestPath {
     /// plugins see it as refused before any check. So `serve` itself may throw only before it calls the plugins.
     func unary(_ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void) -> MethodKind {
         .unary { [self] call, message in
-            if gate?.isOutdated == true, Method(call)?.pluginKind != nil { return serveAgain(call, message) }
-            let request = Request(call, self)
-            if let status = refusal(call) {
-                return refuse(request, status, message, access.isOn ? access.userIfKnown(call) : nil)
+            guard message.count > DecodingCost.alwaysLowBytes, requiresLogin else { return begin(call, message, serve) }
+            screen(call, message, DecodingCost(message, isTxn: Method(call) == .txn)) { [self] in
+                begin(call, $0, serve)
             }
-            if access.isOn, let method = Method(call) { return authorize(request, method, message, serve) }
-            run(request, message, serve)
         }
+    }
+
+    @inline(__always)
+    private func begin(
+        _ call: ServerCall, _ message: UnsafeRawBufferPointer,
+        _ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
+    ) {
+        if gate?.isOutdated == true, Method(call)?.pluginKind != nil { return serveAgain(call, message) }
+        let request = Request(call, self)
+        if let status = refusal(call) {
+            return refuse(request, status, message, access.isOn ? access.userIfKnown(call) : nil)
+        }
+        if access.isOn, let method = Method(call) { return authorize(request, method, message, serve) }
+        run(request, message, serve)
     }
 
     func run(
@@ -55,7 +66,8 @@ final class RequestPath {
             }
             // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
             let isStream = Method(call)?.flow != .unary
-            return isStream ? leaderWatch.guarding(call, make(call)) : make(call)
+            let handler = call.isFromStranger ? ScreenedStream(make(call), screen: screenAtOnce) : make(call)
+            return isStream ? leaderWatch.guarding(call, handler) : handler
         }
     }
 

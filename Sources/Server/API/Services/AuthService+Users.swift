@@ -61,7 +61,7 @@ extension AuthService {
             case .failure(let status): request.refuse(status)
             }
         }
-        passwords.hash(bytes, for: request.call.peer) { result in
+        passwords.hash(bytes, for: request.call) { result in
             loop.eventLoop.execute { loop.batch { back.body(result) } }
         }
     }

@@ -87,7 +87,7 @@ final class AuthService {
         let loop = context.loop
         passwords.check(
             Array(login.password.utf8.prefix(PasswordThread.maximumPasswordBytes)), against: hash,
-            for: request.call.peer
+            for: request.call
         ) { result in
             loop.eventLoop.execute { loop.batch { back.body(result) } }
         }
@@ -147,6 +147,7 @@ final class AuthService {
     }
 
     private func reply(_ request: Request, _ token: String) {
+        request.call.trustConnection()
         var reply = Etcdserverpb_AuthenticateResponse()
         reply.header = context.generatedHeader()
         reply.token = token

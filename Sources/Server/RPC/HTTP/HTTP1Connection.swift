@@ -22,12 +22,15 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
 
     private let loop: ServerLoop
     private let peer: PeerAddress
+    private let share: ClientShare
     private let isSecure: Bool
     private let handler: HTTPRequestHandler
     private let input: HTTP1InputGuard
     private var context: ChannelHandlerContext?
     private var phase: Phase
     private var body: [UInt8] = []
+    /// Set while a stranger's request is being read or served.
+    private var strangerCall: ServerCall?
     private var responder: HTTPResponder?
     /// The request of `responder`, while the socket takes no output.
     private var waiting: HTTPRequest?
@@ -43,11 +46,12 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     private static let keptTextBytes = 64 << 10
 
     private init(
-        loop: ServerLoop, peer: PeerAddress, isSecure: Bool, acceptedAt: NIODeadline,
+        loop: ServerLoop, peer: PeerAddress, share: ClientShare, isSecure: Bool, acceptedAt: NIODeadline,
         handler: @escaping HTTPRequestHandler, input: HTTP1InputGuard
     ) {
         self.loop = loop
         self.peer = peer
+        self.share = share
         self.isSecure = isSecure
         self.handler = handler
         self.input = input
@@ -55,7 +59,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     }
 
     static func install(
-        loop: ServerLoop, peer: PeerAddress, isSecure: Bool, acceptedAt: NIODeadline,
+        loop: ServerLoop, peer: PeerAddress, share: ClientShare, isSecure: Bool, acceptedAt: NIODeadline,
         handler: @escaping HTTPRequestHandler, after sniffer: any ChannelHandler,
         _ channel: any Channel
     ) throws {
@@ -67,7 +71,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         try operations.addHandler(input, position: .after(sniffer))
         try operations.addHandler(
             HTTP1Connection(
-                loop: loop, peer: peer, isSecure: isSecure, acceptedAt: acceptedAt, handler: handler, input: input))
+                loop: loop, peer: peer, share: share, isSecure: isSecure, acceptedAt: acceptedAt, handler: handler,
+                input: input))
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -100,6 +105,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
                 return
             }
             phase = .body(head, since: loop.now)
+            strangerCall = .placeholder(share, peer, authorization: head.headers.first(name: "authorization"))
             if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
                 input.write(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"))
             }
@@ -108,9 +114,10 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
                 refuse(context, head, .payloadTooLarge)
                 return
             }
+            if strangerCall?.reserve(bytes.readableBytes) == false { return refuse(context, head, .tooManyRequests) }
             body.append(contentsOf: bytes.readableBytesView)
             charge(body.count)
-            if loop.partialBytes > loop.configuration.maxPartialBytesPerLoop {
+            if loop.exceedsPartialBytes(own: body.count) {
                 refuse(context, head, .serviceUnavailable)
             }
         case (.body(let head, _), .end):
@@ -158,7 +165,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         input.bodyComplete()
         let request = HTTPRequest(
             method: head.method.rawValue, uri: head.uri,
-            headers: head.headers.map { ($0.name, $0.value) }, body: body, peer: peer, isSecure: isSecure)
+            headers: head.headers.map { ($0.name, $0.value) }, body: body, peer: peer, isSecure: isSecure,
+            share: share)
         body = []
         charge(0)
         let responder = HTTPResponder(
@@ -177,7 +185,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         self.responder = responder
         let request = HTTPRequest(
             method: "POST", uri: simple.target, headers: simple.headers, body: simple.body, peer: peer,
-            isSecure: isSecure)
+            isSecure: isSecure, share: share)
         serve(request)
     }
 
@@ -218,7 +226,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     func upgrade(_ headers: [(String, String)]) -> WebSocket? {
         guard case .answering = phase, context != nil else { return nil }
         responder = nil
-        let webSocket = WebSocket(input, loop)
+        let webSocket = WebSocket(input, loop, reserve: strangerCall.take().map { call in { call.reserve($0) } })
         phase = .upgraded(webSocket)
         let lines = headers.map { "\($0): \($1)\r\n" }.joined()
         input.write(
@@ -231,6 +239,9 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     }
 
     var isWritable: Bool { context?.channel.isWritable ?? false }
+
+    /// The connection has one response at a time, and reads no further request of a stranger before that has been sent.
+    func reserve(_ bytes: Int) -> Bool { true }
 
     func respond(
         _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
@@ -332,6 +343,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
             return finishSimple(keepsAlive: keepsAlive)
         }
         responder = nil
+        strangerCall = nil
         guard let context else { return }
         hasAnswered = true
         let stays = keepsAlive && !isDraining && !isInputClosed
@@ -391,6 +403,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         input.takeSimple = nil
         input.inputEnded = nil
         waiting = nil
+        strangerCall = nil
         charge(0)
         if case .upgraded(let webSocket) = phase {
             input.webSocket = nil

@@ -53,10 +53,13 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
 
     func write(_ bytes: ByteBuffer) { context?.writeAndFlush(wrapOutboundOut(bytes), promise: nil) }
 
-    /// Calls `body` once everything has been sent.
-    func whenSent(_ body: @escaping () -> Void) {
-        context?.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in body() }
+    /// Calls `body` once the socket has taken `bytes`.
+    func write(_ bytes: ByteBuffer, then body: @escaping () -> Void) {
+        context?.writeAndFlush(wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in body() }
     }
+
+    /// Calls `body` once everything has been sent.
+    func whenSent(_ body: @escaping () -> Void) { write(ByteBuffer(), then: body) }
 
     /// Ends the server's side once everything has been sent.
     func closeOutput() { whenSent { [weak self] in self?.context?.close(mode: .output, promise: nil) } }

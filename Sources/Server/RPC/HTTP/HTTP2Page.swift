@@ -30,9 +30,9 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}
 
     func answer(body: [UInt8], headers: [(name: String, value: String)]) {
-        guard let call else { return }
+        guard let call, let share = call.connection?.share else { return }
         let request = HTTPRequest(
-            method: method, uri: path, headers: headers, body: body, peer: call.peer, isSecure: true)
+            method: method, uri: path, headers: headers, body: body, peer: call.peer, isSecure: true, share: share)
         let responder = HTTPResponder(
             self, loop: call.loop, isHead: method == "HEAD", keepsAlive: true, version: .http2)
         self.responder = responder
@@ -62,6 +62,8 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     // MARK: Called by the responder
 
     var isWritable: Bool { call?.isWritable ?? false }
+
+    func reserve(_ bytes: Int) -> Bool { call?.reserve(bytes) ?? true }
 
     func send(_ head: HTTPResponseHead) {
         answerHead = HeaderList()

@@ -12,6 +12,8 @@ package struct HTTPRequest {
     package let peer: PeerAddress
     /// Whether the connection is encrypted.
     package let isSecure: Bool
+    /// That of the connection.
+    package let share: ClientShare
 
     /// The first header of that name.
     package func header(_ name: String) -> String? {

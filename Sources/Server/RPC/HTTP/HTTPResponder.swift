@@ -4,6 +4,8 @@ import NIOHTTP1
 /// Where an answer goes: an HTTP/1 connection, or a stream of HTTP/2.
 protocol HTTPAnswer: AnyObject {
     var isWritable: Bool { get }
+    /// Charges a body to the client. Returns false if a stranger has no room for it.
+    func reserve(_ bytes: Int) -> Bool
     func send(_ head: HTTPResponseHead)
     func send(_ bytes: ByteBuffer)
     func flush()
@@ -67,6 +69,7 @@ package final class HTTPResponder: @unchecked Sendable {
         _ status: Int, headers: [(String, String)] = [], body: [UInt8] = []
     ) {
         guard state == .waiting, let connection else { return }
+        if !body.isEmpty, !connection.reserve(body.count) { return respond(429) }
         finishState()
         if connection.respond(status, headers, commonHeaders, body, keepsAlive: keepsAlive) { return }
         var head = makeHead(status, headers)

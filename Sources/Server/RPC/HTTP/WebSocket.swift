@@ -14,12 +14,18 @@ package final class WebSocket {
     private weak var input: HTTP1InputGuard?
     private var frames: WebSocketFrames
     private var charged = 0
+    /// Charges input to the stranger that has opened the WebSocket. Returns false if it has no room.
+    private var reserve: ((_ bytes: Int) -> Bool)?
+    private var isPongUnsent = false
+    /// The payload of the newest ping that arrived while a pong was unsent.
+    private var unansweredPing: [UInt8]?
     private(set) var isClosing = false
     private(set) var lastReadAt: NIODeadline
     private var pingSentAt: NIODeadline?
     private var closingSince: NIODeadline?
 
-    init(_ input: HTTP1InputGuard, _ loop: ServerLoop) {
+    init(_ input: HTTP1InputGuard, _ loop: ServerLoop, reserve: ((Int) -> Bool)?) {
+        self.reserve = reserve
         self.input = input
         self.loop = loop
         frames = WebSocketFrames(maximumMessageBytes: loop.configuration.maxHTTPBodyBytes)
@@ -41,14 +47,29 @@ package final class WebSocket {
     }
 
     private func send(_ opcode: WebSocketFrames.Opcode, _ payload: UnsafeRawBufferPointer) {
+        if !isClosing { input?.write(frame(opcode, payload)) }
+    }
+
+    /// Only one pong waits for the socket. Of the pings that arrive meanwhile, the newest is answered (RFC 6455, section
+    /// 5.5.3).
+    private func answer(ping payload: [UInt8]) {
         if isClosing { return }
+        if isPongUnsent { return unansweredPing = payload }
+        isPongUnsent = true
+        input?.write(payload.withUnsafeBytes { frame(.pong, $0) }) { [self] in
+            isPongUnsent = false
+            if let next = unansweredPing.take() { answer(ping: next) }
+        }
+    }
+
+    private func frame(_ opcode: WebSocketFrames.Opcode, _ payload: UnsafeRawBufferPointer) -> ByteBuffer {
         let head = WebSocketFrames.head(opcode, payload.count)
         var bytes = ByteBuffer()
         bytes.reserveCapacity(head.count + payload.count)
         bytes.writeBytes(head)
         bytes.writeBytes(payload)
         loop.statistics.bytesOut &+= UInt64(bytes.readableBytes)
-        input?.write(bytes)
+        return bytes
     }
 
     func receive(_ bytes: ByteBuffer) {
@@ -58,16 +79,19 @@ package final class WebSocket {
         if isClosing { return }
         loop.statistics.bytesIn &+= UInt64(bytes.readableBytes)
         do throws(WebSocketFrames.Problem) {
+            if reserve?(bytes.readableBytes) == false {
+                throw .init(code: 1013, text: RPCStatus.strangerLimit.message)
+            }
             try frames.receive(bytes.readableBytesView) { event in
                 switch event {
                 case .message(let message): onMessage?(message)
-                case .ping(let payload): payload.withUnsafeBytes { send(.pong, $0) }
+                case .ping(let payload): answer(ping: payload)
                 case .pong: break
                 case .close: end()
                 }
             }
             charge(frames.heldBytes)
-            if loop.partialBytes > loop.configuration.maxPartialBytesPerLoop {
+            if loop.exceedsPartialBytes(own: charged) {
                 throw .init(code: 1013, text: "too many bytes of incomplete messages")
             }
         } catch {
@@ -89,6 +113,7 @@ package final class WebSocket {
     /// The connection has ended.
     func closed() {
         charge(0)
+        reserve = nil
         isClosing = true
         let onClose = onClose
         (self.onClose, onMessage, onWritable, onDrain) = (nil, nil, nil, nil)

@@ -10,12 +10,14 @@ package final class ArrivingClient: @unchecked Sendable {
     /// Whether a transport stands below HTTP.
     let isSecure: Bool
     let acceptedAt = NIODeadline.now()
+    let share: ClientShare
     private let loop: ServerLoop
 
     init(_ channel: any Channel, _ loop: ServerLoop, isSecure: Bool) {
         self.isSecure = isSecure
         peer = PeerAddress(channel.remoteAddress)
         self.loop = loop
+        share = ClientShare(loop)
     }
 
     /// The transport has verified the client's certificate, which holds this common name.

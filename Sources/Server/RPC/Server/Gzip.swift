@@ -1,13 +1,37 @@
 import CZlib
 
-/// Decompresses messages of clients (`grpc-encoding: gzip`, RFC 1952). Answers are not compressed.
-enum Gzip {
+/// Decompresses messages of clients (`grpc-encoding: gzip`, RFC 1952), and compresses pages. gRPC responses are not
+/// compressed.
+package enum Gzip {
     enum Failure: Error {
         /// The input is not a sequence of whole gzip members. The text is for the client. `inflated` bytes had been
         /// decompressed before.
         case malformed(String, inflated: Int)
         /// The result is longer than the limit. No more than the limit is kept in memory.
         case tooLarge
+    }
+
+    /// Makes one gzip member, at zlib's fastest level. Nil if zlib has no memory.
+    package static func deflate(_ input: [UInt8]) -> [UInt8]? {
+        let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
+        stream.initialize(to: z_stream())
+        defer { stream.deallocate() }
+        let size = Int32(MemoryLayout<z_stream>.size)
+        guard
+            deflateInit2_(stream, Z_BEST_SPEED, Z_DEFLATED, 16 + 15, 8, Z_DEFAULT_STRATEGY, ZLIB_VERSION, size) == Z_OK
+        else { return nil }
+        defer { deflateEnd(stream) }
+        var output = [UInt8](repeating: 0, count: Int(deflateBound(stream, UInt(input.count))))
+        let result = input.withUnsafeBufferPointer { input in
+            output.withUnsafeMutableBufferPointer { output in
+                stream.pointee.next_in = UnsafeMutablePointer(mutating: input.baseAddress)
+                stream.pointee.avail_in = UInt32(clamping: input.count)
+                stream.pointee.next_out = output.baseAddress
+                stream.pointee.avail_out = UInt32(clamping: output.count)
+                return CZlib.deflate(stream, Z_FINISH)
+            }
+        }
+        return result == Z_STREAM_END ? Array(output.prefix(Int(stream.pointee.total_out))) : nil
     }
 
     /// Decompresses one or more gzip members, as Go's reader does.

@@ -59,14 +59,13 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
             if isHTTP2 {
                 try pipeline.addHandler(
                     ServerConnection(
-                        loop: loop, shared: sessions, peer: peer, acceptedAt: acceptedAt,
+                        loop: loop, shared: sessions, peer: peer, share: client.share, acceptedAt: acceptedAt,
                         pages: client.isSecure ? http : nil),
                     position: .after(self))
             } else if let http {
                 try HTTP1Connection.install(
-                    loop: loop, peer: peer, isSecure: client.isSecure, acceptedAt: acceptedAt, handler: http,
-                    after: self,
-                    context.channel)
+                    loop: loop, peer: peer, share: client.share, isSecure: client.isSecure, acceptedAt: acceptedAt,
+                    handler: http, after: self, context.channel)
             } else {
                 context.close(promise: nil)
                 return

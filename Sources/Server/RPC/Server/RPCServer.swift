@@ -53,8 +53,10 @@ package final class RPCServer: Sendable {
         var loops: [ServerLoop] = []
         var boxes: [ServicesBox] = []
         var indexes: [ObjectIdentifier: Int] = [:]
+        let strangerMemory = StrangerMemory()
         for (index, eventLoop) in group.makeIterator().enumerated() {
-            let loop = ServerLoop(eventLoop: eventLoop, index: index, configuration: configuration)
+            let loop = ServerLoop(
+                eventLoop: eventLoop, index: index, configuration: configuration, strangerMemory: strangerMemory)
             let box = ServicesBox()
             try eventLoop.submit {
                 let services = makeServices(loop)
@@ -209,7 +211,12 @@ package final class RPCServer: Sendable {
         guard let sessions = services[index].sessions else { throw ConnectionRefused() }
         let pipeline = channel.pipeline.syncOperations
         let client = ArrivingClient(channel, loops[index], isSecure: transport != nil)
-        if let transport { try pipeline.addHandlers(transport(channel, client)) }
+        let meter = ReadPacer.Meter(client.share)
+        try pipeline.addHandler(ReadPacer(meter, isAtSocket: true))
+        if let transport {
+            try pipeline.addHandlers(transport(channel, client))
+            try pipeline.addHandler(ReadPacer(meter, isAtSocket: false))
+        }
         try pipeline.addHandler(
             ProtocolSniffer(loop: loops[index], sessions: sessions, http: services[index].http, client: client))
     }

@@ -9,13 +9,16 @@ package struct RPCServerConfiguration: Sendable {
     package var maxReceiveMessageBytes: Int
     /// Bytes of incomplete request messages that are held for one connection.
     package var maxPartialBytesPerConnection = 64 << 20
-    /// Bytes of incomplete request messages that are held for all connections of one loop.
+    /// Bytes of incomplete request messages that are held for all connections of one loop. Beyond it, a connection may
+    /// still use its equal part of these bytes.
     package var maxPartialBytesPerLoop = 256 << 20
 
     // MARK: Streams and windows
 
     /// Open streams per connection, announced in SETTINGS.
     package var maxConcurrentStreams: Int
+    /// Open streams of all connections of one loop. Beyond it, a connection may still use its equal part of them.
+    package var maxStreamsPerLoop = 100_000
     /// Receive window of each stream in bytes.
     package var initialWindowBytes: Int
     /// Receive window of each connection in bytes.
@@ -44,6 +47,33 @@ package struct RPCServerConfiguration: Sendable {
     package var stalledStreamTimeout = TimeAmount.minutes(5)
     /// A connection whose socket has taken nothing for this long is closed.
     package var stalledConnectionTimeout = TimeAmount.minutes(2)
+
+    // MARK: Turns (`ReadPacer`)
+
+    /// How long the input of one connection may occupy the loop before others go first.
+    package var turnTime = TimeAmount.milliseconds(2)
+    /// The time is checked after this many bytes of input.
+    package var sliceBytes = 16 << 10
+
+    // MARK: Strangers: connections without a login (`ClientShare`)
+
+    /// `turnTime` and `sliceBytes` for strangers.
+    package var strangerTurnTime = TimeAmount.milliseconds(1)
+    package var strangerSliceBytes = 512
+    /// The strangers of one loop together get about one part in this many of its time.
+    package var strangerTimeDivisor = 8
+    /// The longest pause of a stranger between two turns.
+    package var maxStrangerPause = TimeAmount.seconds(2)
+    /// Memory of one stranger's requests and responses. The longest request fits, in JSON and as a message.
+    package var maxBytesPerStranger = 6 << 20
+    /// The same for all strangers of the server. Each connection may still use its assured bytes.
+    package var maxBytesOfStrangers = 16 << 20
+    package var assuredBytesPerStranger = 64 << 10
+    /// What a call and a message are charged besides their bytes. The first also limits the streams of strangers.
+    package var strangerCallBytes = 4 << 10
+    package var strangerMessageBytes = 1 << 10
+    /// Longest compressed message of a stranger, before and after decompression.
+    package var maxStrangerGzipBytes = 64 << 10
 
     // MARK: Ping policy (etcd: grpc-keepalive-*)
 

@@ -6,9 +6,11 @@ extension ServerCall: FlushedConnection {
     /// - Parameters:
     ///   - metadata: names in lower case, and their values.
     ///   - peer: the client, with as much of its identity as counts for this call.
+    ///   - share: that of the client's connection, to which the call is charged.
     package static func begin(
         _ method: MethodID, _ routes: RouteTable, on loop: ServerLoop, carrier: any CallCarrier,
-        metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress
+        metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress,
+        share: ClientShare? = nil
     ) -> ServerCall? {
         guard let entry = routes.find(method) else { return nil }
         let call = ServerCall(loop: loop)
@@ -20,7 +22,9 @@ extension ServerCall: FlushedConnection {
         }
         call.formerPeer = peer
         call.arrivedAt = loop.now
+        let hasRoom = share.map(call.join) ?? true
         call.begin(entry, timeoutNanoseconds: timeoutNanoseconds, isGzip: false)
+        if !hasRoom { call.finish(.strangerLimit) }
         return call
     }
 

@@ -4,6 +4,7 @@ extension ServerCall {
     /// Takes the payload of a DATA frame, or a part of it. Returns false if the bytes completed no message, which many
     /// tiny frames in a row may not do.
     func receive(_ chunk: UnsafeRawBufferPointer, ends: Bool, _ connection: ServerConnection?) -> Bool {
+        if isOpen, !reserve(chunk.count) { finish(.strangerLimit) }
         switch state.receiveData() {
         case .read:
             connection?.consume(chunk.count, self)
@@ -91,9 +92,8 @@ extension ServerCall {
     func append(_ bytes: UnsafeRawBufferPointer) {
         assembly.append(contentsOf: bytes)
         chargeAssembly()
-        if (connection?.partialBytes ?? 0) > loop.configuration.maxPartialBytesPerConnection
-            || loop.partialBytes > loop.configuration.maxPartialBytesPerLoop
-        {
+        let own = connection?.partialBytes ?? assembly.count
+        if own > loop.configuration.maxPartialBytesPerConnection || loop.exceedsPartialBytes(own: own) {
             finish(RPCStatus(.resourceExhausted, "grpc: too many bytes of incomplete request messages"))
         }
     }
@@ -151,9 +151,10 @@ extension ServerCall {
         return offset
     }
 
-    /// Returns false if the message cannot be decompressed. The call has then been answered.
+    /// Returns false if the message is rejected or cannot be decompressed. The call has then been answered.
     private func deliver(_ message: UnsafeRawBufferPointer, flag: UInt8) -> Bool {
         guard let entry else { return false }
+        guard reserve(loop.configuration.strangerMessageBytes) else { return rejectStranger() }
         if flag != 0 { return inflateAndDeliver(message, entry) }
         deliver(message, entry)
         return true
@@ -165,11 +166,21 @@ extension ServerCall {
         if let unary = entry.unary { unary(self, message) } else { handler?.received(message, self) }
     }
 
+    private func rejectStranger() -> Bool {
+        finish(.strangerLimit)
+        return false
+    }
+
     private func inflateAndDeliver(_ message: UnsafeRawBufferPointer, _ entry: RouteTable.Entry) -> Bool {
-        let limit = loop.configuration.maxReceiveMessageBytes
+        var limit = loop.configuration.maxReceiveMessageBytes
+        if !proveIdentity() {
+            limit = min(limit, loop.configuration.maxStrangerGzipBytes)
+            if message.count > limit { return rejectStranger() }
+        }
         do throws(Gzip.Failure) {
             let inflated = try Gzip.inflate(message, limit: limit)
             connection?.inflated(inflated.count, from: message.count)
+            guard reserve(inflated.count) else { return rejectStranger() }
             inflated.withUnsafeBytes { deliver($0, entry) }
             return true
         } catch {

@@ -18,6 +18,8 @@ extension ServerCall {
         guard isOpen else { return }
         if assembly.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
             page?.refuseBody()
+        } else if !reserve(chunk.count) {
+            finish(.strangerLimit)
         } else {
             append(chunk)
         }

@@ -45,6 +45,8 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var trailers: [(String, String)] = []
     /// The client's address, kept for handlers that ask after the client has gone.
     var formerPeer: PeerAddress?
+    /// Set if the call began on the connection of a stranger. It stays after the call has closed.
+    var reservation: Reservation?
 
     init(loop: ServerLoop) {
         self.loop = loop
@@ -173,5 +175,6 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         status = .ok
         if !trailers.isEmpty { trailers = [] }
         if formerPeer != nil { formerPeer = nil }
+        if reservation != nil { reservation = nil }
     }
 }

@@ -71,6 +71,12 @@ extension ServerConnection {
         guard chargeMetadata(call) else {
             return refuse(call, RPCStatus(.resourceExhausted, "grpc: too many bytes of metadata in open calls"))
         }
+        guard call.join(share) else {
+            return refuse(call, .strangerLimit, httpStatus: head.pagePath == nil ? 200 : 429)
+        }
+        if loop.exceedsStreams(own: streams.count) {
+            return refuse(call, RPCStatus(.resourceExhausted, "grpc: too many open streams"))
+        }
         if let pages, let path = head.pagePath { return call.beginPage(HTTP2Page(call, head, path: path, pages)) }
         if let refusal = head.refusal(isRouted: route != nil, unknown: { shared.routes.unknownPathStatus($0) }) {
             if refusal.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }

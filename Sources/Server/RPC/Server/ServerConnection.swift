@@ -34,6 +34,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     let loop: ServerLoop
     let shared: Shared
     let peer: PeerAddress
+    let share: ClientShare
     /// Answers plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC by HTTP/2.
     let pages: HTTPRequestHandler?
     /// Belongs to handlers, see `ServerCall.connectionState`.
@@ -101,12 +102,14 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     var pingSentAt: NIODeadline?
 
     init(
-        loop: ServerLoop, shared: Shared, peer: PeerAddress, acceptedAt: NIODeadline, pages: HTTPRequestHandler? = nil
+        loop: ServerLoop, shared: Shared, peer: PeerAddress, share: ClientShare, acceptedAt: NIODeadline,
+        pages: HTTPRequestHandler? = nil
     ) {
         self.pages = pages
         self.loop = loop
         self.shared = shared
         self.peer = peer
+        self.share = share
         self.acceptedAt = acceptedAt
         lastReadAt = acceptedAt
         idleSince = acceptedAt

@@ -12,6 +12,8 @@ package final class ServerLoop: @unchecked Sendable {
     package let configuration: RPCServerConfiguration
     /// For the services on this loop, which may keep their state here.
     package var userState: AnyObject?
+    /// Nil if no client needs a login. Released with the services.
+    package var loginPolicy: (any LoginPolicy)?
     package internal(set) var statistics = ServerStatistics(methodCount: 0)
     /// The time at the start of the current read or timer. It is precise enough for arrival times.
     package internal(set) var now = NIODeadline.now()
@@ -21,6 +23,9 @@ package final class ServerLoop: @unchecked Sendable {
     var bufferedBytes = 0
     var partialBytes = 0
     var metadataBytes = 0
+
+    let strangerMemory: StrangerMemory
+    let turns: TurnQueue
 
     private var wheel: DeadlineWheel
     private var scheduledSweep: (at: NIODeadline, task: Scheduled<Void>)?
@@ -38,7 +43,12 @@ package final class ServerLoop: @unchecked Sendable {
     /// Where answers over HTTP/1.1 are put together.
     let answerText = TextBuffer()
 
-    init(eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration) {
+    init(
+        eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration,
+        strangerMemory: StrangerMemory = StrangerMemory()
+    ) {
+        self.strangerMemory = strangerMemory
+        turns = TurnQueue(eventLoop)
         self.eventLoop = eventLoop
         self.index = index
         self.configuration = configuration
@@ -48,6 +58,24 @@ package final class ServerLoop: @unchecked Sendable {
     /// Makes room for the counters of methods 0 to `methodCount` − 1.
     func countMethods(_ methodCount: Int) {
         statistics = ServerStatistics(methodCount: methodCount)
+    }
+
+    // MARK: Limits that all connections share
+
+    /// Whether a connection that holds `own` bytes of incomplete requests must give some up.
+    func exceedsPartialBytes(own: Int) -> Bool {
+        exceedsShare(own: own, total: partialBytes, limit: configuration.maxPartialBytesPerLoop)
+    }
+
+    /// Whether a connection with `own` open streams must give one up.
+    func exceedsStreams(own: Int) -> Bool {
+        exceedsShare(own: own, total: statistics.streamsOpen, limit: configuration.maxStreamsPerLoop)
+    }
+
+    /// A limit of the loop stops only connections that use more than an equal part of it.
+    @inline(__always)
+    private func exceedsShare(own: Int, total: Int, limit: Int) -> Bool {
+        total > limit && own > limit / max(1, connections.count)
     }
 
     // MARK: Output
@@ -200,6 +228,7 @@ package final class ServerLoop: @unchecked Sendable {
     func closeAll() {
         for connection in Array(connections.values) { connection.closeNow() }
         userState = nil
+        loginPolicy = nil
         turnEnded?()
         turnEnded = nil
     }

@@ -1,0 +1,40 @@
+import RPC
+import Synchronization
+
+/// Passwords that wait for a thread. Clients take turns, and no work is done for a stranger that has gone.
+final class LoginQueue<Job: Sendable>: Sendable {
+    private struct Entry {
+        let job: Job
+        let stranger: ClientShare?
+        let drop: @Sendable () -> Void
+    }
+
+    private let entries: Mutex<FairQueue<String, Entry>>
+
+    init(limit: Int, limitForEach: Int) { entries = Mutex(FairQueue(limit: limit, limitForEach: limitForEach)) }
+
+    /// Call it on the event loop of `call`.
+    ///
+    /// - Parameter drop: called on any thread if the job will not be done.
+    /// - Returns: whether the queue has become longer.
+    func add(_ job: Job, for call: ServerCall, drop: @escaping @Sendable () -> Void) -> Bool {
+        // Programs on this machine share an address, so there each connection counts by itself.
+        let client = call.peer
+        let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
+        let entry = Entry(job: job, stranger: call.strangerShare, drop: drop)
+        switch entries.withLock({ $0.add(entry, from: sender) }) {
+        case .added: return true
+        case .replaced(let other): other.drop()
+        case .refused: drop()
+        }
+        return false
+    }
+
+    func next() -> Job? {
+        while let entry = entries.withLock({ $0.next() }) {
+            if entry.stranger?.isClosed != true { return entry.job }
+            entry.drop()
+        }
+        return nil
+    }
+}

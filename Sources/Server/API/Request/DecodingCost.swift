@@ -1,0 +1,61 @@
+import KVCodec
+
+/// How much work it is to decode and check a request. Finding that out allocates nothing, and stops at the limit.
+enum DecodingCost: Equatable {
+    /// The request may be decoded before its caller is known, so that a rejection is recorded with its keys.
+    case low
+    /// Many bytes in few fields.
+    case long
+    case manyFields
+
+    static let maxLowBytes = 64 << 10
+    /// Counts the fields of nested transactions and of their operations too.
+    static let maxFields = 1024
+    /// A field has at least two bytes.
+    static let alwaysLowBytes = 2 * maxFields
+
+    init(_ message: UnsafeRawBufferPointer, isTxn: Bool) {
+        var left = Self.maxFields
+        if message.count > Self.alwaysLowBytes {
+            // A malformed message stops its decoder at the same place.
+            try? Self.countFields(message, isTxn ? .txn : .flat, depth: 0, &left)
+        }
+        self.init(bytes: message.count, hasManyFields: left < 0)
+    }
+
+    init(json body: UnsafeRawBufferPointer) {
+        var left = Self.maxFields
+        if body.count > Self.maxFields {
+            // Each value but the first follows one of these. Base64 contains none of them.
+            for byte in body where byte == UInt8(ascii: ",") || byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") {
+                left -= 1
+                if left < 0 { break }
+            }
+        }
+        self.init(bytes: body.count, hasManyFields: left < 0)
+    }
+
+    private init(bytes: Int, hasManyFields: Bool) {
+        self = hasManyFields ? .manyFields : bytes > Self.maxLowBytes ? .long : .low
+    }
+
+    private enum Shape { case txn, operation, flat }
+
+    private static func countFields(
+        _ message: UnsafeRawBufferPointer, _ shape: Shape, depth: Int, _ left: inout Int
+    ) throws(DecodeError) {
+        if depth > maximumTxnNesting { throw .nestingTooDeep }
+        var reader = ProtoReader(message)
+        while left >= 0, let tag = try reader.next() {
+            left -= 1
+            switch (shape, tag.field) {
+            // A group can hold any number of fields, and no client sends one.
+            case _ where tag.wireType == 3: left = -1
+            case (.txn, 2...3): try countFields(try reader.slice(tag), .operation, depth: depth, &left)
+            case (.operation, 4): try countFields(try reader.slice(tag), .txn, depth: depth + 1, &left)
+            case (.txn, 1), (.operation, 1...3): try countFields(try reader.slice(tag), .flat, depth: depth, &left)
+            default: try reader.skip(tag)
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+// A connection is a stranger while the server asks clients for a login and no call on the connection has proved an
+// identity. Strangers get a small share of memory (here) and of time (`TurnBudget`).
+
+import NIOConcurrencyHelpers
+import NIOCore
+
+/// Whether one connection is a stranger, and how much memory it holds as one.
+package final class ClientShare: @unchecked Sendable {
+    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the rest.
+    let loop: ServerLoop
+    /// Time that requests took after they had waited. The next turn of the connection pays for it.
+    var owedTime = TimeAmount.zero
+    private var isTrusted = false
+    private var bytes = 0
+    private var hasClosed = false
+
+    init(_ loop: ServerLoop) { self.loop = loop }
+
+    var isStranger: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
+
+    /// Whether the connection has ended. Any thread may ask.
+    package var isClosed: Bool { loop.strangerMemory.lock.withLock { hasClosed } }
+
+    /// Whether the connection holds less than it gets in any case.
+    var isBelowAssured: Bool {
+        loop.strangerMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerStranger
+    }
+
+    /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts for the strangers.
+    func trust() {
+        isTrusted = true
+        release(.max)
+    }
+
+    func closed() { loop.strangerMemory.lock.withLock { hasClosed = true } }
+
+    /// Strangers that have used up their memory must not keep a new client from logging in. So each connection is
+    /// assured of a little, and may exceed that by one item, such as a page.
+    fileprivate func take(_ count: Int) -> Bool {
+        let (memory, limits) = (loop.strangerMemory, loop.configuration)
+        return memory.lock.withLock {
+            let fits = bytes + count <= limits.maxBytesPerStranger && memory.bytes + count <= limits.maxBytesOfStrangers
+            guard fits || bytes < limits.assuredBytesPerStranger else { return false }
+            bytes += count
+            memory.bytes += count
+            return true
+        }
+    }
+
+    fileprivate func release(_ count: Int) {
+        let memory = loop.strangerMemory
+        memory.lock.withLock {
+            let released = min(count, bytes)
+            bytes -= released
+            memory.bytes -= released
+        }
+    }
+}
+
+/// The memory that one request of a stranger holds. It only grows, and is released with the last reference to it.
+///
+/// A request may outlive its stream, for example in the queue for passwords. Every such queue holds the call, and the
+/// call holds its reservation. So a client gains nothing if it cancels its calls.
+final class Reservation {
+    let share: ClientShare
+    /// Whether the credentials of the request have been looked at.
+    var hasAskedForIdentity = false
+    private var bytes = 0
+
+    init(_ share: ClientShare) { self.share = share }
+
+    deinit { share.release(bytes) }
+
+    /// Returns false if the connection is a stranger and has no room for `count` more bytes.
+    func add(_ count: Int) -> Bool {
+        guard share.isStranger else { return true }
+        guard share.take(count) else { return false }
+        bytes += count
+        return true
+    }
+}

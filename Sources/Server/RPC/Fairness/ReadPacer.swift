@@ -1,0 +1,222 @@
+import NIOCore
+
+/// Passes the input of a connection on in slices, as long as its turn lasts, and keeps the rest for later turns. It reads
+/// nothing more until that rest is gone and the client has taken its output. So no connection holds the event loop or
+/// piles up responses, whatever its protocol.
+///
+/// One pacer stands next to the socket. With TLS, a second one stands behind the TLS handler, because a record is
+/// decrypted as a whole. Both use one `Meter`.
+final class ReadPacer: ChannelDuplexHandler {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    /// Measures the time that the handlers of one connection take.
+    final class Meter {
+        let share: ClientShare
+        fileprivate var budget: TurnBudget
+        fileprivate let clock: () -> NIODeadline
+        fileprivate private(set) var depth = 0
+        private var countedUntil: NIODeadline
+
+        init(_ share: ClientShare, clock: @escaping () -> NIODeadline = { .now() }) {
+            self.share = share
+            self.clock = clock
+            countedUntil = clock()
+            budget = TurnBudget(share.loop.configuration, now: countedUntil)
+        }
+
+        @inline(__always)
+        fileprivate func measure(_ work: () -> Void) {
+            if depth == 0 { countedUntil = clock() }
+            depth += 1
+            work()
+            depth -= 1
+            let now = clock()
+            budget.spend(now - countedUntil)
+            countedUntil = now
+        }
+
+        fileprivate var nextStrangerTurn: NIODeadline { budget.nextStrangerTurn(rivals: share.loop.turns.pausing) }
+
+        fileprivate func mayContinue(isStranger: Bool) -> Bool {
+            if isStranger {
+                budget.spend(share.owedTime)
+                share.owedTime = .zero
+            }
+            guard budget.isUsedUp(isStranger: isStranger) else { return true }
+            guard isStranger, nextStrangerTurn <= clock() else { return false }
+            budget.beginTurn(now: clock())
+            return true
+        }
+    }
+
+    /// SwiftNIO reads less than this at a time. Only when the client closes its side, it reads all that the kernel has.
+    private static let ordinaryBacklogBytes = 512 << 10
+
+    private let meter: Meter
+    private let loop: ServerLoop
+    private let isAtSocket: Bool
+    private var context: ChannelHandlerContext?
+    private var backlog = CircularBuffer<ByteBuffer>()
+    private var backlogBytes = 0
+    /// For a backlog beyond `ordinaryBacklogBytes`.
+    private var reservation: Reservation?
+    /// Whether the handlers behind this one have asked for more input.
+    private var wantsInput = false
+    /// Whether a turn or the socket will call `advance` again.
+    private var isWaiting = false
+    /// Set while the end of the input waits behind the backlog. It closes the connection if nobody reads that far.
+    private var inputEnd: Scheduled<Void>?
+
+    init(_ meter: Meter, isAtSocket: Bool) {
+        self.meter = meter
+        self.isAtSocket = isAtSocket
+        loop = meter.share.loop
+    }
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        end()
+        context.fireChannelInactive()
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) { end() }
+
+    private func end() {
+        context = nil
+        backlog.removeAll()
+        reservation = nil
+        inputEnd?.cancel()
+        inputEnd = nil
+        meter.share.closed()
+    }
+
+    // MARK: Input
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        var input = unwrapInboundIn(data)
+        if backlog.isEmpty { deliver(&input, context) }
+        guard input.readableBytes > 0, self.context != nil else { return }
+        backlog.append(input)
+        backlogBytes += input.readableBytes
+        guard backlogBytes > Self.ordinaryBacklogBytes else { return }
+        if reservation == nil { reservation = Reservation(meter.share) }
+        if reservation?.add(input.readableBytes) == false {
+            loop.refused(.flood, PeerAddress(context.channel.remoteAddress), "too much input without a login")
+            context.close(promise: nil)
+        }
+    }
+
+    private func deliver(_ input: inout ByteBuffer, _ context: ChannelHandlerContext) {
+        while input.readableBytes > 0, self.context != nil {
+            let isStranger = meter.share.isStranger
+            guard meter.mayContinue(isStranger: isStranger) else { return }
+            let limit = isStranger ? loop.configuration.strangerSliceBytes : loop.configuration.sliceBytes
+            guard let slice = input.readSlice(length: min(limit, input.readableBytes)) else { return }
+            meter.measure { context.fireChannelRead(wrapInboundOut(slice)) }
+        }
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) {
+        endRead(context)
+        // The channel asks for more after its own reads, but not after the input that TLS held during its handshake.
+        if !backlog.isEmpty { context.channel.read() }
+    }
+
+    private func endRead(_ context: ChannelHandlerContext) {
+        // A stranger's time adds up over its reads. For others, each round of the loop is a new turn.
+        guard !meter.share.isStranger else { return meter.measure { context.fireChannelReadComplete() } }
+        context.fireChannelReadComplete()
+        if meter.depth == 0 { meter.budget.beginTurn(now: loop.now) }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event as? ChannelEvent == .inputClosed, !backlog.isEmpty else {
+            return context.fireUserInboundEventTriggered(event)
+        }
+        guard inputEnd == nil else { return }
+        inputEnd = context.eventLoop.assumeIsolated().scheduleTask(in: loop.configuration.requestReceiveTimeout) {
+            context.close(promise: nil)
+        }
+        // SwiftNIO asks for no more input after its end.
+        context.channel.read()
+    }
+
+    // MARK: Later turns
+
+    func read(context: ChannelHandlerContext) {
+        wantsInput = true
+        advance()
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        context.fireChannelWritabilityChanged()
+        advance()
+    }
+
+    private func advance() {
+        guard wantsInput, !isWaiting, let context else { return }
+        let isStranger = meter.share.isStranger
+        if isAtSocket {
+            guard context.channel.isWritable else { return }
+            // Many short responses take far more memory than their bytes, so a stranger must have taken all of them.
+            if isStranger, let unsent = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes), unsent > 0
+            {
+                return waitUntilSent(context)
+            }
+        }
+        proceed(context, isStranger: isStranger)
+    }
+
+    private func waitUntilSent(_ context: ChannelHandlerContext) {
+        isWaiting = true
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { [self] _ in
+            isWaiting = false
+            if let context = self.context { proceed(context, isStranger: meter.share.isStranger) }
+        }
+    }
+
+    private func proceed(_ context: ChannelHandlerContext, isStranger: Bool) {
+        if backlog.isEmpty {
+            wantsInput = false
+            return context.read()
+        }
+        isWaiting = true
+        guard isStranger, meter.budget.isUsedUp(isStranger: true) else { return loop.turns.add(takeTurn) }
+        loop.turns.add(after: meter.nextStrangerTurn) { [self] in
+            meter.budget.beginTurn(now: meter.clock(), afterPause: true)
+            takeTurn()
+        }
+    }
+
+    /// Does with the backlog what the channel does when its socket is readable.
+    private func takeTurn() {
+        (isWaiting, wantsInput) = (false, false)
+        guard let context else { return }
+        let channel = context.channel
+        while var input = backlog.first {
+            let count = input.readableBytes
+            deliver(&input, context)
+            guard self.context != nil else { return }
+            backlogBytes -= count - input.readableBytes
+            guard input.readableBytes == 0 else {
+                backlog[backlog.startIndex] = input
+                break
+            }
+            backlog.removeFirst()
+        }
+        endRead(context)
+        guard self.context != nil else { return }
+        if backlog.isEmpty {
+            reservation = nil
+            if let timer = inputEnd.take() {
+                timer.cancel()
+                context.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
+            }
+        }
+        channel.read()
+    }
+}

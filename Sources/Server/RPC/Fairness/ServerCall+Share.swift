@@ -1,0 +1,82 @@
+// Charges the calls of strangers to the share of their connection.
+
+import NIOCore
+
+/// Tells the server who its clients are. The services of an event loop provide it.
+package protocol ClientIdentifier: LoginPolicy {
+    /// Whether the metadata or the certificate of a call proves an identity. It does not wait and reads no message.
+    func identifies(_ call: ServerCall) -> Bool
+}
+
+extension ServerCall {
+    /// Whether the call began on the connection of a stranger, and no call has proved an identity there since.
+    @inline(__always)
+    package var isFromStranger: Bool { reservation?.share.isStranger == true }
+
+    /// The share of the connection, if the call began while that was a stranger.
+    package var strangerShare: ClientShare? { reservation?.share }
+
+    /// Gives the call's connection the limits of an ordinary client.
+    @inline(__always)
+    package func trustConnection() { reservation?.share.trust() }
+
+    /// Looks at the credentials of a stranger's call. Returns false if its connection is still a stranger.
+    package func proveIdentity() -> Bool {
+        guard isFromStranger else { return true }
+        guard (loop.loginPolicy as? any ClientIdentifier)?.identifies(self) == true else { return false }
+        trustConnection()
+        return true
+    }
+
+    /// Charges memory to a stranger until nothing refers to the call any more. Returns false if there is no room.
+    ///
+    /// The first call of a client may be large, or one of thousands. So the server looks at the credentials as soon as
+    /// the connection needs more than a little, and again before it rejects the call.
+    @inline(__always)
+    package func reserve(_ bytes: Int) -> Bool { reservation.map { reserve(bytes, $0) } ?? true }
+
+    private func reserve(_ bytes: Int, _ reservation: Reservation) -> Bool {
+        guard reservation.share.isStranger else { return true }
+        if !reservation.hasAskedForIdentity, !reservation.share.isBelowAssured {
+            reservation.hasAskedForIdentity = true
+            return proveIdentity() || reservation.add(bytes)
+        }
+        return reservation.add(bytes) || proveIdentity()
+    }
+
+    /// Continues a request after a wait. For a stranger, that time counts like the time of its input.
+    package func chargingTime(_ work: () -> Void) {
+        guard let share = strangerShare, share.isStranger else { return work() }
+        let start = NIODeadline.now()
+        work()
+        share.owedTime = share.owedTime + (.now() - start)
+    }
+
+    /// Charges a new call with its metadata, if its connection is a stranger. Returns false if there is no room.
+    @inline(__always)
+    func join(_ share: ClientShare) -> Bool {
+        guard share.isStranger else { return true }
+        reservation = Reservation(share)
+        return reserve(loop.configuration.strangerCallBytes + metadata.byteCount)
+    }
+
+    /// Stands for an HTTP/1 request of a stranger while its body arrives. It has credentials and a reservation, but no
+    /// method. Nil if the connection is no stranger.
+    static func placeholder(_ share: ClientShare, _ peer: PeerAddress, authorization: String?) -> ServerCall? {
+        guard share.isStranger else { return nil }
+        let call = ServerCall(loop: share.loop)
+        call.formerPeer = peer
+        call.reservation = Reservation(share)
+        if let authorization {
+            Array("authorization".utf8).withUnsafeBytes { name in
+                Array(authorization.utf8).withUnsafeBytes { call.metadata.append(name: name, value: $0) }
+            }
+        }
+        return call
+    }
+}
+
+extension RPCStatus {
+    package static let strangerLimit = RPCStatus(
+        .resourceExhausted, "moonraft: too many calls or bytes of clients without a login")
+}

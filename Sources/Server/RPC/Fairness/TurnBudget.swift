@@ -1,0 +1,43 @@
+import NIOCore
+
+/// Decides how long the input of one connection may occupy its event loop. It reads no clock.
+///
+/// A connection works in turns. After a turn, an ordinary client only lets the others go first. A stranger pauses, and
+/// the longer the more strangers are waiting, so together they get a fixed part of the loop's time.
+struct TurnBudget {
+    private let clientTurn: TimeAmount
+    private let strangerTurn: TimeAmount
+    private let strangerTimeDivisor: Int64
+    private let maxStrangerPause: TimeAmount
+    private var used = TimeAmount.zero
+    private var beganAt: NIODeadline
+    /// Turns in a row that have ended with a pause.
+    private var pauses = 0
+
+    init(_ limits: RPCServerConfiguration, now: NIODeadline) {
+        clientTurn = limits.turnTime
+        strangerTurn = limits.strangerTurnTime
+        strangerTimeDivisor = Int64(limits.strangerTimeDivisor)
+        maxStrangerPause = limits.maxStrangerPause
+        beganAt = now
+    }
+
+    mutating func spend(_ time: TimeAmount) { used = used + time }
+
+    func isUsedUp(isStranger: Bool) -> Bool { used >= (isStranger ? strangerTurn : clientTurn) }
+
+    /// When the next turn of a stranger may begin. That is in the past for a client that sends little.
+    ///
+    /// - Parameter rivals: the other strangers that are pausing. They count only gradually, so a client that has one long
+    ///   turn while it logs in does not wait for them.
+    func nextStrangerTurn(rivals: Int) -> NIODeadline {
+        let period = TimeAmount.nanoseconds(used.nanoseconds * strangerTimeDivisor * Int64(min(rivals, pauses) + 1))
+        return beganAt + min(period, used + maxStrangerPause)
+    }
+
+    mutating func beginTurn(now: NIODeadline, afterPause: Bool = false) {
+        pauses = afterPause ? pauses + 1 : 0
+        used = .zero
+        beganAt = now
+    }
+}

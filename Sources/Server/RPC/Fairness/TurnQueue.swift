@@ -1,0 +1,42 @@
+import NIOCore
+
+/// The connections of one event loop that have input left after their turn. They continue one at a time, in order.
+/// Each connection waits here at most twice. Only the event loop may use it.
+final class TurnQueue {
+    /// SwiftNIO looks at its sockets only when no task is due. This gap between two turns lets it do so.
+    private static let gap = TimeAmount.microseconds(100)
+
+    /// Strangers that wait for the end of their pause.
+    private(set) var pausing = 0
+    private let eventLoop: any EventLoop
+    private var waiting = CircularBuffer<() -> Void>()
+    private var isScheduled = false
+
+    init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
+
+    func add(_ turn: @escaping () -> Void) {
+        waiting.append(turn)
+        schedule()
+    }
+
+    func add(after pauseEnd: NIODeadline, _ turn: @escaping () -> Void) {
+        pausing += 1
+        eventLoop.assumeIsolated().scheduleTask(deadline: pauseEnd) { [self] in
+            pausing -= 1
+            add(turn)
+        }
+    }
+
+    private func schedule() {
+        guard !isScheduled, !waiting.isEmpty else { return }
+        isScheduled = true
+        // The gap begins after the tasks that the last turn has left behind.
+        eventLoop.assumeIsolated().execute { [self] in
+            eventLoop.assumeIsolated().scheduleTask(in: Self.gap) { [self] in
+                waiting.removeFirst()()
+                isScheduled = false
+                schedule()
+            }
+        }
+    }
+}
