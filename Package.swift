@@ -205,7 +205,7 @@ var logging: Target.Dependency { .product(name: "Logging", package: "swift-log")
     }
     let fuzzer = Target.executableTarget(
         name: "moonraft-fuzz", dependencies: ["API", "Outbound", "TLS", "moonctl", "CPlainLua", nioEmbedded],
-        path: "Tests/fuzz", exclude: ["README.md"],
+        path: "Tests/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [
             .unsafeFlags(["-sanitize=fuzzer,address", "-use-ld=lld", "-Xlinker", "--wrap=moonraft_crc32c"])
         ])

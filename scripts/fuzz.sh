@@ -29,7 +29,7 @@ for name in ${fuzzers:-$(.build-fuzz/moonraft-fuzz)}; do
     mkdir -p ".build-fuzz/corpus/$name" .build-fuzz/finds
     log=".build-fuzz/$name.log"
     if { time .build-fuzz/moonraft-fuzz "$name" ".build-fuzz/corpus/$name/" -max_total_time="$seconds" -timeout=30 \
-        -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
+        -dict=Tests/fuzz/extremes.dict -print_funcs=0 -artifact_prefix=".build-fuzz/finds/$name-"; } > "$log" 2>&1; then
         echo "$name: nothing found; $(awk '$2 == "DONE" { print substr($1, 2) " inputs, " $4 " edges" }' "$log"), $(tail -1 "$log")"
     else
         echo "$name: FAILED, see $log"

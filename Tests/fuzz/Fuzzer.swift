@@ -21,7 +21,8 @@ struct Harness {
 @main enum Fuzzer {
     private static var all: KeyValuePairs<String, () throws -> [Harness]> {
         [
-            "http": httpHarnesses, "api": apiHarnesses, "messages": messageHarnesses, "commands": commandHarnesses,
+            "http": httpHarnesses, "ports": { try clientHarnesses() + [peerHarness()] }, "messages": messageHarnesses,
+            "commands": commandHarnesses,
             "storage": storageHarnesses, "configuration": configurationHarnesses, "text": textHarnesses,
             "lua": luaHarnesses,
         ]

@@ -1,4 +1,4 @@
-// Connections of the server, without sockets. Each part of an input is one read.
+// Connections of the server and the client, without sockets. Each part of an input is one read.
 
 import NIOCore
 import NIOEmbedded
@@ -34,6 +34,10 @@ func httpHarnesses() -> [Harness] {
         0x01, 0x81, 1, 2, 3, 4, 0x60, 0x89, 0x80, 0, 0, 0, 0, 0x80, 0x81, 0, 0, 0, 0, 0x62, 0x88, 0x82, 0, 0, 0, 0, 3,
         0xE8,
     ]
+    let response =
+        frame(4, []) + frame(1, flags: 4, stream: 1, [0x88] + block([("content-type", "application/grpc")]))
+        + frame(0, stream: 1, [0, 0, 0, 0, 1, 7])
+        + frame(1, flags: 5, stream: 1, block([("grpc-status", "0"), ("grpc-message", "a%20b")]))
     return [
         Harness("HTTP/2", seeds: calls) { try serve([preface] + parts($0)) },
         Harness("HTTP/1.1", seeds: requests) { try serve(parts($0)) },
@@ -48,6 +52,7 @@ func httpHarnesses() -> [Harness] {
                 if client.answer(&buffer).isLast { break }
             }
         },
+        Harness("gRPC client", seeds: [response]) { try receive(parts($0)) },
     ]
 }
 
@@ -57,10 +62,16 @@ private func frame(_ type: UInt8, flags: UInt8 = 0, stream: UInt8 = 0, _ payload
 
 private func call(_ path: String, _ more: KeyValuePairs<String, String> = [:]) -> [UInt8] {
     let fields = [(":path", path), (":authority", "a"), ("content-type", "application/grpc"), ("te", "trailers")]
-    func literal(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + text.utf8 }
+    return frame(1, flags: 4, stream: 1, [0x83, 0x86] + block(fields + more.map { ($0.key, $0.value) }))
+}
+
+private func block(_ fields: [(String, String)]) -> [UInt8] {
     var block: [UInt8] = []
-    for (name, value) in fields + more.map({ ($0.key, $0.value) }) { block += [0x40] + literal(name) + literal(value) }
-    return frame(1, flags: 4, stream: 1, [0x83, 0x86] + block)
+    for (name, value) in fields {
+        block.append(0x40)
+        for text in [name, value] { block += [UInt8(text.utf8.count)] + bytes(text) }
+    }
+    return block
 }
 
 private final class Echo: CallHandler {
@@ -97,4 +108,23 @@ private func serve(_ reads: [[UInt8]]) throws {
         channel.embeddedEventLoop.run()
     }
     try accepted(try channel.readOutbound(as: ByteBuffer.self))
+}
+
+/// Gives the client these reads as the response to one call.
+private func receive(_ reads: [[UInt8]]) throws {
+    let channel = EmbeddedChannel()
+    defer { _ = try? channel.finish(acceptAlreadyClosed: true) }
+    let connection = ClientConnection(
+        eventLoop: channel.eventLoop, configuration: RPCClientConfiguration(), scheme: "http", authority: "a")
+    try channel.pipeline.syncOperations.addHandler(connection)
+    try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+    var hasMessage = false
+    let call = ClientCall(consumesAtOnce: true) { if case .message = $0 { hasMessage = true } }
+    connection.open(call, path: "/t/Unary", metadata: [], timeout: nil)
+    connection.finishSending(call)
+    for read in reads where channel.isActive {
+        channel.embeddedEventLoop.run()
+        try channel.writeInbound(ByteBuffer(bytes: read))
+    }
+    try check(hasMessage)
 }

@@ -51,6 +51,16 @@ func storageHarnesses() throws -> [Harness] {
             _ = try spool.countLines()
             _ = spool.drop(try accepted(try spool.first(2, bytes: 100)))
         },
+        try fileHarness("write times") { directory in
+            let times = WriteTimes(directory: directory, clusterID: 1)
+            times.note(2, now: 1000)
+            try times.save(now: 1000)
+        } read: { directory in
+            let times = WriteTimes(directory: directory, clusterID: 1)
+            try times.load()
+            times.note(3, now: 2000)
+            _ = times.written(2, now: 2000)
+        },
     ]
 }
 

@@ -61,3 +61,25 @@ func bundled(_ file: String) -> [[UInt8]] {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: "plugins")) ?? []
     return names.sorted().compactMap { try? contents(of: "plugins/\($0)/\(file)") }
 }
+
+/// Sends each request on one connection, and waits briefly for a response to it.
+func exchange(_ requests: [[UInt8]], port: Int) throws {
+    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+    defer { close(descriptor) }
+    // A reset leaves no port in TIME_WAIT.
+    var reset = linger(l_onoff: 1, l_linger: 0)
+    setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &reset, socklen_t(MemoryLayout<linger>.size))
+    var address = sockaddr_in()
+    address.sin_family = sa_family_t(AF_INET)
+    address.sin_port = UInt16(port).bigEndian
+    address.sin_addr.s_addr = inet_addr("127.0.0.1")
+    try withUnsafeBytes(of: address) {
+        try check(connect(descriptor, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count)) == 0)
+    }
+    var response = [UInt8](repeating: 0, count: 4096)
+    for request in requests where !request.isEmpty {
+        try check(send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count)
+        var event = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        if poll(&event, 1, 10) == 1 { recv(descriptor, &response, response.count, 0) }
+    }
+}

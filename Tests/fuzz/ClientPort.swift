@@ -1,5 +1,6 @@
-// Requests to a running member. It keeps its data between inputs, so a find may need the inputs before it.
+// Requests to a running member with plugins. It keeps its data between inputs, so a find may need the inputs before it.
 
+import Configuration
 import Foundation
 import Logging
 import Node
@@ -8,7 +9,7 @@ import RPC
 
 @testable import API
 
-func apiHarnesses() throws -> [Harness] {
+func clientHarnesses() throws -> [Harness] {
     let member = try ServedMember()
     // These would lock out later inputs, or take long. The fuzzer `commands` applies their log entries.
     let leftOut: [API.Method] = [.authEnable, .memberAdd, .alarm, .importData, .defragment, .snapshot]
@@ -36,10 +37,10 @@ func apiHarnesses() throws -> [Harness] {
         Harness("gateway", seeds: paths.enumerated().map { [UInt8($0)] + bytes(bodies[$1] ?? "{}") }) { input in
             let path = paths[Int(try accepted(input.first)) % paths.count]
             let head = "POST /v3/\(path) HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(input.count - 1)\r\n\r\n"
-            try member.send(bytes(head) + input.dropFirst())
+            try exchange([bytes(head) + input.dropFirst()], port: member.port)
         },
         Harness("pages", seeds: pages.map { bytes($0 + headers) }) {
-            try member.send(bytes("GET /") + $0 + bytes("\r\n\r\n"))
+            try exchange([bytes("GET /") + $0 + bytes("\r\n\r\n")], port: member.port)
         },
     ]
 }
@@ -54,8 +55,17 @@ func nodeOptions(in directory: String) -> NodeOptions {
 }
 
 private final class ServedMember {
+    private static let bindings = """
+        [[plugin]]
+        name = "audit-log"
+        config = { level = "keys", max_bytes = "4MiB", max_files = 2 }
+        [[plugin]]
+        name = "key-validation"
+        config.rules = [{ prefix = "", max_delete_keys = 100 }, { prefix = "b", json = true, write_once = "guarded" }]
+        """
+
     private let server: APIServer
-    private let port: Int
+    let port: Int
     private var client: RPCClient
 
     init() throws {
@@ -63,12 +73,19 @@ private final class ServedMember {
         let node = try Node(options: nodeOptions(in: directory)) { fatalError($0) }
         let logger = Logger(label: "fuzz") { _ in SwiftLogNoOpLogHandler() }
         let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory + "/sinks")
+        let tables = try TOMLDocument.parse(text: Self.bindings, file: "bindings")["plugin"]?.array ?? []
+        let set = try PluginSet(
+            bindings: PluginBinding.parse(tables.compactMap(\.table)), folder: "plugins", environment: environment)
+        let policy = PolicyEngine(
+            set: set, folder: "plugins", environment: environment, node: node, logger: logger, fatal: { fatalError($0) }
+        )
+        try policy.start()
         var options = APIOptions()
         options.passwordCost = 4
         server = try APIServer(
-            node: node, options: options, configuration: RPCServerConfiguration(), loopCount: 1, policy: nil,
+            node: node, options: options, configuration: RPCServerConfiguration(), loopCount: 1, policy: policy,
             admin: nil,
-            peers: { [] }, agreement: PluginAgreement(PluginSet(environment: environment), logger: logger),
+            peers: { [] }, agreement: PluginAgreement(set, logger: logger),
             logger: logger, fatal: { fatalError($0) })
         node.start(sinks: server.sinks)
         try check(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
@@ -88,23 +105,5 @@ private final class ServedMember {
             client.close()
             client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
         }
-    }
-
-    func send(_ request: [UInt8]) throws {
-        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        defer { close(descriptor) }
-        // A reset leaves no port in TIME_WAIT.
-        var reset = linger(l_onoff: 1, l_linger: 0)
-        setsockopt(descriptor, SOL_SOCKET, SO_LINGER, &reset, socklen_t(MemoryLayout<linger>.size))
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = UInt16(port).bigEndian
-        address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        try withUnsafeBytes(of: address) {
-            try check(connect(descriptor, $0.bindMemory(to: sockaddr.self).baseAddress, socklen_t($0.count)) == 0)
-        }
-        try check(Glibc.send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count)
-        var response = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-        poll(&response, 1, 20)
     }
 }
