@@ -120,15 +120,17 @@ import Text
         #expect(throws: SinkError.self) { try FileSink(directory: directory, options: SinkOptions(path: "d/x")) }
     }
 
-    /// If the last record of a file has the largest possible number, no chain wrote it.
-    @Test func aChainWithoutANextNumberIsNotContinued() throws {
+    /// If the last record of a file has one of the largest numbers, no chain wrote it.
+    @Test(arguments: [UInt64.max, UInt64.max - 1] as [UInt64]) func aChainWithoutANextNumberIsNotContinued(
+        _ number: UInt64
+    ) throws {
         let fixture = try PluginFixture()
         let directory = fixture.root + "/sinks"
         var options = SinkOptions(path: "x.log")
         options.isChained = true
         let digits = String(repeating: "0", count: 64)
         try fixture.write(
-            "sinks/x.log", "{\"seq\":\(UInt64.max),\"prev\":\"\(digits)\",\"hash\":\"\(digits)\"}\n")
+            "sinks/x.log", "{\"seq\":\(number),\"prev\":\"\(digits)\",\"hash\":\"\(digits)\"}\n")
         let error = #expect(throws: SinkError.self) { try FileSink(directory: directory, options: options) }
         #expect(error?.message.contains("no hash chain to continue") == true)
     }

@@ -73,8 +73,8 @@ package struct HashChain: Sendable {
         let before = covered.dropLast(previousTail)
         let digits = before.reversed().prefix { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
         guard before.dropLast(digits.count).suffix(sequenceMark.count).elementsEqual(sequenceMark),
-            // No real chain reaches the largest number, and it could not be continued.
-            let sequence = UInt64(String(decoding: digits.reversed(), as: UTF8.self)), sequence < .max
+            // No real chain gets near the largest number, and continuing from there would overflow.
+            let sequence = UInt64(String(decoding: digits.reversed(), as: UTF8.self)), sequence < 1 << 63
         else { return nil }
         return Link(sequence: sequence, previous: Array(previous), hash: Array(hash), covered: covered)
     }
