@@ -22,6 +22,7 @@ extension RequestPath {
                     return refuse(request, rejection, message)
                 }
                 var request = request
+                request.call.trustConnection()
                 if !auditsItself { request.trail = gate?.trail(request.call, method, message, request.user) }
                 do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
             }
