@@ -37,9 +37,10 @@ def chromium(tmp_path_factory):
 
 @contextmanager
 def blank_page(browser):
-    browser.complaints.clear()
     browser.resize(1400)
     browser.open("about:blank")
+    # Only now, because the page before may have complained about a server that has ended since.
+    browser.complaints.clear()
     yield browser
     assert browser.complaints == []
 
