@@ -3,6 +3,7 @@
 import Foundation
 import Node
 import RPC
+import SwiftProtobuf
 import Testing
 
 @testable import API
@@ -145,6 +146,21 @@ import Testing
             let answer = try still.http("POST", "/plugins/reload", json)
             #expect(answer.summary == #"200 {"ok":false,"error":"no \"init\""}"#)
             #expect(answer.headers["access-control-allow-origin"] == nil)
+        }
+    }
+
+    @Test func reloadsThatWaitForEachOtherDoNotStartThreadsWithoutBound() throws {
+        let disk = DispatchSemaphore(value: 0)
+        let admin = PluginAdministration(list: { "[]" }) { _ in
+            disk.wait()
+            return nil
+        }
+        try withStillNode(admin: admin) { still in
+            let waiting = try (0..<PluginService.maxPendingReloads).map { _ in try still.open(.pluginReload) }
+            #expect(try still.outcome(.pluginReload) == .tooManyRequests)
+            for _ in 0...waiting.count { disk.signal() }
+            for reload in waiting { _ = try reload.take(Google_Protobuf_StringValue.self) }
+            #expect(try still.outcome(.pluginReload) == .ok)
         }
     }
 

@@ -169,7 +169,7 @@ import Wire
             let engine = try served.engine()
             #expect(try served.http("GET", "/readyz/plugins").status == 200)
             expect(try served.metrics(), toHave: ["moonraft_plugin_set_loaded": 1])
-            engine.isStuck.store(true, ordering: .relaxed)
+            engine.loadFailure.store(.ofAuthentication, ordering: .relaxed)
             engine.required.store(1, ordering: .releasing)
             let calls: [(API.Method, [UInt8])] = [
                 (.put, Encoded.put("k")), (.range, Encoded.range("k")), (.rangeStream, Encoded.range("k")),
@@ -182,7 +182,7 @@ import Wire
             #expect(try served.open(.watch, Encoded.watch("k")).take(Etcdserverpb_WatchResponse.self).canceled)
             // The operator must be able to replace them, unless they may be the ones that identify administrators.
             #expect(served.call(.pluginList) == .pluginsMissing)
-            engine.missingSetAuthenticates.store(false, ordering: .relaxed)
+            engine.loadFailure.store(.ofPolicies, ordering: .relaxed)
             #expect(served.call(.pluginList) == .ok)
             #expect(try served.http("GET", "/readyz/plugins").status == 503)
             expect(try served.metrics(), toHave: ["moonraft_plugin_set_loaded": 0])

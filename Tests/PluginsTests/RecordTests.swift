@@ -104,6 +104,12 @@ import Text
         #expect(seen == 4)
     }
 
+    @Test func emptyOperationsCountForTheSizeOfARecord() {
+        var record = filled()
+        record.request.ops = Array(repeating: PluginOp(kind: .compare, key: []), count: 100)
+        #expect(AuditEntry(record).bytes > 100 * MemoryLayout<PluginOp>.size)
+    }
+
     @Test func prefixHoldsARangeWhenItHoldsItsKeys() {
         func keys(_ length: Int, _ bytes: [UInt8] = [0x00, 0x61, 0xFF]) -> [[UInt8]] {
             var all: [[UInt8]] = [[]]

@@ -4,6 +4,7 @@ Method: all clients connect from 127.0.0.1, as they do behind a proxy on the mem
 read or change the plugins.
 """
 
+import re
 import stat
 import tempfile
 from pathlib import Path
@@ -15,7 +16,7 @@ from accounts import FLAGS, add_user, password, switch_on, token
 from certificates import Authority, SecureServer
 from cluster import Cluster
 from gateway import Stream, ask
-from harness import ROOT, Server, eventually, moonctl_binary, run
+from harness import ROOT, SERVER_BINARY, Server, eventually, moonctl_binary, run
 
 pytestmark = pytest.mark.moonraft
 
@@ -130,6 +131,38 @@ def test_the_admin_socket_needs_no_login_and_only_its_owner_can_open_it(tmp_path
     server.start()
     assert "auth" in eventually(lambda: plugin(flags, "status", check=False).stdout)
     assert "No set is in force" in plugin(flags, "deactivate").stdout
+
+
+def test_a_second_member_does_not_take_over_a_live_admin_socket(tmp_path, admin_socket):
+    flags = ["--clients.admin-socket", str(admin_socket)]
+    Server(tmp_path, flags=flags).start()
+    eventually(admin_socket.exists)
+    second = Server(tmp_path, "m2", flags)
+    second.data = tmp_path / "second"
+    assert "another process listens there" in run(second.command(), check=False).stderr
+    plugin(["--endpoints", "unix:%s" % admin_socket], "list")
+
+
+@pytest.mark.parametrize("path, reason", [("/" + "x" * 107, "at most 107 bytes"), ("unix:///a.sock", "a path, not a URL")])
+def test_check_rejects_an_admin_socket_that_cannot_be_opened(binary, path, reason):
+    assert reason in run([binary, "check", "--clients.admin-socket", path], check=False).stderr
+
+
+def test_the_audit_names_the_callers_of_certificates_and_tokens(tmp_path):
+    authority = Authority(tmp_path / "authority")
+    identities = {name: authority.issue(name) for name in ("root", "app")}
+    config = tmp_path / "moonraft.toml"
+    config.write_text('[plugins]\nfolder = "%s"\n[[plugin]]\nname = "audit-log"\n' % (ROOT / "plugins"))
+    flags = ["--client-cert-auth", "--trusted-ca-file", authority.path("ca.crt"), "--config", str(config)]
+    server = SecureServer(tmp_path, authority, flags, identities["app"]).start()
+    root, app = (["--endpoints", server.url, "--cacert", authority.path("ca.crt"), "--cert", certificate, "--key", key]
+                 for certificate, key in identities.values())
+    activate_guard(root, tmp_path)
+    for flags in root, app, [*app, "--auth-jwt-token", TOKENS["app"]]:
+        plugin(flags, "list", check=False)
+    assert server.terminate() == 0
+    lines = run([SERVER_BINARY, "audit", "query", "--rpc", "plugin_list", server.data / "sinks"]).stdout
+    assert re.findall(r"(done|refused) +(\S+)@", lines)[-3:] == [("done", "root"), ("refused", "CN=app"), ("refused", "app")]
 
 
 def test_an_ordinary_unix_listener_is_no_admin_socket(tmp_path, admin_socket):

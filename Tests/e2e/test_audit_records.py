@@ -186,7 +186,31 @@ def test_an_import_is_recorded(member):
     assert not records(member, "snapshot")
 
 
+def test_a_write_without_a_quorum_has_an_unknown_outcome(tmp_path, binary):
+    config = audited(tmp_path).config
+    with Cluster(tmp_path, 3, [*CLUSTER_FLAGS, "--config", str(config)], token="unknown") as cluster:
+        leader = cluster.start().wait_leader()
+        for follower in cluster.followers():
+            follower.freeze()
+        failure(leader.client.put, b"/maybe", b"v", timeout=30)
+        assert wait_for(leader, "put")[0]["outcome"] == "unknown"
+        assert "Z  unknown  " in query(leader, "--prefix", "/maybe")
+
+
 # Nothing is washed away
+
+def test_public_reads_without_a_login_are_summed_up(tmp_path, binary):
+    guard = '[[plugin]]\nname = "auth"\n[plugin.config]\nanonymous = "allow"\ndefault = "allow"\n'
+    member = audited(tmp_path, 'rules = [{ level = "keys" }]', guard).start()
+    with member.client() as client:
+        for _ in range(300):
+            client.get(b"/public")
+        client.put(b"/written", b"v")
+    assert member.terminate() == 0
+    reads = len(records(member, "range"))
+    assert reads < 200 and reads + sum(record["details"]["count"] for record in records(member, "summary")) >= 300
+    assert len(records(member, "put")) == 1
+
 
 @pytest.mark.parametrize("binding", ["", '[plugin.failure]\naudit = "closed"\n'], ids=["optional", "required"])
 def test_strangers_are_summed_up_but_users_never(tmp_path, binary, binding):

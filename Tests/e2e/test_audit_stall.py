@@ -14,9 +14,12 @@ from pathlib import Path
 
 import pytest
 
+from cluster import Cluster
+from clusters import FLAGS
 from gateway import Stream, ask
 from harness import ROOT, Server, eventually, failure, moonctl_binary, run
 from receivers import Webhook
+from test_plugin_sets import Shared
 from test_plugins import Plugins, reload
 
 COMPILER = next(filter(None, map(shutil.which, ("cc", "clang"))), None)
@@ -171,6 +174,23 @@ def test_a_stalled_member_stops(start):
 
 def plugin_command(member, *arguments):
     return run([moonctl_binary(), "--endpoints", member.address, "plugin", *arguments], timeout=60)
+
+
+def test_a_stalled_member_that_missed_an_activation_still_serves_reads(tmp_path, binary, library, monkeypatch):
+    monkeypatch.setenv("LD_PRELOAD", str(library))
+    with Cluster(tmp_path, 3, [*FLAGS, "--plugins.audit-timeout", "1s"], token="stall") as cluster:
+        shared = Shared(cluster.start(), tmp_path / "pushed")
+        shared.ctl("push", ROOT / "plugins/audit-log", shared.bindings(AUDIT % ("closed", WRITES_ONLY)))
+        shared.ctl("activate")
+        leader, stalled = cluster.wait_leader(), cluster.followers()[0]
+        shared.push("second", "admit_validate", "return { admit_validate = function() end }")
+        with fault(stalled, "stall-sync"):
+            assert failure(stalled.client.put, b"/never", b"v") == TOO_LATE
+            stalled.freeze()
+            shared.ctl("activate", via=leader)
+            leader.client.put(b"/later", b"v")
+            stalled.wake()
+            assert eventually(lambda: run([moonctl_binary(), "--endpoints", stalled.address, "get", "/later"], check=False).stdout, 30)
 
 
 #: `init` takes half a second in every VM.

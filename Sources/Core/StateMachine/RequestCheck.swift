@@ -49,6 +49,38 @@ package enum RequestCheck {
         try WriteSet.checkTop(request.failure)
     }
 
+    /// Whether a transaction has too many operations, by the rule of ``txn(_:maxOps:)``. It allocates nothing, so a
+    /// message of any size may be checked before it is decoded. False for a malformed message.
+    package static func hasTooManyOperations(_ txn: UnsafeRawBufferPointer, maxOps: Int, depth: Int = 0) -> Bool {
+        var counts = (compare: 0, success: 0, failure: 0)
+        var reader = ProtoReader(txn)
+        while let tag = try? reader.next(), (try? reader.skip(tag)) != nil {
+            if tag.field == 1 { counts.compare += 1 }
+            if tag.field == 2 { counts.success += 1 }
+            if tag.field == 3 { counts.failure += 1 }
+        }
+        let left = maxOps - max(counts.compare, counts.success, counts.failure)
+        if left < 0 || depth == maximumTxnNesting { return left < 0 }
+        return containsField(txn, 2...3) { operation in
+            containsField(operation, 4...4) { hasTooManyOperations($0, maxOps: left, depth: depth + 1) }
+        }
+    }
+
+    private static func containsField(
+        _ message: UnsafeRawBufferPointer, _ numbers: ClosedRange<UInt32>, where test: (UnsafeRawBufferPointer) -> Bool
+    ) -> Bool {
+        var reader = ProtoReader(message)
+        while let tag = try? reader.next() {
+            if numbers.contains(tag.field) {
+                guard let field = try? reader.slice(tag) else { return false }
+                if test(field) { return true }
+            } else if (try? reader.skip(tag)) == nil {
+                return false
+            }
+        }
+        return false
+    }
+
     private static func operations(_ request: TxnRequestView, maxOps: Int) throws(ApplyError) {
         let count = max(request.compare.count, request.success.count, request.failure.count)
         if count > maxOps { throw .tooManyOperations }

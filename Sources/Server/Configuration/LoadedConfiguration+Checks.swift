@@ -40,6 +40,12 @@ extension LoadedConfiguration {
         if configuration.clients.hasConsole && !configuration.clients.hasGateway {
             throw failure("clients.console", "needs clients.json-gateway")
         }
+        let adminSocket = configuration.clients.adminSocket
+        if adminSocket.hasPrefix("unix:") { throw failure("clients.admin-socket", "takes a path, not a URL") }
+        let maxPathBytes = MemoryLayout.size(ofValue: sockaddr_un().sun_path) - 1
+        if adminSocket.utf8.count > maxPathBytes {
+            throw failure("clients.admin-socket", "the path of a socket has at most \(maxPathBytes) bytes")
+        }
         var taken: [EndpointURL: String] = [:]
         for (key, urls) in groups {
             if urls.isEmpty && (key == "clients.listen" || key == "peers.listen") {

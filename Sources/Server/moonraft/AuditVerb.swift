@@ -181,6 +181,10 @@ enum AuditQueryCommand {
         query.user = options.values("--user").last
         query.prefix = options.values("--prefix").last
         query.rpc = options.values("--rpc").last
+        if let name = query.rpc, RPCKind(name: name) == nil {
+            let names = RPCKind.allCases.map { "\($0.name)" }.joined(separator: ", ")
+            throw ConfigurationError(message: "--rpc: no call is named \(name); the calls are \(names)")
+        }
         query.plugin = options.values("--plugin").last
         query.isRefused = options.has("--refused")
         func time(_ flag: String) throws -> String? {

@@ -56,7 +56,14 @@ enum Listening {
         do {
             try server.bind(adminSocket: path)
         } catch {
-            throw loaded.failure("clients.admin-socket", "cannot listen on \(path): \(error)")
+            let reason =
+                switch (error as? IOError)?.errnoCode {
+                case EADDRINUSE: "another process listens there, or the file is no socket"
+                case ENOENT: "its directory does not exist"
+                case EACCES: "this user may not create files in its directory"
+                default: "\(error)"
+                }
+            throw loaded.failure("clients.admin-socket", "cannot listen on \(path): \(reason)")
         }
     }
 

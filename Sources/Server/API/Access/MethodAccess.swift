@@ -25,6 +25,8 @@ extension Method {
         }
     }
 
+    var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn }
+
     /// Whether the method is useful on a member that has no leader. Such a member judges by the users and roles that it
     /// knows.
     func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {

@@ -110,12 +110,8 @@ final class Gateway {
         // RFC 6455, section 1.3.
         let accept = HashFunction.sha1.hash(Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
         var headers = [("Sec-WebSocket-Accept", Base64.encode(accept.bytes))]
-        // A browser cannot set headers here, so its token comes as a protocol: "Bearer, TOKEN".
-        let protocols = (request.header("sec-websocket-protocol") ?? "").split(separator: ",").map {
-            $0.filter { $0 != " " }
-        }
-        if protocols.first == "Bearer", protocols.count == 2 {
-            metadata.append((Array("authorization".utf8), Array("Bearer \(protocols[1])".utf8)))
+        if let token = request.header("sec-websocket-protocol").flatMap(WebSocket.authorization) {
+            metadata.append((Array("authorization".utf8), Array(token.utf8)))
             headers.append(("Sec-WebSocket-Protocol", "Bearer"))
         }
         if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }

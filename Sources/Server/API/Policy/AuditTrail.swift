@@ -63,8 +63,9 @@ struct AuditTrail {
         return RPCStatus(denial: denial.code, denial.text)
     }
 
-    /// The client's error if the write was not proposed. It says so if requirements are the reason.
-    func status(of error: NodeError) -> RPCStatus {
+    /// Records that the write has no result, and returns the client's error.
+    func failed(with error: NodeError) -> RPCStatus {
+        entry.record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
         guard error == .notCapable, let requirements else { return RPCStatus(error) }
         return RPCStatus(.failedPrecondition, requirements.unknownToMembers)
     }

@@ -21,8 +21,10 @@ final class NodeAudit: Sendable {
     private let startID: String
     private let number = Atomic<UInt64>(0)
     private let strangers = Mutex(StrangerTally())
-    /// The latest activation that a client of this member asked for. The replicated state does not name the client.
-    private let requested = Mutex<(activation: UInt64, by: PluginIdentity)?>(nil)
+    /// The latest activations that clients of this member asked for. The replicated state does not name the client.
+    private let requested = Mutex<[(activation: UInt64, by: PluginIdentity)]>([])
+    /// The plugin thread may be several activations behind.
+    private static let maxRequested = 16
     /// Dropped records that a summary has reported.
     private let reportedLosses = Atomic<UInt64>(0)
 
@@ -73,11 +75,11 @@ final class NodeAudit: Sendable {
     // MARK: Changes of plugins
 
     func remember(_ activation: UInt64, by identity: PluginIdentity) {
-        requested.withLock { $0 = (activation, identity) }
+        requested.withLock { $0 = $0.suffix(Self.maxRequested - 1) + [(activation, identity)] }
     }
 
     private func requester(of activation: UInt64) -> PluginIdentity {
-        requested.withLock { $0?.activation == activation ? $0?.by : nil } ?? PluginIdentity()
+        requested.withLock { $0.first { $0.activation == activation }?.by } ?? PluginIdentity()
     }
 
     /// The number of a set of the cluster, and its packages.

@@ -12,6 +12,14 @@ import Text
 
 /// All plugins of one node: those that it binds itself, and those that the cluster shares.
 package final class PolicyEngine: Sendable {
+    enum LoadFailure: UInt8, AtomicRepresentable {
+        case none
+        /// No plugin of the missing set checks credentials, so the member can still tell who is an administrator.
+        case ofPolicies
+        /// The missing set may check credentials.
+        case ofAuthentication
+    }
+
     let holder: PluginSetHolder
     let thread: PluginThread
     let worker: CredentialWorker
@@ -21,9 +29,7 @@ package final class PolicyEngine: Sendable {
     /// wait.
     let required = Atomic<UInt64>(0)
     /// Whether the required plugins cannot be loaded. Requests are then refused at once.
-    let isStuck = Atomic<Bool>(false)
-    /// While `isStuck`: whether the plugins that cannot be loaded may check credentials.
-    let missingSetAuthenticates = Atomic<Bool>(true)
+    let loadFailure = Atomic(LoadFailure.none)
     /// Requests that were judged again because the cluster changed its plugins.
     let judgedAgain = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.

@@ -54,7 +54,7 @@ extension PolicyGate {
     private func anonymous(_ call: ServerCall) -> PluginIdentity {
         if let known = call.connectionState(PluginIdentity.self), case .none = known.source { return known }
         guard call.peer.socketAddress != nil else { return Self.nobody }
-        let identity = PluginIdentity(peer: "\(call.peer)")
+        let identity = PluginIdentity(peer: "\(call.peer)", certificate: call.certificateName ?? "")
         call.connectionState = identity
         return identity
     }
@@ -87,10 +87,24 @@ extension PolicyGate {
         }
     }
 
-    /// The client's identity without a call to a plugin: the owner of a known token, or a client without credentials.
-    func knownIdentity(_ call: ServerCall) -> PluginIdentity {
+    /// The caller of a request about which no hook has decided, for its audit record.
+    ///
+    /// - Parameter asksPlugins: whether the `authn` hooks may run for a token that is not known yet.
+    func auditedIdentity(
+        _ call: ServerCall, _ method: Method, _ user: SignedInUser?, asksPlugins: Bool
+    ) -> PluginIdentity {
+        if let user { return identity(of: user, call) }
+        if method.service == Method.pluginList.service, call.isRootByConnection {
+            return PluginIdentity(user: "root", peer: "\(call.peer)", source: .core)
+        }
         guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }
-        return lastIdentity(call, token) ?? engine.tokens.find(token) ?? anonymous(call)
+        if let known = lastIdentity(call, token) ?? engine.tokens.find(token) { return known }
+        guard asksPlugins else { return anonymous(call) }
+        switch identity(call) {
+        case .known(let found): return found
+        case .refused: return anonymous(call)
+        case .unread(let token): return (try? identity(token, hasReadPoint: true)?.get()) ?? anonymous(call)
+        }
     }
 
     /// The identity that a plugin has accepted for this token on this connection, if it still holds.

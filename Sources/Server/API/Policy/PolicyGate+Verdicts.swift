@@ -162,7 +162,9 @@ extension PolicyGate {
             entry.record.code = Int(denial.code.rawValue)
             entry.record.message = denial.message
         }
-        if denial != nil || Self.probes.contains(entry.record.request.rpc), isStranger(identity) {
+        // Allowed reads could wash other records away too, but a required record is never left out.
+        let isRead = !entry.record.request.isWrite && decided != .required
+        if denial != nil || isRead || Self.probes.contains(entry.record.request.rpc), isStranger(identity) {
             entry.record.isOfStranger = true
             guard outbox.node.admitsStranger() else {
                 return (nil, AuditTrail(outbox, entry, admittedAt: now, fate: .summed))
@@ -209,16 +211,20 @@ extension PolicyGate {
 
     /// The trail of a call about which no hook decides: a login, or a call of the Plugins service. The call does not
     /// wait for its record, so a broken audit plugin can still be replaced.
+    ///
+    /// - Parameter asksPlugins: whether the `authn` hooks may run to name the caller.
     func trail(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil,
-        isAllowed: Bool = true
+        isAllowed: Bool = true, asksPlugins: Bool = false
     ) -> AuditTrail? {
         refreshIfReloaded()
         // The set that an activation brings may have the first audit plugin, which must learn who asked.
         let isNeeded = method == .pluginActivate && isAllowed
         guard let kind = method.auditKind, isNeeded || !plugins.set.chain(.audit).isEmpty else { return nil }
-        let request = (try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
-        let identity = user.map { self.identity(of: $0, call) } ?? knownIdentity(call)
+        // A record has room for few operations, so a rejected request must not cost the memory for all of them.
+        let isCostly = method == .txn && DecodingCost(message, isTxn: true) == .manyFields
+        let request = (isCostly ? nil : try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
+        let identity = auditedIdentity(call, method, user, asksPlugins: asksPlugins)
         let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
         guard isWanted || isNeeded else { return nil }
         var record = AuditRecord(

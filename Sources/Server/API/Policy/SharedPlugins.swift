@@ -106,7 +106,7 @@ package final class SharedPlugins: Sendable {
             }
             state.failure = nil
             state.problem = nil
-            engine.isStuck.store(false, ordering: .relaxed)
+            engine.loadFailure.store(.none, ordering: .relaxed)
             defer { state.prepared = nil }
             return state.prepared?.set.shared?.activation == cluster.activation ? state.prepared : nil
         }
@@ -114,14 +114,17 @@ package final class SharedPlugins: Sendable {
         if engine.required.load(ordering: .relaxed) < cluster.activation {
             engine.required.store(cluster.activation, ordering: .releasing)
         }
-        if let ready {
-            _ = engine.adopt(ready) { [self] problem in
-                state.withLock { $0.failure = problem }
-                engine.required.store(.max, ordering: .releasing)
-                wakeUps.post(())
-            }
-        }
+        if let ready { _ = adopt(ready) }
         wakeUps.post(())
+    }
+
+    /// Uses a set without waiting for the plugin thread. Returns false if the set does not fit any more.
+    private func adopt(_ loaded: PolicyEngine.Loaded) -> Bool {
+        engine.adopt(loaded) { [self] problem in
+            state.withLock { $0.failure = problem }
+            engine.required.store(.max, ordering: .releasing)
+            wakeUps.post(())
+        }
     }
 
     // MARK: The thread
@@ -163,7 +166,12 @@ package final class SharedPlugins: Sendable {
             do {
                 if let failure, problem == nil { throw PolicyError(description: failure) }
                 let shared = try SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
-                try engine.reload(shared: shared, for: .activation)
+                do {
+                    try engine.reload(shared: shared, for: .activation)
+                } catch  where failure == nil && engine.thread.watchdog.stall != nil {
+                    // A stalled disk must stop only the requests that need an audit record.
+                    guard owner.adopt(try engine.load(shared: shared)) else { return }
+                }
                 owner.state.withLock { state in
                     state.failure = nil
                     state.problem = nil
@@ -171,15 +179,15 @@ package final class SharedPlugins: Sendable {
                 // Another activation may have followed.
                 _ = engine.required.compareExchange(
                     expected: .max, desired: cluster.activation, ordering: .acquiringAndReleasing)
-                engine.isStuck.store(false, ordering: .relaxed)
+                engine.loadFailure.store(.none, ordering: .relaxed)
                 retry = (0, 0)
                 owner.logger.info("plugins of the cluster loaded", metadata: ["set": "\(cluster.active)"])
             } catch {
                 retry = (cluster.activation, now &+ SharedPlugins.retryNanoseconds)
                 owner.state.withLock { $0.problem = "\(error)" }
                 let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
-                engine.missingSetAuthenticates.store(missing?.mayAuthenticate ?? true, ordering: .relaxed)
-                engine.isStuck.store(true, ordering: .releasing)
+                engine.loadFailure.store(
+                    missing?.mayAuthenticate == false ? .ofPolicies : .ofAuthentication, ordering: .relaxed)
                 if problem == "\(error)" { return }
                 owner.logger.error(
                     "the plugins of the cluster cannot be loaded; requests are refused",

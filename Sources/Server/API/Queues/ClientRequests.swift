@@ -146,7 +146,7 @@ extension RequestPath {
                 let status = denial ?? result.error.map { Self.asClientsSee($0) }
                 then(status.map { .refused(trail?.shown($0, on: client.call) ?? $0) } ?? .applied(result))
                 trail?.completed(status ?? .ok, revision: result.revision, index: index, term: term)
-            case .refused(let error): refuse(trail?.status(of: error) ?? RPCStatus(error))
+            case .refused(let error): refuse(trail?.failed(with: error) ?? RPCStatus(error))
             default: preconditionFailure("a command was answered with \(answer)")
             }
         }

@@ -64,7 +64,7 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
                     about: description(result.events))
             }
         case .refused(let error):
-            request.refuse(request.trail?.status(of: error) ?? RPCStatus(error), about: description())
+            request.refuse(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
         default: preconditionFailure("a command was answered with \(answer)")
         }
     }

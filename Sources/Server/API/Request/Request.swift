@@ -223,7 +223,7 @@ struct Request {
         revision: Int64, term: UInt64, body: [UInt8] = [], at position: LogPosition = LogPosition(),
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
-        let wasOpen = call.isOpen
+        let wasOpen = beginReply()
         context.respond(call, revision: revision, term: term, body: body)
         end(outcome(wasOpen), position, about())
     }
@@ -233,7 +233,7 @@ struct Request {
     /// - Parameter hadRoom: whether the client had room for the reply when it was started. The reply is then sent in
     ///   any case.
     func reply(_ message: [UInt8], hadRoom: Bool = false, about: @autoclosure () -> SlowRequest = SlowRequest()) {
-        let wasOpen = call.isOpen
+        let wasOpen = beginReply()
         call.respond(message, hadRoom: hadRoom)
         end(outcome(wasOpen), LogPosition(), about())
     }
@@ -244,9 +244,16 @@ struct Request {
     func reply<Failure: Error>(
         about: @autoclosure () -> SlowRequest, build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {
-        let wasOpen = call.isOpen
+        let wasOpen = beginReply()
         try context.respond(call, build: body)
         end(outcome(wasOpen), LogPosition(), about())
+    }
+
+    /// Returns whether the call is still open.
+    private func beginReply() -> Bool {
+        // If no hook is bound to its keys, nothing has looked at the token of the request yet.
+        if call.isFromStranger, Method(call)?.usesKeys == true { _ = call.proveIdentity() }
+        return call.isOpen
     }
 
     /// The result for the audit record. The server can refuse to send a reply, for example if the client does not read.
@@ -257,8 +264,10 @@ struct Request {
     private func end(
         _ status: @autoclosure () -> RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest
     ) {
-        // Policy serves this client without a login, so it is an ordinary client.
-        if call.isFromStranger, status().code == .ok, Method(call)?.usesKeys == true { call.trustConnection() }
+        // Policy lets this client write without a login, so it is an ordinary client. A public read is not enough.
+        if call.isFromStranger, position.index != 0, status().code == .ok, Method(call)?.writesKeys == true {
+            call.trustConnection()
+        }
         trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)
         context.observer.finished(call, about())
     }

@@ -23,7 +23,9 @@ extension RequestPath {
                 }
                 var request = request
                 request.call.trustConnection()
-                if !auditsItself { request.trail = gate?.trail(request.call, method, message, request.user) }
+                if !auditsItself {
+                    request.trail = gate?.trail(request.call, method, message, request.user, asksPlugins: true)
+                }
                 do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
             }
         }
@@ -40,9 +42,7 @@ extension RequestPath {
         if user != nil || (call.isRootByConnection && !access.isOn) { return body(nil, message) }
         func evaluate(_ message: UnsafeRawBufferPointer) {
             // The operator must be able to replace a set that does not load, unless it might have kept this caller out.
-            if let engine = gate?.engine, engine.isStuck.load(ordering: .acquiring),
-                !engine.missingSetAuthenticates.load(ordering: .relaxed)
-            {
+            if gate?.engine.loadFailure.load(ordering: .relaxed) == .ofPolicies {
                 return body(administratorRejection(call), message)
             }
             whenCurrent(message) { [self] problem, message in body(problem ?? administratorRejection(call), message) }
@@ -71,9 +71,7 @@ extension RequestPath {
 extension Request {
     /// The administrator who makes this request, for audit records.
     var administrator: PluginIdentity {
-        if let user, let gate = path.gate { return gate.identity(of: user, call) }
-        if case .known(let identity) = path.gate?.identity(call) { return identity }
-        return PluginIdentity(peer: "\(call.peer)")
+        path.gate?.auditedIdentity(call, .pluginReload, user, asksPlugins: true) ?? PluginIdentity(peer: "\(call.peer)")
     }
 }
 

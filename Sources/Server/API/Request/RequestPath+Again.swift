@@ -15,7 +15,7 @@ extension RequestPath {
         _ message: UnsafeRawBufferPointer, _ body: @escaping (RPCStatus?, UnsafeRawBufferPointer) -> Void
     ) {
         guard let gate, gate.isOutdated else { return body(nil, message) }
-        if gate.engine.isStuck.load(ordering: .relaxed) { return body(.pluginsMissing, message) }
+        if gate.engine.loadFailure.load(ordering: .relaxed) != .none { return body(.pluginsMissing, message) }
         let kept = message.array
         if context.heldBytes + kept.count > LoopContext.maximumHeldBytes { return body(.tooManyRequests, message) }
         context.heldBytes += kept.count
@@ -29,7 +29,7 @@ extension RequestPath {
         let loop = context.loop
         let again = LoopReturn { [self] (_: Void) in
             guard let gate, gate.isOutdated else { return body(nil) }
-            if gate.engine.isStuck.load(ordering: .relaxed) || loop.now.uptimeNanoseconds > deadline {
+            if gate.engine.loadFailure.load(ordering: .relaxed) != .none || loop.now.uptimeNanoseconds > deadline {
                 return body(.pluginsMissing)
             }
             wait(until: deadline, body)

@@ -43,7 +43,7 @@ final class RequestPath {
     ) {
         if gate?.isOutdated == true, Method(call)?.pluginKind != nil { return serveAgain(call, message) }
         let request = Request(call, self)
-        if let status = refusal(call) {
+        if let status = refusal(call) ?? sizeError(call, message) {
             return refuse(request, status, message, access.isOn ? access.userIfKnown(call) : nil)
         }
         if access.isOn, let method = Method(call) { return authorize(request, method, message, serve) }
@@ -77,9 +77,18 @@ final class RequestPath {
     ) {
         var request = request
         if let gate, let method = Method(request.call) {
-            request.trail = gate.trailOfRefusal(request.call, method, message, user)
+            request.trail = gate.trail(
+                request.call, method, message, user, isAllowed: false, asksPlugins: status != .invalidToken)
         }
         request.refuse(status)
+    }
+
+    /// Rejects a long transaction with too many operations before anything decodes it.
+    func sizeError(_ call: ServerCall, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        guard message.count > DecodingCost.maxLowBytes, Method(call) == .txn,
+            RequestCheck.hasTooManyOperations(message, maxOps: context.options.maxTxnOps)
+        else { return nil }
+        return RPCStatus(ApplyError.tooManyOperations)
     }
 
     /// Checks role and metadata. Refuses methods that a learner does not serve, calls that require a leader when none

@@ -50,7 +50,7 @@ final class KeepAliveStream: CallHandler {
     }
 
     private func renew(_ id: Int64, _ call: ServerCall, _ trail: AuditTrail?) {
-        call.trustConnection()
+        _ = call.proveIdentity()
         let place = answers.enter()
         let query = PendingQuery(loopIndex: context.loop.index) { [self] answer in
             answers.judged(place) { [self] in answered(id, answer, call, trail) }

@@ -16,6 +16,9 @@ final class PluginService {
     private let context: LoopContext
     /// Nil on a member that cannot run plugins.
     private let admin: PluginAdministration?
+    /// Reloads that run or wait for another one. Each of them occupies a thread.
+    private var pendingReloads = 0
+    static let maxPendingReloads = 4
 
     init(_ context: LoopContext, _ admin: PluginAdministration?) {
         self.context = context
@@ -33,7 +36,12 @@ final class PluginService {
 
     func reload(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Google_Protobuf_Empty = try decodeMessage(message)
-        let back = LoopReturn { (problem: String?) in
+        guard pendingReloads < Self.maxPendingReloads else {
+            return request.path.refuse(request, .tooManyRequests, message, request.user)
+        }
+        pendingReloads += 1
+        let back = LoopReturn { [self] (problem: String?) in
+            pendingReloads -= 1
             let json = problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" } ?? "{\"ok\":true}"
             request.reply(encodeMessage(Google_Protobuf_StringValue(json)))
         }

@@ -112,7 +112,7 @@ final class WatchStream: CallHandler, WatcherStream {
                 ? max(current + 1, request.startRevision)
                 : request.startRevision)
         watchers[id] = watcher
-        call.trustConnection()
+        _ = call.proveIdentity()
         reply(revision: current) { writer in
             writer.int64(2, id)
             writer.bool(3, true)

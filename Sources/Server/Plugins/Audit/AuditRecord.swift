@@ -27,6 +27,8 @@ package struct AuditRecord: Sendable {
     package var branch: Branch?
     /// How many keys it removed; nil if it ran no delete.
     package var deleted: Int64?
+    /// The write was proposed, but the member stopped waiting for it. It may have been applied.
+    package var isOutcomeUnknown = false
     /// It changed keys although the client got an error.
     package var isAppliedDespiteError = false
     /// Facts of calls without keys, such as the digests of a plugin set.
@@ -74,6 +76,7 @@ package struct AuditRecord: Sendable {
         if !message.isEmpty { message = "" }
         (branch, deleted, details) = (nil, nil, [])
         (isAppliedDespiteError, isOfStranger, ignoresStages) = (false, false, false)
+        isOutcomeUnknown = false
         (resultRevision, term, index) = (0, 0, 0)
         (hooksMicroseconds, raftMicroseconds, totalMicroseconds) = (0, 0, 0)
     }
@@ -106,8 +109,10 @@ package final class AuditEntry: @unchecked Sendable {
     /// Measures the request, which must not change afterwards.
     package func measure() {
         bytes = record.request.ops.withUnsafeBufferPointer { ops in
-            var bytes = 512
-            for i in ops.indices { bytes += ops[i].key.count + ops[i].rangeEnd.count + ops[i].value.count }
+            var bytes = 512 + ops.count * MemoryLayout<PluginOp>.stride
+            for i in ops.indices {
+                bytes += ops[i].key.count + ops[i].rangeEnd.count + ops[i].value.count + ops[i].path.utf8.count
+            }
             return bytes
         }
     }

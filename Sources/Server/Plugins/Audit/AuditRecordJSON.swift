@@ -99,6 +99,7 @@ package final class AuditRecordJSON {
         out.add(decimal: Int64(record.code))
         if record.stage == .completed {
             if record.isAppliedDespiteError { out.add(",\"applied\":true") }
+            if record.isOutcomeUnknown { out.add(",\"outcome\":\"unknown\"") }
             if let branch = record.branch { text("branch", branch.rawValue) }
             count(",\"deleted\":", record.deleted)
             integer(",\"revision\":", record.resultRevision)
@@ -116,6 +117,7 @@ package final class AuditRecordJSON {
         out.add("\"")
         text("peer", record.identity.peer)
         text("user", record.identity.user)
+        text("certificate", record.identity.certificate)
         list(",\"roles\":[", record.identity.roles) { string($0) }
         if record.identity.source != .none { text("source", record.identity.source.rawValue) }
     }

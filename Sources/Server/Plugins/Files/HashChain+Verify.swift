@@ -75,7 +75,7 @@ extension HashChain {
         let hash = TextBuffer(capacity: 64)
         link.covered.withUnsafeBytes { addHash(of: $0, to: hash) }
         guard hash.bytes().elementsEqual(link.hash) else {
-            return "record \(link.sequence) was changed, or the key is wrong"
+            return "record \(link.sequence) was changed, or the key is wrong (a chain with chain_key needs --key-file)"
         }
         if report.records == 0 {
             if link.sequence == 1 && link.previous != Self.start { return "record 1 does not start a chain" }

@@ -16,16 +16,20 @@ package final class PluginIdentity: Sendable {
     package let roles: [String]
     /// `ip:port` of the client.
     package let peer: String
+    /// The common name of a verified client certificate, for the audit records of a caller without a user.
+    package let certificate: String
     package let source: Source
     /// Seconds since 1970 after which the identity must not be used; nil for no end.
     package let expires: Double?
 
     package init(
-        user: String = "", roles: [String] = [], peer: String = "", source: Source = .none, expires: Double? = nil
+        user: String = "", roles: [String] = [], peer: String = "", certificate: String = "", source: Source = .none,
+        expires: Double? = nil
     ) {
         self.user = user
         self.roles = roles
         self.peer = peer
+        self.certificate = certificate
         self.source = source
         self.expires = expires
     }

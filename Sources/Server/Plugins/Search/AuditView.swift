@@ -53,11 +53,12 @@ package struct AuditView {
         if case .boolean(false)? = record["allowed"] { return "refused" }
         // The node stopped before it could write how the request ended, or nobody wants that record.
         if record["stage"]?.string == "decided" { return "allowed" }
+        if record["outcome"]?.string == "unknown" { return "unknown" }
         return integer(record["code"]) == 0 ? "done" : "failed"
     }
 
     private static func who(_ record: JSONValue) -> String {
-        let user = record["user"]?.string.map(shown) ?? "-"
+        let user = record["user"]?.string.map(shown) ?? record["certificate"]?.string.map { "CN=" + shown($0) } ?? "-"
         guard let peer = record["peer"]?.string else { return user }
         return "\(user)@\(peer)"
     }

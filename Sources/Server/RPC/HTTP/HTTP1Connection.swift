@@ -105,7 +105,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
                 return
             }
             phase = .body(head, since: loop.now)
-            strangerCall = .placeholder(share, peer, authorization: head.headers.first(name: "authorization"))
+            let token = head.headers.first(name: "sec-websocket-protocol").flatMap(WebSocket.authorization)
+            strangerCall = .placeholder(share, peer, authorization: token ?? head.headers.first(name: "authorization"))
             if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
                 input.write(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"))
             }

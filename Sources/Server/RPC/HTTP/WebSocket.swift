@@ -134,3 +134,13 @@ package final class WebSocket {
         return false
     }
 }
+
+extension WebSocket {
+    /// A browser cannot set headers on a WebSocket, so its token comes as a list of protocols: "Bearer, TOKEN".
+    ///
+    /// - Returns: the same as a value for `Authorization`; nil if the list has no token.
+    package static func authorization(protocols: String) -> String? {
+        let names = protocols.split(separator: ",").map { $0.filter { $0 != " " } }
+        return names.count == 2 && names[0] == "Bearer" ? "Bearer \(names[1])" : nil
+    }
+}

@@ -88,12 +88,12 @@ package final class RPCServer: Sendable {
             bootstrap.bind(unixDomainSocketPath: unixPath, cleanupExistingSocketFile: true).wait())
     }
 
-    /// Listens on a Unix socket that only the owner of this process can open, and replaces an old socket file. Its
-    /// clients have ``PeerAddress/isAdminSocket``. Waits.
+    /// Listens on a Unix socket that only the owner of this process can open, and replaces an unused socket file.
+    /// Its clients have ``PeerAddress/isAdminSocket``. Waits.
     package func bind(adminSocket path: String) throws {
         let address = try SocketAddress(unixDomainSocketPath: path)
         var old = stat()
-        if lstat(path, &old) == 0, old.st_mode & S_IFMT == S_IFSOCK { unlink(path) }
+        if lstat(path, &old) == 0, old.st_mode & S_IFMT == S_IFSOCK, !Self.isListening(at: address) { unlink(path) }
         let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         // The file gets the mode of the socket, so it is never open to others, whatever the umask is.
         guard descriptor >= 0, fchmod(descriptor, 0o600) == 0,
@@ -108,6 +108,12 @@ package final class RPCServer: Sendable {
             return []
         }
         try keep(bootstrap(transport, isTCP: false).withBoundSocket(descriptor).wait())
+    }
+
+    private static func isListening(at address: SocketAddress) -> Bool {
+        let probe = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
+        defer { if probe >= 0 { Glibc.close(probe) } }
+        return address.withSockAddr { Glibc.connect(probe, $0, socklen_t($1)) } == 0 || errno == EAGAIN
     }
 
     /// Stops listening, tells every client to use another connection (GOAWAY), and tells the handler of every stream to

@@ -1,4 +1,5 @@
 import RPC
+import StateMachine
 import SwiftProtobuf
 import Wire
 
@@ -79,6 +80,7 @@ enum PluginSetCommands {
             return session.line(set == 0 ? "No set is in force" : "Set \(set) is in force already")
         }
         let deadline = ContinuousClock.now + invocation.duration("wait")
+        var pause = Duration.milliseconds(100)
         while ContinuousClock.now < deadline {
             // A member that is behind, or has just lost its leader, does not know the outcome yet.
             guard let state = try await setsUnlessLockedOut(session) else {
@@ -89,7 +91,9 @@ enum PluginSetCommands {
             if let ended = state.ended.last(where: { $0.id == reply.activation.id }) {
                 return try await tell(ended, session)
             }
-            try? await Task.sleep(for: .milliseconds(100))
+            try? await Task.sleep(for: pause)
+            // Each of these calls leaves an audit record.
+            pause = min(pause * 1.5, .seconds(2))
         }
         throw CommandError(
             .error, "the members have not agreed yet; `\(Program.name) plugin list` shows how the activation ends")
@@ -105,7 +109,7 @@ enum PluginSetCommands {
         } catch {
             let isLockedOut =
                 error.code == .permissionDenied || error.code == .unauthenticated
-                || error.message.contains("authentication failed")
+                || error.message == ApplyError.authenticationFailed.text
             if isLockedOut { return nil }
             session.explain(session.client)
             throw CommandError(.error, error.clientText)

@@ -9,10 +9,11 @@ enum DecodingCost: Equatable {
     case manyFields
 
     static let maxLowBytes = 64 << 10
-    /// Counts the fields of nested transactions and of their operations too.
-    static let maxFields = 1024
-    /// A field has at least two bytes.
-    static let alwaysLowBytes = 2 * maxFields
+    /// Enough for any transaction of 128 operations that is not nested. A field of a nested transaction counts once for
+    /// each level, because the path of its operation grows with the depth.
+    static let maxFields = 4096
+    /// A field has at least two bytes, and a level four. So such a message cannot reach ``maxFields``.
+    static let alwaysLowBytes = 256
 
     init(_ message: UnsafeRawBufferPointer, isTxn: Bool) {
         var left = Self.maxFields
@@ -47,7 +48,7 @@ enum DecodingCost: Equatable {
         if depth > maximumTxnNesting { throw .nestingTooDeep }
         var reader = ProtoReader(message)
         while left >= 0, let tag = try reader.next() {
-            left -= 1
+            left -= 1 + depth
             switch (shape, tag.field) {
             // A group can hold any number of fields, and no client sends one.
             case _ where tag.wireType == 3: left = -1
