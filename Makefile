@@ -1,6 +1,6 @@
 # Everything a developer or an operator types. The work is done by scripts/, so that each can be read and run alone.
 
-.PHONY: run cluster build package test test-clients torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
+.PHONY: run cluster build package test test-long test-clients torture failover fuzz sim sim-long sim-mutations lint format bench proto docs clean
 
 run: build
 	exec bin/moonraft --config config/moonraft.toml $(ARGS)
@@ -21,6 +21,12 @@ test:
 	scripts/install-deps.sh
 	scripts/install-deps.sh --test
 	scripts/test.sh
+
+# Slow variations, the planted bugs, and the end-to-end tests on a debug build.
+test-long:
+	scripts/install-deps.sh
+	scripts/install-deps.sh --test
+	scripts/test.sh --long
 
 # etcd's own Go client, from Debian's packages.
 test-clients: build
@@ -57,8 +63,7 @@ docs:
 	scripts/docs.sh
 
 # The simulator (docs/simulation.md): bin/moonraft-sim --seed N [--trace].
-sim:
-	scripts/sim.sh
+sim: build
 
 # Many seeds: make sim-long SEEDS=10000 [FROM=1]
 sim-long: sim
@@ -66,7 +71,7 @@ sim-long: sim
 
 # Whether the simulator finds the bugs that are planted for it (docs/planted-bugs.md): make sim-mutations [BUGS="name name"]
 sim-mutations:
-	scripts/sim.sh --mutations $(BUGS)
+	scripts/planted-bugs.py $(BUGS)
 
 clean:
-	rm -rf .build .build-debug .build-release .build-fuzz .build-tools .build-venv .build-package bin dist
+	rm -rf .build .build-debug .build-release .build-fuzz .build-sim-mutations .build-tools .build-venv .build-package bin dist

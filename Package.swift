@@ -1,4 +1,4 @@
-// swift-tools-version: 6.1
+// swift-tools-version: 6.2
 import PackageDescription
 
 // The floors of the tree, from the ground up: each folder of Sources is a floor. A target may use the targets that stand
@@ -48,18 +48,19 @@ let targets = inOrder([
             .target(name: "Metrics"),
             .target(name: "Events", dependencies: ["MVCC", "KVCodec"]),
             .target(name: "Limits"),
-            .target(name: "Configuration", dependencies: ["Limits", "Text", logging]),
+            .target(name: "Configuration", dependencies: ["Limits", "Text", logging, yams]),
             .target(name: "Wire", dependencies: [protobuf]),
             .target(name: "ProtoJSON", dependencies: ["KVCodec", "Text"]),
             .target(name: "TLS", dependencies: ["CTLS", "CSupport", nio, nioPosix, nioLocks]),
             .target(
-                name: "RPC", dependencies: ["Limits", "Text", "CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioLocks]),
+                name: "RPC",
+                dependencies: ["Limits", "Text", "CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioWebSocket, nioLocks]),
             .target(name: "JWT", dependencies: ["Cryptography", "Text", "Configuration"]),
             .target(
                 name: "Plugins",
                 dependencies: [
                     "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
-                    "Configuration", "Metrics", "Sorting",
+                    "Configuration", "Metrics", "RPC", "Sorting",
                 ]),
             .target(
                 name: "Outbound",
@@ -90,7 +91,7 @@ let targets = inOrder([
                 dependencies: [
                     "API", "Node", "Peering", "Replica", "RaftCore", "StateMachine", "Events", "Plugins",
                     "Outbound", "Configuration", "JWT", "RPC", "TLS", "Metrics", "Progress", "Storage", "CSupport",
-                    "CBuild", nio, nioPosix, logging,
+                    "CBuild", argumentParser, nio, nioPosix, logging,
                 ]),
         ]),
 
@@ -101,14 +102,20 @@ let targets = inOrder([
                 name: "moonctl",
                 dependencies: [
                     "RPC", "TLS", "Text", "Wire", "CSupport", "Plugins", "Configuration", "Progress", "CTerminal",
-                    "Bolt", "StateMachine", "KVCodec", "Cryptography", nio, nioPosix, protobuf,
+                    "Bolt", "StateMachine", "KVCodec", "Cryptography", argumentParser, nio, nioPosix, protobuf,
                 ]),
             .target(
                 name: "Simulation",
-                dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec"]),
-            .executableTarget(name: "moonraft-sim", dependencies: ["Simulation"]),
+                dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec", heap]),
+            .executableTarget(name: "moonraft-sim", dependencies: ["Simulation", argumentParser]),
         ]),
 ])
+
+// Run-time checks of exclusive access to memory are costly on the path of a request. Debug builds keep them.
+let requestPath: Set = ["KVCodec", "RaftCore", "MVCC", "StateMachine", "Replica", "RPC", "Node", "Plugins", "API"]
+for target in targets where requestPath.contains(target.name) {
+    target.swiftSettings = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
+}
 
 let plainLua = Target.systemLibrary(name: "CPlainLua", path: "Tests/CPlainLua", pkgConfig: "lua5.4")
 
@@ -169,6 +176,9 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.0"),
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.0"),
+        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
+        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
+        .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
     ],
     targets: targets + [plainLua] + tests
 )
@@ -185,6 +195,11 @@ var nioPosix: Target.Dependency { .product(name: "NIOPosix", package: "swift-nio
 var nioHTTP1: Target.Dependency { .product(name: "NIOHTTP1", package: "swift-nio") }
 var nioEmbedded: Target.Dependency { .product(name: "NIOEmbedded", package: "swift-nio") }
 var nioLocks: Target.Dependency { .product(name: "NIOConcurrencyHelpers", package: "swift-nio") }
+var nioWebSocket: Target.Dependency { .product(name: "NIOWebSocket", package: "swift-nio") }
+var argumentParser: Target.Dependency { .product(name: "ArgumentParser", package: "swift-argument-parser") }
+var deque: Target.Dependency { .product(name: "DequeModule", package: "swift-collections") }
+var heap: Target.Dependency { .product(name: "HeapModule", package: "swift-collections") }
+var yams: Target.Dependency { .product(name: "Yams", package: "Yams") }
 var protobuf: Target.Dependency { .product(name: "SwiftProtobuf", package: "swift-protobuf") }
 var logging: Target.Dependency { .product(name: "Logging", package: "swift-log") }
 

@@ -4,5 +4,5 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 scripts/install-deps.sh
-UPDATE_REFERENCE=1 swift test --scratch-path .build-debug --filter 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
+UPDATE_REFERENCE=1 swift test --filter 'committed.*(IsTheGeneratedOne|AreTheGeneratedOnes)'
 exec python3 scripts/check-docs.py

@@ -95,7 +95,7 @@ def copy_sources(changed):
 
 def build():
     command = ["swift", "build", "--package-path", str(COPY), "--scratch-path", str(BUILD), "--configuration", "release",
-               "-Xswiftc", "-enforce-exclusivity=unchecked", "--product", "moonraft-sim"]
+               "--product", "moonraft-sim"]
     subprocess.run(command, check=True)
     shown = subprocess.run([*command, "--show-bin-path"], check=True, capture_output=True, text=True)
     return shown.stdout.strip() + "/moonraft-sim"

@@ -1,50 +1,57 @@
 #!/usr/bin/env bash
-# Runs every test there is: Swift's, the plugins' own, and those that drive the binaries over sockets.
+# Runs lint, the unit tests, and then the tests of the release build: plugins, simulator and end-to-end.
 #
-# A stage that fails does not keep the later ones from running; the exit code tells whether all passed.
+#   test.sh          what CI runs
+#   test.sh --long   the slow variations
+#
+# A stage that fails does not stop the later ones. The exit code tells whether all of them passed.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
-options=(--scratch-path .build-debug)
-# A build plan that `swift build --product` has left would make this compile all of protoc too, which takes minutes.
-swift build "${options[@]}" --build-tests --disable-build-manifest-caching || exit 1
-# The test build leaves out executables that no test depends on.
-for product in moonraft moonctl; do
-    swift build "${options[@]}" --product "$product" || exit 1
-done
-products="$(swift build "${options[@]}" --show-bin-path)" || exit 1
-export MOONRAFT_BIN="$products/moonraft" MOONCTL_BIN="$products/moonctl"
-
+# Without debug information, the build is faster. It has its own directory, so it does
+# not invalidate that of a plain `swift build`.
+debug=(--scratch-path .build-debug -debug-info-format none)
 failed=()
 
-swift test "${options[@]}" --skip-build || failed+=(swift)
+stage() {
+    local name="$1" started=$SECONDS
+    shift
+    "$@" || failed+=("$name")
+    echo "== $name: $((SECONDS - started)) s${failed[*]:+; failed so far: ${failed[*]}}"
+}
 
-plugins=()
-for manifest in plugins/*/plugin.toml; do
-    [ -e "$manifest" ] && plugins+=("$(dirname "$manifest")")
-done
-if [ ${#plugins[@]} -gt 0 ]; then
-    "$MOONRAFT_BIN" plugin test "${plugins[@]}" || failed+=(plugins)
-else
-    failed+=("plugins: none found")
-fi
-
-# The simulator is built optimised: 200 seeds of the debug build would take many minutes. The same seeds in two
-# processes, whose hash tables differ, must be the same runs.
+# Hash tables differ between processes. The same seeds must still give the same runs.
 simulate() {
     local first second
-    scripts/sim.sh || return 1
-    bin/moonraft-sim --seeds 200 --operations 250 || return 1
+    bin/moonraft-sim --seeds "$1" --operations 250 || return 1
     first="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
     second="$(bin/moonraft-sim --seeds 3 --operations 100 --trace | sed '$d' | sha256sum)"
-    [ "$first" = "$second" ] || { echo "the same seeds gave other traces in another process"; return 1; }
+    [ "$first" = "$second" ] || { echo "the same seeds gave different traces in another process"; return 1; }
 }
-simulate || failed+=(simulation)
 
-# Said before the last stage, so that the output ends with the test runner's own line.
-[ ${#failed[@]} -gt 0 ] && echo "failed so far: ${failed[*]}"
+# $1: the directory of the programs. These tests mostly wait, so two files run at a time. More workers would leave tests
+# with deadlines too little CPU time.
+end_to_end() {
+    scripts/venv.sh >/dev/null &&
+        MOONRAFT_BIN="$PWD/$1/moonraft" MOONCTL_BIN="$PWD/$1/moonctl" Tests/e2e/run.sh -n 2 "${@:2}"
+}
 
-# These tests mostly wait, so two files run at a time. More workers would leave tests with deadlines too little CPU time.
-scripts/venv.sh >/dev/null && Tests/e2e/run.sh -n 2 || failed+=(end-to-end)
+if [ "${1:-}" = --long ]; then
+    scripts/build.sh && swift build "${debug[@]}" || exit 1
+    stage simulation simulate 2000
+    stage "planted bugs" scripts/planted-bugs.py
+    stage "slow end-to-end tests" end_to_end bin -m long
+    # Only the debug build checks assertions and exclusive access to memory.
+    stage "end-to-end tests of the debug build" end_to_end .build-debug/debug -m "not long"
+else
+    stage lint scripts/lint.sh
+    stage documents python3 scripts/check-docs.py
+    stage "unit tests" swift test "${debug[@]}"
+    stage "release build" scripts/build.sh
+    [[ " ${failed[*]} " != *" release build "* ]] || exit 1
+    stage plugins bin/moonraft plugin test $(dirname plugins/*/plugin.toml)
+    stage simulation simulate 200
+    stage "end-to-end tests" end_to_end bin -m "not long"
+fi
 
 [ ${#failed[@]} -eq 0 ]

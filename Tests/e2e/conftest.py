@@ -25,6 +25,7 @@ def pytest_configure(config):
     config.addinivalue_line(
         "markers", "differs_on_351(reason, run=True): etcd 3.5.1 fails this test, newer etcd and moonraft pass it; "
         "run on 3.5.1 as a strict expected failure, unless run is false (it fails by chance)")
+    config.addinivalue_line("markers", "long: a slow variation, which only `make test-long` runs")
     config.addinivalue_line("markers", "profiles: the tests of `server` also run on the production profile")
     config.addinivalue_line("markers", "single_member(reason): not on the production profile")
 

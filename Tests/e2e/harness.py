@@ -35,7 +35,7 @@ def _etcd_distro(name):
 def moonraft_binary():
     """The server under test: MOONRAFT_BIN, else the release binary, else a debug build."""
     named = os.environ.get("MOONRAFT_BIN")
-    candidates = [named] if named else [ROOT / "bin/moonraft", ROOT / ".build-debug/debug/moonraft"]
+    candidates = [named] if named else [ROOT / "bin/moonraft", ROOT / ".build/debug/moonraft"]
     return next((str(c) for c in candidates if os.access(str(c), os.X_OK)), None)
 
 

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the end-to-end tests with real clients over real sockets.
 #
-#   Tests/e2e/run.sh                      against $MOONRAFT_BIN, bin/moonraft or .build-debug/debug/moonraft
+#   Tests/e2e/run.sh                      against $MOONRAFT_BIN, bin/moonraft or .build/debug/moonraft
 #   E2E_TARGET=etcd Tests/e2e/run.sh      the parity part against real etcd 3.5.1, to prove the tests themselves
 #   Tests/e2e/run.sh test_kv.py -k sort   any pytest arguments
 #
