@@ -28,11 +28,10 @@ let targets = inOrder([
     floor(
         "Core",
         [
-            .target(name: "Sorting"),
             .target(name: "KVCodec"),
             .target(name: "RaftCore"),
             .target(name: "MVCC", dependencies: ["KVCodec", "CSupport"]),
-            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec", "Sorting"]),
+            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec"]),
             .target(name: "Storage", dependencies: ["CLMDB", "CSupport"]),
             .target(name: "Bolt", dependencies: ["Storage"]),
             .target(name: "Replica", dependencies: ["RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec"]),
@@ -60,7 +59,7 @@ let targets = inOrder([
                 name: "Plugins",
                 dependencies: [
                     "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
-                    "Configuration", "Metrics", "RPC", "Sorting",
+                    "Configuration", "Metrics", "RPC",
                 ]),
             .target(
                 name: "Outbound",
@@ -77,14 +76,14 @@ let targets = inOrder([
                 name: "Node",
                 dependencies: [
                     "Replica", "RaftCore", "StateMachine", "MVCC", "Events", "Storage", "Bolt", "Metrics", "CSupport",
-                    "Cryptography", "Text", "Sorting",
+                    "Cryptography", "Text",
                 ]),
             .target(
                 name: "API",
                 dependencies: [
                     "Node", "Peering", "Replica", "StateMachine", "MVCC", "Storage", "RPC", "Wire", "Plugins", "Events",
                     "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "ProtoJSON", "Cryptography",
-                    "Sorting", logging, nio, nioPosix, protobuf,
+                    logging, nio, nioPosix, protobuf,
                 ]),
             .executableTarget(
                 name: "moonraft",

@@ -33,7 +33,7 @@ import Wire
     }
 }
 
-@Test func aLongRequestIsRefusedBeforeTheGeneratedDecoderSeesIt() throws {
+@Test func aRequestOfAGeneratedTypeMayBeAsLongAsAnyOther() throws {
     try withNode { served in
         func check(nameBytes: Int) -> RPCStatus {
             let request = Grpc_Health_V1_HealthCheckRequest.with {
@@ -41,9 +41,7 @@ import Wire
             }
             return served.call(.healthCheck, request.encoded)
         }
-        // The tag and the length take four bytes.
-        #expect(check(nameBytes: maxGeneratedRequestBytes - 4).code == .notFound)
-        #expect(check(nameBytes: maxGeneratedRequestBytes - 3) == .requestTooLarge)
+        #expect(check(nameBytes: 1 << 20).code == .notFound)
     }
 }
 

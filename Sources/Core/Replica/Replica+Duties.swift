@@ -203,7 +203,6 @@ extension Replica {
     // MARK: Stop
 
     /// Refuses all waiting requests. The host calls this once before it stops.
-    @_optimize(none)
     package func refuseAll(_ error: NodeError) {
         refuse(proposals, error)
         proposals.removeAll()

@@ -1,7 +1,6 @@
 // Records whose bytes differ between our buckets and those of etcd's database. All others are equal.
 
 import KVCodec
-import Sorting
 
 package enum EtcdRecords {
     /// A lease for etcd, which has no lease clock: the remaining time is counted at this moment.
@@ -27,7 +26,7 @@ package enum EtcdRecords {
     /// A user of etcd with the roles in our order, which is etcd's too, but etcd does not check what it reads.
     package static func user(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
         guard var user = try? AuthUser(record) else { return nil }
-        user.roles = Set(user.roles).ordered()
+        user.roles = Set(user.roles).sorted()
         return encoded { user.encode(into: &$0) }
     }
 

@@ -4,7 +4,6 @@
 
 import KVCodec
 import MVCC
-import Sorting
 
 /// What the backend must write in one transaction: first the records, then the deletions, then the bucket changes.
 package struct PendingCommit: Sendable {
@@ -56,7 +55,7 @@ extension StateMachine {
     private func stateChanges() -> [BucketChange] {
         var changes: [BucketChange] = []
         changes.reserveCapacity(lessor.changed.count)
-        for alarm in persistence.alarms.ordered() {
+        for alarm in persistence.alarms.sorted() {
             var key = ByteWriter(capacity: 16)
             alarm.encode(into: &key)
             changes.append(
@@ -76,7 +75,7 @@ extension StateMachine {
                     bucket: .lease, key: StateBytes.bigEndian(id),
                     value: lessor.lease(Int64(bitPattern: id))?.record))
         }
-        for id in persistence.members.ordered() {
+        for id in persistence.members.sorted() {
             changes.append(
                 BucketChange(
                     bucket: .members, key: StateBytes.hex(id),
@@ -86,7 +85,7 @@ extension StateMachine {
                         return writer.bytes
                     }))
         }
-        for id in persistence.members.ordered() where removedIDs.contains(id) {
+        for id in persistence.members.sorted() where removedIDs.contains(id) {
             changes.append(
                 BucketChange(
                     bucket: .membersRemoved, key: StateBytes.hex(id), value: [UInt8]("removed".utf8)))

@@ -2,7 +2,6 @@
 
 import KVCodec
 import MVCC
-import Sorting
 
 /// Why the state cannot be restored: the backend holds something that this version does not write.
 package enum RestoreError: Error, Equatable, Sendable {

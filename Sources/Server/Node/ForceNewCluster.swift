@@ -21,7 +21,6 @@
 
 import RaftCore
 import Replica
-import Sorting
 import StateMachine
 import Storage
 
@@ -53,7 +52,6 @@ package enum ForceNewCluster {
         }
     }
 
-    @_optimize(none)
     private static func apply(
         to backend: Backend, disk: PosixDisk, _ directory: DataDirectory, _ options: NodeOptions
     ) throws -> Outcome {
@@ -86,7 +84,7 @@ package enum ForceNewCluster {
                 clientURLs: [])
         own.isLearner = false
         let known = ConfState(stored: meta.confState)?.members ?? []
-        let dropped = Set(members.map(\.id) + known).subtracting([id]).ordered()
+        let dropped = Set(members.map(\.id) + known).subtracting([id]).sorted()
         if meta.appliedIndex == 0 {
             meta.appliedIndex = founding.snapshotIndex
             meta.appliedTerm = founding.snapshotTerm

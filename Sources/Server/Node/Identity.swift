@@ -2,14 +2,13 @@
 // server/etcdserver/api/membership: computeMemberID, genID).
 
 import Cryptography
-import Sorting
 
 /// The ids of a cluster's founding members.
 package enum Identity {
     /// The first eight bytes of SHA-1 over the sorted peer URLs, joined, and the cluster token.
     package static func memberID(peerURLs: [String], token: String) -> UInt64 {
         var bytes: [UInt8] = []
-        for url in peerURLs.ordered() { bytes += Array(url.utf8) }
+        for url in peerURLs.sorted() { bytes += Array(url.utf8) }
         bytes += Array(token.utf8)
         return firstEightBytes(bytes)
     }
@@ -23,7 +22,7 @@ package enum Identity {
     /// The first eight bytes of SHA-1 over the member ids, ascending, big endian.
     package static func clusterID(memberIDs: [UInt64]) -> UInt64 {
         var bytes: [UInt8] = []
-        for id in memberIDs.ordered() {
+        for id in memberIDs.sorted() {
             withUnsafeBytes(of: id.bigEndian) { bytes += Array($0) }
         }
         return firstEightBytes(bytes)

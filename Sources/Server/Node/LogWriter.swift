@@ -4,7 +4,6 @@
 // log itself when it can afford to wait (`TurnLoops.mayWaitForDisk`). It does so only while the disk is quick: after
 // a slow sync, batches go to the log thread, so a stalled disk cannot stop ticks and reads.
 
-import CSupport
 import Metrics
 import RaftCore
 import Replica
@@ -104,8 +103,6 @@ final class LogWriter: Sendable {
     }
 
     private func run() {
-        // All writes wait for this thread. After a sync it should not queue behind busy event loops.
-        _ = moonraft_thread_set_slice(100_000)
         var batch: [Job] = []
         var persists: [PersistBatch] = []
         var loop: (any TurnLoop)?

@@ -72,7 +72,6 @@ package final class Node: Sendable {
     ///   - report: takes facts for the operator. Called on any thread; must not block.
     ///   - fatal: ends the process with a message. Used after opening for errors that leave no safe way to
     ///     continue (a failed sync, a damaged backend).
-    @_optimize(none)
     package init(
         options: NodeOptions, report: @escaping FactHandler = { _ in }, fatal: @escaping FatalHandler
     ) throws(NodeStartError) {

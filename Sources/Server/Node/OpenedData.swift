@@ -7,7 +7,6 @@ import StateMachine
 import Storage
 
 import enum StateMachine.RestoreError
-import Sorting
 
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
@@ -23,7 +22,6 @@ struct OpenedData {
     var clusterID: UInt64 { recovered.wal.metadata.clusterID }
     var memberID: UInt64 { recovered.wal.metadata.memberID }
 
-    @_optimize(none)
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         let disk = PosixDisk()
         directory = try Self.open(options, disk)
@@ -148,7 +146,6 @@ private struct Place {
     }
 
     /// A member that was added to a running cluster asks another member for its id.
-    @_optimize(none)
     private init(joining options: NodeOptions) throws {
         guard let lookup = options.lookup else {
             throw NodeStartError(
@@ -157,8 +154,8 @@ private struct Place {
                     """)
         }
         let found = try lookup()
-        let own = options.ownPeerURLs.ordered()
-        guard let member = found.members.first(where: { $0.peerURLs.ordered() == own }) else {
+        let own = options.ownPeerURLs.sorted()
+        guard let member = found.members.first(where: { $0.peerURLs.sorted() == own }) else {
             throw NodeStartError(
                 description: """
                     cluster \(String(found.clusterID, radix: 16)) has no member with the peer URLs \
@@ -182,7 +179,7 @@ private struct Place {
             let known = found.members.map { $0.peerURLs.joined(separator: ",") }
             throw NodeStartError(
                 description: """
-                    the initial cluster names \(listed.ordered().joined(separator: " ")), but the members of cluster \
+                    the initial cluster names \(listed.sorted().joined(separator: " ")), but the members of cluster \
                     \(String(found.clusterID, radix: 16)) are \(known.joined(separator: " "))
                     """)
         }

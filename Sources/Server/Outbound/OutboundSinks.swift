@@ -25,7 +25,6 @@ package final class OutboundSinks: Sendable {
         self.log = log
     }
 
-    @_optimize(none)
     package func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
         switch options.target {
         case .file: return try FileSink(directory: directory, options: options)
@@ -74,7 +73,6 @@ package final class OutboundSinks: Sendable {
     }
 
     /// The courier of a sink with this name, or a new one.
-    @_optimize(none)
     private func courier(
         _ options: SinkOptions, _ kind: String, _ delivery: DeliveryOptions, _ network: Network
     ) throws(SinkError) -> Courier {

@@ -90,26 +90,6 @@ int moonraft_thread_set_batch(void) {
     return sched_setscheduler(0, SCHED_BATCH, &none) == 0 ? 0 : errno;
 }
 
-int moonraft_thread_set_slice(uint64_t nanoseconds) {
-    // The first version of `struct sched_attr`, which older C libraries do not declare (sched_setattr(2)).
-    struct {
-        uint32_t size, policy;
-        uint64_t flags;
-        int32_t nice;
-        uint32_t priority;
-        uint64_t runtime, deadline, period;
-    } attributes = {0};
-    if (syscall(SYS_sched_getattr, 0, &attributes, sizeof attributes, 0) != 0) {
-        return errno;
-    }
-    // An operator has chosen another policy.
-    if (attributes.policy != SCHED_OTHER) {
-        return 0;
-    }
-    attributes.runtime = nanoseconds;
-    return syscall(SYS_sched_setattr, 0, &attributes, 0) == 0 ? 0 : errno;
-}
-
 void moonraft_return_free_memory(void) { malloc_trim(0); }
 
 int moonraft_open(const char *path, int flags, unsigned int mode) {

@@ -193,7 +193,6 @@ package struct Recovered {
         }
     }
 
-    @_optimize(none)
     private static func makeReplica(
         _ machine: StateMachine, wal: WAL, kept: KeptEntries, standing: Standing,
         options: RecoveryOptions

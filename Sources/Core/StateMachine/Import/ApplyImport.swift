@@ -4,7 +4,6 @@
 
 import KVCodec
 import MVCC
-import Sorting
 
 extension StateMachine {
     /// - Throws: changes nothing then.
@@ -138,7 +137,7 @@ extension StateMachine {
         case .authUsers:
             var user = try AuthUser(parts[2])
             try checkImported(user.name)
-            user.roles = Set(user.roles).ordered()
+            user.roles = Set(user.roles).sorted()
             accounts.set(user)
         default: throw .malformed
         }

@@ -1,7 +1,6 @@
 // The commands that change the cluster's plugins, and the check that a write was judged by those in force.
 
 import KVCodec
-import Sorting
 
 extension Command.Kind {
     /// Whether a request must have been judged by the plugins that are in force where it stands in the log. The body of
@@ -42,7 +41,7 @@ extension StateMachine {
             if let ended { effect = .pluginsDecided(ended) }
         case .pluginConclude:
             let ended = plugins.conclude(
-                request.activation, members: memberByID.keys.ordered(), absent: request.absent, by: request.member,
+                request.activation, members: memberByID.keys.sorted(), absent: request.absent, by: request.member,
                 refusal: request.refusal, revision: store.currentRevision)
             if let ended { effect = .pluginsDecided(ended) }
         default: throw .unknownCommand

@@ -6,7 +6,6 @@
 //   piece/DIGEST/INDEX/COUNT   {1 order, 2 data}; two hexadecimal digits each
 
 import KVCodec
-import Sorting
 
 extension PluginState {
     private static let numbersKey = "numbers"
@@ -26,12 +25,12 @@ extension PluginState {
             written.append(BucketChange(bucket: .plugins, key: [UInt8](key.utf8), value: value))
         }
         add(Self.numbersKey, encodeNumbers)
-        for digest in Set(old.packages.keys).union(packages.keys).ordered() {
+        for digest in Set(old.packages.keys).union(packages.keys).sorted() {
             let (was, now) = (old.packages[digest], packages[digest])
             // With the same order it is the same upload, to which pieces were added.
             let known = was.map { Self.keys(of: $0, digest) } ?? [:]
             let wanted = now.map { Self.keys(of: $0, digest) } ?? [:]
-            for key in Set(known.keys).union(wanted.keys).ordered() {
+            for key in Set(known.keys).union(wanted.keys).sorted() {
                 guard let now, let index = wanted[key], let piece = now.pieces[index] else {
                     add(key, nil)
                     continue
@@ -43,7 +42,7 @@ extension PluginState {
                 }
             }
         }
-        for number in Set(old.sets.keys).union(sets.keys).ordered() where old.sets[number] != sets[number] {
+        for number in Set(old.sets.keys).union(sets.keys).sorted() where old.sets[number] != sets[number] {
             add(Self.setPrefix + Self.hex(number, 16), sets[number].map { set in { set.encode(into: &$0) } })
         }
         return written
@@ -103,7 +102,7 @@ extension PluginState {
     func encode(into writer: inout ByteWriter) {
         writer.nested(1) { encodeNumbers(into: &$0) }
         for set in sortedSets { writer.nested(2) { set.encode(into: &$0) } }
-        for digest in packages.keys.ordered() {
+        for digest in packages.keys.sorted() {
             writer.string(3, digest)
             for piece in packages[digest]?.pieces ?? [] { writer.message(4, piece ?? []) }
         }

@@ -5,7 +5,6 @@
 // it alike, and the member that proposed it judges it again.
 
 import KVCodec
-import Sorting
 
 /// The packages and sets of the cluster. An immutable copy can be read on any thread.
 package struct PluginState: Sendable {
@@ -47,7 +46,7 @@ package struct PluginState: Sendable {
 
     package init() {}
 
-    package var sortedSets: [PluginSetRecord] { sets.values.ordered { $0.number < $1.number } }
+    package var sortedSets: [PluginSetRecord] { sets.values.sorted { $0.number < $1.number } }
     /// Whether nothing has ever been stored.
     package var isUnused: Bool { lastOrder == 0 && lastSet == 0 && lastActivation == 0 }
 
@@ -64,7 +63,7 @@ package struct PluginState: Sendable {
         // An upload that was given up, or whose sets are gone, makes room for a new one.
         let used = Set(sets.values.flatMap { $0.packages.map(\.digest) })
         let unused = packages.filter { !used.contains($0.key) && $0.key != digest }
-            .ordered { $0.value.order < $1.value.order }
+            .sorted { $0.value.order < $1.value.order }
         var dropped: [String] = []
         for (key, package) in unused where room < 0 || packages.count - dropped.count >= 2 * Self.maximumPackages {
             room += package.size
@@ -194,7 +193,7 @@ package struct PluginState: Sendable {
     /// A rollback must find its set, so the history is kept.
     private mutating func deleteOldSets() {
         let kept = Set(history + [active, head, pending?.set ?? 0])
-        for number in sets.keys.ordered() where sets.count > Self.maximumSets && !kept.contains(number) {
+        for number in sets.keys.sorted() where sets.count > Self.maximumSets && !kept.contains(number) {
             sets[number] = nil
         }
     }

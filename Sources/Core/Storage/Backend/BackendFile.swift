@@ -78,7 +78,6 @@ package struct BackendFile {
     ///   - byteCount: length of the data. Bytes after it are ignored.
     ///   - isLive: whether this is a backend's own file, not a copy. Such a file may be missing free pages at its
     ///     end, and may end within a page if a crash interrupted a write that nothing refers to.
-    @_optimize(none)
     package init(
         disk: any Disk, file: DiskFile, byteCount: UInt64, isLive: Bool = false
     ) throws(BackendFileFault) {

@@ -56,7 +56,6 @@ package struct DiskError: Error, Equatable, Sendable {
 
 extension DiskError: CustomStringConvertible {
     /// One line for the log: operation, path, cause, and what to do if that is known.
-    @_optimize(none)
     package var description: String {
         switch reason {
         case .system(let code):

@@ -5,7 +5,6 @@ import KVCodec
 import Node
 import Plugins
 import Replica
-import Sorting
 import StateMachine
 import Synchronization
 import Wire
@@ -52,10 +51,9 @@ final class ConsoleActivity {
         (tail, decisions, records, changes) = (nil, [], [], nil)
     }
 
-    @_optimize(none)
     func update(_ watchers: [SlowWatcher]) {
         guard isWatched else { return }
-        state.watchers = watchers.ordered { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in
+        state.watchers = watchers.sorted { $0.behind > $1.behind }.prefix(Self.shownWatchers).map { watcher in
             var row = Moonraftpb_ConsoleWatcher()
             row.peer = watcher.peer
             row.key = Data(watcher.key)

@@ -78,7 +78,6 @@ final class ConsoleFeed: @unchecked Sendable {
 
     // MARK: The thread
 
-    @_optimize(none)
     private func run() {
         var figures = ConsoleFigures(node: node, options: options, peers: peers)
         let activity = ConsoleActivity(node: node, policy: policy)

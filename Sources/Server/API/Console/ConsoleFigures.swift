@@ -74,7 +74,6 @@ struct ConsoleFigures {
     }
 
     /// The calls of a method between two samples; nil if there were none.
-    @_optimize(none)
     private static func calls(
         _ method: Method, _ before: CallDurations, _ now: CallDurations
     ) -> Moonraftpb_ConsoleCalls? {

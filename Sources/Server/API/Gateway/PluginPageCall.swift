@@ -13,7 +13,7 @@ final class PluginPageCall: CallCarrier {
     var isWritable: Bool { true }
 
     func send(_ message: UnsafeRawBufferPointer) {
-        let text: Google_Protobuf_StringValue? = try? decodeMessage(message, limit: .max)
+        let text: Google_Protobuf_StringValue? = try? decodeMessage(message)
         body = Array((text?.value ?? "").utf8)
     }
 

@@ -2,7 +2,6 @@
 
 import Logging
 import Plugins
-import Sorting
 import Synchronization
 
 /// Compares the plugins of this member with those that the other members report.
@@ -37,7 +36,7 @@ package final class PluginAgreement: Sendable {
         let own = own.fingerprints
         state.withLock { state in
             state.own = own
-            for id in state.peers.keys.ordered() { compare(id, &state) }
+            for id in state.peers.keys.sorted() { compare(id, &state) }
         }
     }
 
@@ -59,7 +58,7 @@ package final class PluginAgreement: Sendable {
     /// The other members by id, each with the plugins that differ there.
     var differences: [(id: UInt64, name: String, plugins: [String])] {
         state.withLock { state in
-            state.peers.ordered { $0.key < $1.key }.map { ($0.key, $0.value.name, $0.value.differences) }
+            state.peers.sorted { $0.key < $1.key }.map { ($0.key, $0.value.name, $0.value.differences) }
         }
     }
 

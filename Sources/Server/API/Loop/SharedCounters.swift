@@ -2,7 +2,6 @@
 
 import KVCodec
 import Metrics
-import Sorting
 import Synchronization
 
 /// Counts health probes and slow administrative calls. All event loops share it. These calls are rare, so it uses
@@ -100,7 +99,7 @@ final class SharedCounters: Sendable {
                 "The total number of failed learner promotions (likely learner not ready) while this "
                     + "member is leader.")
         }
-        for (reason, count) in promoted.failures.ordered(by: { $0.key < $1.key }) {
+        for (reason, count) in promoted.failures.sorted(by: { $0.key < $1.key }) {
             out.sample(
                 "etcd_server_learner_promote_failures", labels: [("Reason", reason)], Double(count))
         }
@@ -127,7 +126,7 @@ final class SharedCounters: Sendable {
     /// Omits a family without samples, like etcd's metrics library.
     private func healthchecks(_ now: Probes, _ out: inout Exposition) {
         if now.checks.isEmpty { return }
-        let checks = now.checks.ordered { $0.key < $1.key }
+        let checks = now.checks.sorted { $0.key < $1.key }
         out.family("etcd_server_healthcheck", .gauge, "The result of each kind of healthcheck.")
         for (name, entry) in checks {
             out.sample("etcd_server_healthcheck", labels: Self.labels(name), entry.isOK ? 1 : 0)

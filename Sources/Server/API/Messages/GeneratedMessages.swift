@@ -5,15 +5,8 @@ import RPC
 import SwiftProtobuf
 import Wire
 
-/// The most bytes of a request of a generated type. The generated decoder is slow, it runs on an event loop, and some of
-/// these calls need no user. Such requests hold only names, passwords, URLs and the keys of permissions.
-let maxGeneratedRequestBytes = 64 << 10
-
-/// Decodes a request of a generated type. Throws the same status as grpc-go, or `requestTooLarge` above `limit` bytes.
-func decodeMessage<Message: SwiftProtobuf.Message>(
-    _ message: UnsafeRawBufferPointer, limit: Int = maxGeneratedRequestBytes
-) throws(RPCStatus) -> Message {
-    guard message.count <= limit else { throw .requestTooLarge }
+/// Decodes a request of a generated type. Throws the same status as grpc-go.
+func decodeMessage<Message: SwiftProtobuf.Message>(_ message: UnsafeRawBufferPointer) throws(RPCStatus) -> Message {
     do {
         return try Message(serializedBytes: [UInt8](message))
     } catch {

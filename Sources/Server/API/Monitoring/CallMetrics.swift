@@ -3,7 +3,6 @@
 import Metrics
 import Node
 import RPC
-import Sorting
 import StateMachine
 
 /// As in etcd, a series of these histograms appears after its first call. If every method and result had one from the
@@ -88,7 +87,7 @@ enum CallMetrics {
         out.family(
             "etcd_server_client_requests_total", .counter,
             "The total number of client requests per client version.")
-        for (version, count) in sums.ordered(by: { $0.key < $1.key }) {
+        for (version, count) in sums.sorted(by: { $0.key < $1.key }) {
             for (type, value) in [("unary", count.unary), ("stream", count.stream)] {
                 out.sample(
                     "etcd_server_client_requests_total",

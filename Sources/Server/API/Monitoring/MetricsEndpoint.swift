@@ -4,7 +4,6 @@ import Metrics
 import Node
 import Peering
 import RPC
-import Sorting
 import StateMachine
 
 /// Statistics of one event loop for `/metrics`.
@@ -103,7 +102,6 @@ enum MetricsEndpoint {
         }
     }
 
-    @_optimize(none)
     private static func server(_ node: Node, _ options: APIOptions, _ out: inout Exposition) {
         let status = node.status
         let leader = status.leader.load(ordering: .relaxed)
@@ -187,7 +185,7 @@ enum MetricsEndpoint {
         let standing = status.standingAlarms.withLock { $0 }
         let own = AlarmType.allCases.map { Alarm(member: node.memberID, type: $0) }
         // Include this member's alarms even while they are inactive, because an alert needs a value to compare.
-        for alarm in Set(standing).union(own).ordered() {
+        for alarm in Set(standing).union(own).sorted() {
             out.sample(
                 "etcd_debugging_server_alarms",
                 labels: [

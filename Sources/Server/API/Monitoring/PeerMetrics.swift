@@ -6,7 +6,6 @@ import Peering
 
 /// Writes the series of all peers, family by family.
 enum PeerMetrics {
-    @_optimize(none)
     static func write(_ peers: [PeerCounters], node: Node, to out: inout Exposition) {
         replica(node.status, &out)
         lag(node.status, &out)

@@ -9,7 +9,6 @@ import Events
 import Logging
 import Node
 import Plugins
-import Sorting
 import StateMachine
 
 #if canImport(Glibc)
@@ -113,7 +112,7 @@ final class EventDeliveries {
     /// a file to the cluster's set is away for a moment, and must not lose the changes of that time.
     private func forgetOldFeeds(_ plugins: EventHooks) {
         let removed = parked.filter { id, _ in !plugins.set.plugins.contains { $0.id == id } }
-        for (id, _) in removed.ordered(by: { ($0.value, $0.key) > ($1.value, $1.key) }).dropFirst(Self.maxRemoved) {
+        for (id, _) in removed.sorted(by: { ($0.value, $0.key) > ($1.value, $1.key) }).dropFirst(Self.maxRemoved) {
             parked[id] = nil
         }
     }
@@ -343,7 +342,7 @@ final class EventDeliveries {
         if isStored || (feeds.isEmpty && parked.isEmpty) { return }
         let rows = feeds.map { (id: $0.statistics.id, revision: $0.durable) } + parked.map { (id: $0, revision: $1) }
         do throws(SinkError) {
-            try positions.write(rows.ordered { $0.id < $1.id })
+            try positions.write(rows.sorted { $0.id < $1.id })
             isStored = true
             isStoreBroken = false
         } catch {

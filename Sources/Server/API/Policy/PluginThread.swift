@@ -1,6 +1,5 @@
 // The thread for hooks that run outside of requests: audit, on_event, metrics_collect, health.
 
-import CSupport
 import Events
 import Glibc
 import Logging
@@ -68,7 +67,6 @@ final class PluginThread: Sendable {
     /// How long the thread pauses after a write. Records for which no request waits collect during this time, so that
     /// one wake-up and one write serve all of them.
     private static let napNanoseconds: UInt64 = 10_000_000
-    private static let longSliceNanoseconds: UInt64 = 50_000_000
     private static let tickNanoseconds: UInt64 = 1_000_000_000
     /// How long a stop waits for other systems to receive events.
     private static let finishNanoseconds: UInt64 = 2_000_000_000
@@ -240,7 +238,6 @@ final class PluginThread: Sendable {
 
     private func run(_ first: EventHooks, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
         var plugins = first
-        Self.schedule(for: plugins.set)
         var batch: [Job] = []
         // Reused for every record of a batch.
         let entry = AuditEntry()
@@ -284,7 +281,6 @@ final class PluginThread: Sendable {
                     watchdog.begin(.reload)
                     deliveries.store(plugins)
                     plugins = replace(plugins, by: new.value, change, view, done)
-                    Self.schedule(for: plugins.set)
                     watch(plugins, deliveries)
                 case .stop: isStopping = true
                 }
@@ -319,12 +315,6 @@ final class PluginThread: Sendable {
                 jobs.nap(until: min(now &+ Self.napNanoseconds, nextTick, deliveries.due))
             }
         }
-    }
-
-    /// If no request waits for this thread, it asks Linux for long time slices. It keeps its share of the processor, but
-    /// no longer pushes an event loop aside when it wakes up.
-    private static func schedule(for set: PluginSet) {
-        _ = moonraft_thread_set_slice(set.holdsRequestsForRecords ? 0 : longSliceNanoseconds)
     }
 
     private func saveTimes(isLast: Bool = false) {

@@ -7,7 +7,6 @@ import Wire
 extension SharedBindings {
     /// - Parameter set: the number of a set in `cluster`; 0 for no plugins.
     /// - Throws: the first error in the bindings or a package.
-    @_optimize(none)
     init(_ cluster: PluginState, activation: UInt64, set: UInt64) throws {
         guard set != 0 else {
             try self.init(activation: activation, set: 0, text: "", packages: [])

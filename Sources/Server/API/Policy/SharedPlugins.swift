@@ -8,7 +8,6 @@ import Glibc
 import Logging
 import Node
 import Plugins
-import Sorting
 import StateMachine
 import Synchronization
 
@@ -221,7 +220,7 @@ package final class SharedPlugins: Sendable {
                 let loaded = try owner.engine.load(shared: shared)
                 try owner.engine.tryOut(shared)
                 let folder = owner.node.options.dataDirectory + "/plugin-tests"
-                for package in shared.packages.values.ordered(by: { $0.name < $1.name })
+                for package in shared.packages.values.sorted(by: { $0.name < $1.name })
                 where !tested.contains(package.digest) {
                     let failures = try PluginTestRunner.run(package, in: folder).failures
                     if let first = failures.first {

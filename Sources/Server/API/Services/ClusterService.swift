@@ -9,7 +9,6 @@ import KVCodec
 import Node
 import RPC
 import Replica
-import Sorting
 import StateMachine
 import Text
 import Wire
@@ -56,7 +55,6 @@ final class ClusterService {
         }
     }
 
-    @_optimize(none)
     func memberPromote(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let promote: Etcdserverpb_MemberPromoteRequest = try decodeMessage(message)
         let sharedCounters = context.sharedCounters
@@ -109,7 +107,7 @@ final class ClusterService {
             guard text.utf8.count <= maxURLBytes, let url = try? EndpointURL(text) else { throw badURLs }
             urls.append(url)
         }
-        return urls.ordered().map(\.description)
+        return urls.sorted().map(\.description)
     }
 
     // MARK: MemberList

@@ -5,7 +5,6 @@ import FoundationEssentials
 import KVCodec
 import Node
 import RPC
-import Sorting
 import StateMachine
 import SwiftProtobuf
 import Text
@@ -57,7 +56,7 @@ final class PluginService {
     // MARK: The cluster
 
     func putPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message, limit: .max)
+        let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message)
         request.propose(
             Command.pluginPiece(
                 [UInt8](piece.data), Int(piece.index), of: Int(piece.count), digest: piece.digest,
@@ -65,7 +64,7 @@ final class PluginService {
     }
 
     func putSet(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message, limit: .max)
+        let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message)
         let set = PluginSetRecord(
             bindings: new.set.bindings,
             packages: new.set.packages.map {
@@ -114,7 +113,7 @@ final class PluginService {
             reply.activation = plugins.activation
             if let pending = plugins.pending { reply.pending = Moonraftpb_PluginActivation(pending) }
             reply.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
-            reply.packages = plugins.packages.filter(\.value.isComplete).keys.ordered()
+            reply.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()
             request.reply(encodeMessage(reply))
         }
     }

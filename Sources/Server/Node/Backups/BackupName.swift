@@ -21,7 +21,6 @@ package struct BackupName: Hashable, Sendable {
     }
 
     /// Nil when the file is none of the scheduled backups.
-    @_optimize(none)
     package init?(_ file: String) {
         let parts = file.split(separator: "-", omittingEmptySubsequences: false)
         guard parts.count == 6, parts[0] == "moonraft", parts[3].first == "r", parts[5].hasSuffix(".db"),

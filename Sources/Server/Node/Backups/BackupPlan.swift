@@ -1,7 +1,6 @@
 // Decides who makes a scheduled backup, when, and which old ones go. Pure.
 
 import RaftCore
-import Sorting
 
 /// The settings of scheduled backups.
 package struct BackupOptions: Equatable, Sendable {
@@ -38,7 +37,6 @@ package struct BackupPlan: Sendable {
     /// - Parameters:
     ///   - files: the names in the folder. Files of other clusters, and all others, do not count.
     ///   - known: histories that earlier looks have found. The member that proved them may be gone.
-    @_optimize(none)
     package init(
         _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [], options: BackupOptions
     ) {
@@ -102,7 +100,7 @@ package struct BackupPlan: Sendable {
         func age(_ name: BackupName) -> (Int64, Int, Int64) {
             (name.revision, name.time > made.time + Self.clockTolerance ? 0 : 1, name.time)
         }
-        let others = names.filter { $0 != made && $0.revision <= made.revision }.ordered { age($0) < age($1) }
+        let others = names.filter { $0 != made && $0.revision <= made.revision }.sorted { age($0) < age($1) }
         return Array(others.prefix(max(0, others.count + 1 - max(1, options.keep))))
     }
 

@@ -162,7 +162,6 @@ package final class BackupThread: Sendable {
 
     /// Waits for an answer. Returns the backend if the answer is one.
     @discardableResult
-    @_optimize(none)
     private func ask(_ request: (@escaping @Sendable (Answer) -> Void) -> Bool) throws -> Backend? {
         let number = questions.wrappingAdd(1, ordering: .relaxed).newValue
         guard request({ [items] in items.post(.answer(to: number, $0)) }) else {
@@ -198,7 +197,6 @@ package final class BackupThread: Sendable {
 
     // MARK: One backup
 
-    @_optimize(none)
     private func make(_ plan: BackupPlan, at time: Int64, _ memory: inout Memory) throws {
         let begun = monotonicNanoseconds()
         let (backend, revision) = try levelBackend()

@@ -1,6 +1,5 @@
 import RaftCore
 import Replica
-import Sorting
 
 /// What a member knows about its cluster when it decides whether a backup is its task.
 package struct BackupView: Sendable {
@@ -39,7 +38,7 @@ package struct BackupView: Sendable {
     /// slow follower delays nobody, because the others are a majority. Members that cannot be reached do not count.
     package var place: Int? {
         guard leader != 0, voters.contains(member) else { return nil }
-        let line = voters.filter { $0 > leader }.ordered() + voters.filter { $0 <= leader }.ordered()
+        let line = voters.filter { $0 > leader }.sorted() + voters.filter { $0 <= leader }.sorted()
         return line.prefix { $0 != member }.count { reachable.contains($0) }
     }
 }

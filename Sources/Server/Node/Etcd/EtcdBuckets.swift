@@ -42,7 +42,6 @@ enum EtcdBuckets {
     ]
 
     /// `membership.Member` of etcd.
-    @_optimize(none)
     static func json(_ member: Member) -> [UInt8] {
         let out = TextBuffer()
         out.add("{\"id\":")

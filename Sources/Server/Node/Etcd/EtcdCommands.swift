@@ -3,7 +3,6 @@
 // 100 and one request in the field of its kind.
 
 import KVCodec
-import Sorting
 import StateMachine
 import Text
 
@@ -32,7 +31,7 @@ enum EtcdCommands {
             commands.append(command)
             note(command, &active)
         }
-        commands += active.ordered().map { Command.alarm(.deactivate, member: $0.member, type: $0.type) }
+        commands += active.sorted().map { Command.alarm(.deactivate, member: $0.member, type: $0.type) }
         return commands
     }
 

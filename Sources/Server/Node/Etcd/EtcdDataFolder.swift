@@ -3,7 +3,6 @@
 
 import Bolt
 import Glibc
-import Sorting
 import StateMachine
 import Storage
 import Text
@@ -37,7 +36,6 @@ package struct EtcdDataFolder {
     // MARK: Advice
 
     /// What the folder holds, and how to import it. For a node that was started on it.
-    @_optimize(none)
     package func advice(_ options: NodeOptions) -> String {
         var target = root.hasSuffix("/") ? String(root.dropLast()) : root
         if target.hasSuffix(".etcd") { target.removeLast(5) }
@@ -61,7 +59,6 @@ package struct EtcdDataFolder {
     }
 
     /// A few facts from the database, without reading all of it; empty if it is damaged.
-    @_optimize(none)
     private var contents: String {
         guard let backup = try? BackupFile(database), let file = try? BoltFile(backup) else { return "" }
         var version = ""
@@ -79,7 +76,7 @@ package struct EtcdDataFolder {
         let revision = (try? file.lastKey(in: "key")).flatMap { $0 }?.withUnsafeBytes { RevisionKey($0) }
         let facts = [
             version.isEmpty ? nil : "version \(version)",
-            names.isEmpty ? nil : "members \(names.prefix(9).ordered().joined(separator: ", "))",
+            names.isEmpty ? nil : "members \(names.prefix(9).sorted().joined(separator: ", "))",
             revision.map { "database at revision \($0.main)" },
         ].compactMap { $0 }
         return facts.isEmpty ? "" : " (\(facts.joined(separator: "; ")))"

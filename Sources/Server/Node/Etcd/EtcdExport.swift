@@ -97,7 +97,6 @@ final class EtcdExport {
         return true
     }
 
-    @_optimize(none)
     private func writeMeta() throws(BackendError) {
         var written = StoredMeta()
         written.appliedIndex = meta.appliedIndex

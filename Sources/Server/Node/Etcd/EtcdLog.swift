@@ -34,7 +34,6 @@ struct EtcdLog {
     private var checksum: UInt32 = 0
 
     /// - Parameter applied: the last entry that is in the database.
-    @_optimize(none)
     static func entries(in directory: String, after applied: UInt64) throws -> [Entry] {
         let disk = PosixDisk()
         let files = try disk.list(directory).compactMap { name in firstIndex(name).map { (name, $0) } }

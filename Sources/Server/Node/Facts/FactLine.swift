@@ -23,7 +23,6 @@ package struct FactLine: Sendable {
         self.message = message
     }
 
-    @_optimize(none)
     package init(_ fact: NodeFact) {
         switch fact {
         // Leadership.

@@ -1,7 +1,6 @@
 // Limits how many log lines one kind of problem may fill. Pure: it takes times and returns decisions.
 
 import Replica
-import Sorting
 
 /// Allows a burst of facts on one topic. After that it allows one line a minute: the newest fact, with the number
 /// of facts it stands for. After a minute without facts the topic may burst again.
@@ -80,6 +79,6 @@ struct LogRateLimit {
                 Summary(fact: newest.fact, others: usage.leftOut - 1, age: now &- newest.at))
             topics[topic] = Usage(periodEnd: now &+ Self.period, allowed: 0)
         }
-        return summaries.ordered { $0.age > $1.age }
+        return summaries.sorted { $0.age > $1.age }
     }
 }

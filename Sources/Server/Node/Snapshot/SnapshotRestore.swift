@@ -64,7 +64,6 @@ package struct SnapshotRestore {
 
     /// Checks the backup, then makes the data directory. A node refuses to start from the directory until it is
     /// complete.
-    @_optimize(none)
     package func run() throws(SnapshotError) -> Outcome {
         let voters = members.map { member in
             Member(

@@ -1,8 +1,6 @@
 // Updates metrics from audit records without Lua code for each record. `metric:from_records` adds a rule in `init`
 // (docs/plugin-api.md 6).
 
-import Sorting
-
 /// How one metric is computed from records.
 struct RecordRule: Sendable {
     enum Label: String {
@@ -63,7 +61,7 @@ package struct RecordCounter: Sendable {
 
     /// Adds a rule. Rules with the same prefixes share a list.
     mutating func add(_ rule: RecordRule, prefixes: [[UInt8]]) {
-        let prefixes = prefixes.ordered { $0.count > $1.count }
+        let prefixes = prefixes.sorted { $0.count > $1.count }
         var rule = rule
         rule.list = lists.firstIndex(of: prefixes) ?? lists.count
         if rule.list == lists.count {

@@ -13,7 +13,6 @@ package enum BindingText {
     ///
     /// - Parameter base: the tables that these will join. A shadow may follow one of them.
     /// - Throws: the place of the first error, a repeated id or another setting included.
-    @_optimize(none)
     package static func tables(
         _ text: String, file: String, beside base: [Table] = []
     ) throws(ConfigurationError) -> [Table] {

@@ -1,6 +1,5 @@
 import CLua
 import Cryptography
-import Sorting
 import Text
 
 /// Digests of a checked configuration. They depend on the contents of files, not on their paths, and not on the order
@@ -32,7 +31,7 @@ struct ConfigurationDigest: Sendable {
             case .map(let pairs):
                 values.update(Array("{\(pairs.count)".utf8))
                 let sorted = pairs.map { (key: LuaEncoder.encode($0.key), value: $0.value) }
-                    .ordered { $0.key.lexicographicallyPrecedes($1.key) }
+                    .sorted { $0.key.lexicographicallyPrecedes($1.key) }
                 for pair in sorted {
                     values.update(pair.key)
                     add(pair.value)

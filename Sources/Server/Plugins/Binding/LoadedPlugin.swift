@@ -63,7 +63,6 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// - Parameter previous: the binding with this id in the set that is replaced. Its store, counters and sinks are
     ///   kept, and its metrics if their declarations are unchanged.
     /// - Throws: the place of the first error.
-    @_optimize(none)
     init(
         _ binding: PluginBinding, package: PluginPackage, manifest: PluginManifest, environment: PluginEnvironment,
         previous: LoadedPlugin?

@@ -35,7 +35,6 @@ package struct PluginBinding: Sendable {
     /// Reads one `[[plugin]]` table.
     ///
     /// - Throws: the place of the first error.
-    @_optimize(none)
     package init(_ table: TOMLTable) throws(ConfigurationError) {
         let reader = TOMLReader(table, path: "plugin")
         try reader.allow([

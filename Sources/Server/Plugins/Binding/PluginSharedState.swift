@@ -1,4 +1,3 @@
-import Sorting
 import Synchronization
 
 /// The state of a binding that survives reloads: its store and its counters.
@@ -59,7 +58,7 @@ package final class PluginSharedState: Sendable {
     /// Reports a sink to another system in the metrics.
     func follow(_ delivery: SinkDelivery) { remoteSinks.withLock { $0[delivery.name] = delivery } }
     package var deliveries: [SinkDelivery] {
-        remoteSinks.withLock { $0.values.ordered { $0.name < $1.name } }
+        remoteSinks.withLock { $0.values.sorted { $0.name < $1.name } }
     }
 
     /// Takes the result of the health hook. Returns whether it has changed; a plugin counts as healthy at first.

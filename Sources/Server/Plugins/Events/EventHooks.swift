@@ -49,7 +49,6 @@ package final class EventHooks {
     }
 
     /// Creates the VMs but opens no sink. So any thread can run the `init` hooks while the old object still works.
-    @_optimize(none)
     package init(preparing set: PluginSet, onSinkRoom: (@Sendable () -> Void)? = nil) throws(PluginError) {
         self.set = set
         let scope = HookScope(environment: set.environment, storeView: nil, onSinkRoom: onSinkRoom)

@@ -24,7 +24,6 @@ package struct FeedPositions: Sendable {
     /// whose revisions mean nothing here.
     ///
     /// - Throws: why the file cannot be read.
-    @_optimize(none)
     package func read() throws(SinkError) -> [String: Int64] {
         guard let text = try file.read(maximum: Self.maximumBytes) else { return [:] }
         var lines = text.split(separator: "\n")[...]

@@ -1,5 +1,3 @@
-import Sorting
-
 #if canImport(Glibc)
     import Glibc
 #endif
@@ -11,7 +9,7 @@ package enum RotatedFiles {
     static func names(of path: String) -> [String] {
         let (folder, base) = split(path)
         let prefix = base + "."
-        return names(in: folder).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.ordered()
+        return names(in: folder).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
     }
 
     /// The file with its rotated files, oldest first.

@@ -1,5 +1,4 @@
 extension HostFunction {
-    @_optimize(none)
     var definition: Definition {
         switch self {
         case .logDebug: Self.log("debug")

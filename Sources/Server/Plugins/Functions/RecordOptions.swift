@@ -12,7 +12,6 @@ struct RecordOptions {
     }
 
     /// The options are the argument at index 1.
-    @_optimize(none)
     func read(_ call: HostCall) throws(HostError) -> (form: AuditJSONOptions, levels: AuditLevels) {
         var form = AuditJSONOptions()
         form.prefixes = context.plugin.prefixes
@@ -60,7 +59,6 @@ struct RecordOptions {
         return level
     }
 
-    @_optimize(none)
     private static func rule(_ value: LuaValue) throws(HostError) -> AuditLevels.Rule {
         guard let pairs = value.pairs, let level = value["level"] else { throw HostError("a rule needs a level") }
         var rule = AuditLevels.Rule(try Self.level(level))

@@ -1,5 +1,4 @@
 import CLua
-import Sorting
 
 /// Reads the options of a sink to another system (docs/plugin-api.md, `sink.open`).
 struct RemoteSinkOptions {
@@ -19,7 +18,6 @@ struct RemoteSinkOptions {
         return try syslog(value, options)
     }
 
-    @_optimize(none)
     private func webhook(
         _ value: LuaValue, _ options: SinkOptions
     ) throws(HostError) -> (SinkOptions, SinkForm) {
@@ -53,7 +51,6 @@ struct RemoteSinkOptions {
         return (options, target.isCloudEvents ? .cloudEvent(source: source) : .json)
     }
 
-    @_optimize(none)
     private func headers(_ value: LuaValue) throws(HostError) -> [WebhookTarget.Header] {
         guard let pairs = value.pairs, pairs.count <= 32 else { throw HostError("headers must be a table of up to 32") }
         var headers: [WebhookTarget.Header] = []
@@ -69,10 +66,9 @@ struct RemoteSinkOptions {
             }
             headers.append(.init(name: name, value: text))
         }
-        return headers.ordered { $0.name < $1.name }
+        return headers.sorted { $0.name < $1.name }
     }
 
-    @_optimize(none)
     private func syslog(_ value: LuaValue, _ options: SinkOptions) throws(HostError) -> (SinkOptions, SinkForm) {
         var target = SyslogTarget(transport: try Self.transport(value["syslog"]?.string ?? ""))
         var facility: Int64 = 16

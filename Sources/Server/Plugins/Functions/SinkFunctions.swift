@@ -105,7 +105,6 @@ final class SinkFunctions {
         return (try fileOptions(value), .plain)
     }
 
-    @_optimize(none)
     private func fileOptions(_ value: LuaValue) throws(HostError) -> SinkOptions {
         guard let pairs = value.pairs, let path = value["path"]?.string else {
             throw HostError("sink.open takes a table with a path, a url or syslog")

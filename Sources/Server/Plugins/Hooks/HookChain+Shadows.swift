@@ -3,8 +3,6 @@
 // A shadow sees each request as the plugin does, before the plugin changes it. If one of the two must wait for a read index
 // or a lease, both start again afterwards. What must happen once does not happen again (HookReplay.swift).
 
-import Sorting
-
 extension HookChain {
     /// What one version made of a request. The wording of a refusal does not count.
     private struct Answer {
@@ -102,7 +100,7 @@ extension HookChain {
         let noted = records.count
         let outcome = authenticateOne(link.plugin, link.vm, request, cacheKey)
         if let identity = foundIdentity {
-            return (outcome, "finds \(identity.user) with the roles \(identity.roles.ordered())")
+            return (outcome, "finds \(identity.user) with the roles \(identity.roles.sorted())")
         }
         guard records.count > noted, let record = records.last else { return (outcome, "does not know it") }
         return (outcome, record.verdict == .error ? "fails" : "refuses it")

@@ -70,7 +70,6 @@ package final class HookChain {
     /// and the VM is created again later.
     ///
     /// - Parameter storeView: what `kv.*` reads. It is held weakly.
-    @_optimize(none)
     package init(_ set: PluginSet, role: VMRole = .request, storeView: (any PluginStoreView)? = nil) {
         precondition(role != .events, "request hooks do not run in the events VM")
         self.set = set

@@ -1,5 +1,4 @@
 import CLua
-import Sorting
 
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
 enum PluginCheck {
@@ -51,7 +50,7 @@ enum PluginCheck {
     private static func hooks(_ plugin: LoadedPlugin, _ names: [String]) throws(PluginError) {
         let file = "\(plugin.package.directory)/\(PluginManifest.fileName)"
         let declared = plugin.manifest.hooks.hooks.map(\.name)
-        for name in names.ordered() where !declared.contains(name) {
+        for name in names.sorted() where !declared.contains(name) {
             let message =
                 PluginHook(name: name) == nil
                 ? "\(plugin.manifest.entry) returns a function \"\(name)\", which is not a hook"

@@ -9,7 +9,6 @@
 // members that do not know the line pass over it.
 
 import CLua
-import Sorting
 import Text
 
 extension PluginSet {
@@ -28,20 +27,19 @@ extension PluginSet {
 
     /// The lines for the other members. The plugins that all share need none, and shadows decide nothing.
     package var fingerprints: [String] {
-        let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).ordered()
+        let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).sorted()
         // Without prefixes there is no line, so this member agrees with those of versions that have none.
         if environment.secrets.isEmpty { return lines }
-        let prefixes = Set(environment.secrets.prefixes.map { Hex.encode($0) }).ordered().joined(separator: ",")
+        let prefixes = Set(environment.secrets.prefixes.map { Hex.encode($0) }).sorted().joined(separator: ",")
         return lines + ["\(PluginComparison.secretPrefixes) prefixes=\(ConfigurationDigest.short(prefixes))"]
     }
 }
 
 extension LoadedPlugin {
     /// Everything that influences the decisions of this binding.
-    @_optimize(none)
     fileprivate var fingerprint: String {
         func list<Items: Sequence>(_ name: String, _ items: Items?) -> String where Items.Element == String {
-            items.map { "\(name): \($0.ordered())" } ?? ""
+            items.map { "\(name): \($0.sorted())" } ?? ""
         }
         let match = [
             list("prefixes", self.match.prefixes.map { $0.map(Hex.encode) }),
@@ -68,14 +66,13 @@ package enum PluginComparison {
 
     /// The differences, one text for each plugin: `freeze: files, mode (enforce here, audit there)`. The other side is
     /// not trusted, so only its names and numbers are shown.
-    @_optimize(none)
     package static func differences(here: [String], there: [String]) -> [String] {
         let here = parse(here)
         let there = parse(there)
-        return Set(here.keys).union(there.keys).ordered().compactMap { id in
+        return Set(here.keys).union(there.keys).sorted().compactMap { id in
             switch (here[id], there[id]) {
             case (let ours?, let theirs?):
-                let aspects = ours.keys.ordered().compactMap { aspect -> String? in
+                let aspects = ours.keys.sorted().compactMap { aspect -> String? in
                     guard let mine = ours[aspect], let other = theirs[aspect], mine != other else { return nil }
                     return isShown(aspect, other) ? "\(aspect) (\(mine) here, \(other) there)" : aspect
                 }

@@ -2,7 +2,6 @@
 
 extension PluginSet {
     /// Families in a fixed order. A bound hook that never ran only has the series `calls`, with the value 0.
-    @_optimize(none)
     package func hostMetricFamilies() -> [MetricFamily] {
         var calls = family("calls_total", .counter, "Calls of hooks.")
         var errors = family("errors_total", .counter, "Failed calls of hooks, by reason.")

@@ -1,6 +1,5 @@
 extension PluginSet {
     /// Families about the sinks whose lines go to other systems, with the labels `plugin` and `sink`.
-    @_optimize(none)
     func sinkMetricFamilies() -> [MetricFamily] {
         func family(
             _ name: String, _ kind: MetricDeclaration.Kind, _ help: String, _ value: (SinkDelivery.State) -> Double

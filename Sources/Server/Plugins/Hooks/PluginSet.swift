@@ -1,5 +1,3 @@
-import Sorting
-
 #if canImport(Glibc)
     import Glibc
 #endif
@@ -18,7 +16,7 @@ package final class PluginSet: Sendable {
 
     /// All bindings in the order in which they run, each followed by its shadows.
     package var inOrder: [LoadedPlugin] {
-        plugins.filter { $0.shadowOf == nil }.ordered { $0.order < $1.order }.flatMap { plugin in
+        plugins.filter { $0.shadowOf == nil }.sorted { $0.order < $1.order }.flatMap { plugin in
             [plugin] + plugins.filter { $0.shadowOf == plugin.id }
         }
     }
@@ -129,7 +127,6 @@ package final class PluginSet: Sendable {
         self.init(plugins: plugins, environment: environment, shared: shared)
     }
 
-    @_optimize(none)
     private init(plugins: [LoadedPlugin], environment: PluginEnvironment, shared: SharedBindings?) {
         self.plugins = plugins
         self.shared = shared
@@ -138,7 +135,7 @@ package final class PluginSet: Sendable {
             let followed = Set(plugins.filter { $0.hooks.contains(hook) }.compactMap(\.shadowOf))
             return plugins.indices.filter { i in
                 plugins[i].shadowOf == nil && (plugins[i].hooks.contains(hook) || followed.contains(plugins[i].id))
-            }.ordered {
+            }.sorted {
                 (plugins[$0].order, $0) < (plugins[$1].order, $1)
             }
         }

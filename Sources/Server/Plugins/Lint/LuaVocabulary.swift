@@ -1,5 +1,4 @@
 import CLua
-import Sorting
 
 /// The names that a plugin's code can use, and what is known about them.
 struct LuaVocabulary {
@@ -121,7 +120,7 @@ struct LuaVocabulary {
         if LuaDialects.removed.contains(name) { return (.unknown, "plugins do not have \(name)") }
         let known =
             Self.globals + Array(Self.libraries.keys) + Self.functions.keys.filter { !$0.hasPrefix(":") } + locals
-        return (.unknown, "\(name) is not defined" + suggestion(name, known.ordered()))
+        return (.unknown, "\(name) is not defined" + suggestion(name, known.sorted()))
     }
 
     /// Whether a global belongs to the plugin API, and not to Lua.
@@ -188,7 +187,6 @@ struct LuaVocabulary {
     }
 
     /// `owner:name(…)`
-    @_optimize(none)
     func method(_ name: String, of owner: LuaShape, hook: HookSet?) -> Meaning {
         switch owner {
         case .string, .literal, .choice:
@@ -244,7 +242,6 @@ struct LuaVocabulary {
     }
 
     /// Hooks that the code and the manifest do not agree on.
-    @_optimize(none)
     func disagreement(_ functions: [(name: String, line: Int)], lastLine: Int) -> [(line: Int, problem: String)] {
         var found: [(line: Int, problem: String)] = []
         for function in functions {

@@ -74,7 +74,6 @@ package class JudgingStore: PolicyStoreView {
     }
 
     /// All writes of a request as one transaction. The compares of a test's transaction count, nested ones do not.
-    @_optimize(none)
     private static func txn(_ request: PluginRequest) -> [UInt8] {
         var txn = ByteWriter()
         for op in request.ops {

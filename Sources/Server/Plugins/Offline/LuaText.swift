@@ -1,5 +1,3 @@
-import Sorting
-
 /// Writes Lua values as TOML and JSON, for the bindings and tokens of tests.
 enum LuaText {
     /// Inline TOML, or nil if TOML has no such value. The schema decides whether an empty table is an array.
@@ -26,7 +24,7 @@ enum LuaText {
         case .map(let pairs):
             if pairs.isEmpty, case .array? = schema?.kind { return "[]" }
             var parts: [String] = []
-            for pair in pairs.ordered(by: { $0.key.described < $1.key.described }) {
+            for pair in pairs.sorted(by: { $0.key.described < $1.key.described }) {
                 var inner: ConfigSchema?
                 switch schema?.kind {
                 case .table(let fields)?: inner = fields.first { $0.name == pair.key.string }?.schema

@@ -1,7 +1,6 @@
 /// The LuaCATS file that gives editors completion and types, generated from the definitions of the host functions.
 package enum LuaTypes {
     /// The text of `plugins/types/moonraft.lua`.
-    @_optimize(none)
     package static func generate() -> String {
         var out = header
         var modules: [String: [HostFunction.Definition]] = [:]
@@ -234,7 +233,6 @@ package enum LuaTypes {
         ---The metrics that the manifest declares. Needs the capability `metrics`.
         ---@type table<string, moonraft.metric>
         metric = {}
-
 
         """
 }

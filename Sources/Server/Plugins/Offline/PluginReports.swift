@@ -1,5 +1,4 @@
 import Configuration
-import Sorting
 
 /// The output of `plugin check`, `plugin digest` and `audit verify`.
 package enum PluginReports {
@@ -7,7 +6,6 @@ package enum PluginReports {
     /// configuration key is required.
     ///
     /// - Throws: the first error, or all mistakes that the code shows without running.
-    @_optimize(none)
     package static func check(path: String) throws(PluginError) -> String {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
@@ -48,7 +46,7 @@ package enum PluginReports {
         var lines = [
             "\(manifest.name) \(manifest.version): ok",
             "  hooks         \(manifest.hooks.hooks.map(\.name).joined(separator: ", "))",
-            "  capabilities  \(list(manifest.capabilities.map(\.rawValue).ordered()))",
+            "  capabilities  \(list(manifest.capabilities.map(\.rawValue).sorted()))",
             "  config        \(list(manifest.config.map(\.name)))",
             "  files         \(package.files.count), \(SettingText.text(size: bytes))",
             "  digest        \(package.digest)",

@@ -24,7 +24,6 @@ package struct PluginTestReport: Sendable {
     package var succeeded: Bool { !cases.isEmpty && failures.isEmpty }
 
     /// The report as printed by `plugin test`.
-    @_optimize(none)
     package var text: String {
         var lines: [String] = []
         for test in cases {

@@ -40,7 +40,6 @@ package enum PluginTestRunner {
         return try run(path: path)
     }
 
-    @_optimize(none)
     private static func run(
         _ package: PluginPackage, updatesGolden: Bool, seed: UInt64
     ) throws(PluginError) -> PluginTestReport {

@@ -52,7 +52,6 @@ final class PluginUnderTest {
     }
 
     /// Loads the package with the binding that `options` describe.
-    @_optimize(none)
     init(_ package: PluginPackage, options: LuaValue, seed: UInt64) throws(PluginError) {
         let manifest = try PluginManifest(package)
         let toml = try Self.binding(manifest, package, options)
@@ -103,7 +102,6 @@ final class PluginUnderTest {
         events = try EventHooks(set, storeView: store)
     }
 
-    @_optimize(none)
     private static func binding(
         _ manifest: PluginManifest, _ package: PluginPackage, _ options: LuaValue
     ) throws(PluginError) -> String {
@@ -151,7 +149,6 @@ final class PluginUnderTest {
 
     // MARK: - Hooks
 
-    @_optimize(none)
     func decide(_ hook: PluginHook, _ request: LuaValue, _ identity: LuaValue) throws(HostError) -> LuaValue {
         var request = try TestValues.request(request)
         let identity = try TestValues.identity(identity)

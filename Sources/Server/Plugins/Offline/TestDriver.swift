@@ -135,7 +135,6 @@ final class TestDriver {
         return plugins[number - 1]
     }
 
-    @_optimize(none)
     private func call(_ name: String, _ a: HostCall) throws(HostError) -> [LuaValue] {
         switch name {
         case "plugin":
@@ -214,7 +213,6 @@ final class TestDriver {
         return path
     }
 
-    @_optimize(none)
     private func token(_ value: LuaValue) throws(HostError) -> String {
         let id = value["kid"]?.string ?? keys.keys.first?.id
         guard let entry = keys.keys.first(where: { $0.id == id }) else { throw HostError("no such key in the key set") }

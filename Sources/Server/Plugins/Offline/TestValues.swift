@@ -16,7 +16,6 @@ enum TestValues {
     ]
     private static let requestFields = ["rpc", "ops", "ttl", "lease", "lease_keys", "revision", "name"]
 
-    @_optimize(none)
     static func request(_ value: LuaValue, also: [String] = []) throws(HostError) -> PluginRequest {
         _ = try check(value, "the request", requestFields + opFields + also)
         guard let name = value["rpc"]?.string, let rpc = RPCKind(name: name) else {
@@ -59,7 +58,6 @@ enum TestValues {
     private static let targets = ["version", "create", "mod", "value", "lease"]
     private static let results = ["=", ">", "<", "!="]
 
-    @_optimize(none)
     private static func op(_ value: LuaValue, _ kind: PluginOp.Kind) -> PluginOp {
         var op = PluginOp(
             kind: kind, key: value["key"]?.bytes ?? [], rangeEnd: value["range_end"]?.bytes ?? [],
@@ -183,7 +181,6 @@ enum TestValues {
             ttl: ttl, remaining: value["remaining"]?.integer ?? ttl, keyCount: keys.count, keys: keys)
     }
 
-    @_optimize(none)
     static func event(_ value: LuaValue, number: Int, now: Double) throws(HostError) -> HookEvent {
         _ = try check(
             value, "an event",

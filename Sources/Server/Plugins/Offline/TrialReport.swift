@@ -88,7 +88,6 @@ package enum TrialText {
     private static func quoted(_ key: [UInt8]) -> String { LuaText.quoted(HookScope.shown(key)) }
 
     /// What a plugin changes. Values stay out, because the report may go to a ticket.
-    @_optimize(none)
     static func changes(from old: [PluginOp], to new: [PluginOp]) -> String {
         var texts: [String] = []
         for (old, new) in zip(old, new) where old != new {

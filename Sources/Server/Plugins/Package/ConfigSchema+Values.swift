@@ -6,7 +6,6 @@ import Text
 
 extension ConfigSchema {
     /// Checks a value and converts it for Lua.
-    @_optimize(none)
     func read(
         _ value: TOMLValue, name: String, into values: inout ConfigValues
     ) throws(ConfigurationError) -> LuaValue {

@@ -52,7 +52,6 @@ package struct ConfigSchema: Sendable {
     /// Reads a schema.
     ///
     /// - Throws: the place of the first error. A default that breaks its own schema is an error too.
-    @_optimize(none)
     static func parse(_ reader: TOMLReader, depth: Int = 0) throws(ConfigurationError) -> ConfigSchema {
         try reader.allow(keys)
         guard depth < maximumDepth else {

@@ -60,7 +60,6 @@ package struct PluginManifest: Sendable {
         }
     }
 
-    @_optimize(none)
     private init(_ table: TOMLTable, package: PluginPackage) throws(ConfigurationError) {
         let reader = TOMLReader(table, path: "")
         try reader.allow([
@@ -156,7 +155,6 @@ package struct PluginManifest: Sendable {
         return policies
     }
 
-    @_optimize(none)
     private static func metric(_ name: String, _ reader: TOMLReader) throws(ConfigurationError) -> MetricDeclaration {
         try reader.allow(["type", "help", "labels", "buckets", "max_series"])
         func fail(_ message: String) -> ConfigurationError {

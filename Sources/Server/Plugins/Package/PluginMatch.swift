@@ -12,7 +12,6 @@ package struct PluginMatch: Sendable, Equatable {
     /// Events are delivered by the leader only.
     package var leader: Bool?
 
-    @_optimize(none)
     static func parse(_ reader: TOMLReader?) throws(ConfigurationError) -> PluginMatch {
         var match = PluginMatch()
         guard let reader else { return match }

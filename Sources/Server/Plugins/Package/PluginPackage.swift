@@ -1,7 +1,6 @@
 import CLua
 import Configuration
 import Cryptography
-import Sorting
 import Text
 
 #if canImport(Glibc)
@@ -33,7 +32,6 @@ package final class PluginPackage: Sendable {
     ///
     /// - Throws: the first file that cannot be part of a package, because it is a link, a special file, too large or
     ///   badly named.
-    @_optimize(none)
     package init(directory: String) throws(PluginError) {
         var trimmed = directory
         while trimmed.count > 1 && trimmed.hasSuffix("/") { trimmed.removeLast() }
@@ -52,7 +50,7 @@ package final class PluginPackage: Sendable {
         guard descriptor >= 0 else { throw PluginError(file: trimmed, message: FileReading.reason(errno)) }
         var reader = Reader(root: trimmed)
         try reader.read(directory: descriptor, prefix: "", depth: 0)
-        files = reader.files.ordered { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+        files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         digest = Self.digest(files)
     }
 
@@ -67,7 +65,7 @@ package final class PluginPackage: Sendable {
         directory = name
         var reader = Reader(root: name)
         for file in files { try reader.add(path: file.path, bytes: file.bytes) }
-        self.files = reader.files.ordered { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+        self.files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         digest = Self.digest(self.files)
     }
 
@@ -128,7 +126,7 @@ package final class PluginPackage: Sendable {
                     throw error(prefix, "more than \(PluginPackage.maximumFiles) files")
                 }
             }
-            for name in names.ordered() {
+            for name in names.sorted() {
                 try add(name, prefix: prefix, depth: depth, directory: dirfd(stream))
             }
         }

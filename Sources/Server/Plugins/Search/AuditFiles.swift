@@ -1,5 +1,3 @@
-import Sorting
-
 #if canImport(Glibc)
     import Glibc
 #endif
@@ -29,7 +27,7 @@ package enum AuditFiles {
     }
 
     private static func inOrder(_ files: [String]) -> [String] {
-        files.filter { RotatedFiles.stamp(of: $0) != nil }.ordered()
+        files.filter { RotatedFiles.stamp(of: $0) != nil }.sorted()
             + files.filter { RotatedFiles.stamp(of: $0) == nil }
     }
 
@@ -40,7 +38,7 @@ package enum AuditFiles {
 
     private static func sinks(in folder: String, depth: Int) -> [String] {
         var found: [String] = []
-        for name in RotatedFiles.names(in: folder).ordered() where !name.hasPrefix(".") {
+        for name in RotatedFiles.names(in: folder).sorted() where !name.hasPrefix(".") {
             let path = "\(folder)/\(name)"
             if isFolder(path) {
                 if depth < maximumDepth { found += sinks(in: path, depth: depth + 1) }

@@ -53,10 +53,6 @@ int moonraft_thread_set_nice(int nice);
 // (SCHED_BATCH, sched(7)). Returns 0 or an errno.
 int moonraft_thread_set_batch(void);
 
-// Asks for time slices of this length; 0 for the default. The thread keeps its share of a processor. After a wake-up it
-// runs sooner with short slices, and later with long ones. Linux before 6.12 ignores this. Returns 0 or an errno.
-int moonraft_thread_set_slice(uint64_t nanoseconds);
-
 // Gives the free pages of the allocator back to the system. By itself, it does so only at the end of a heap. Other threads
 // may have to wait for it.
 void moonraft_return_free_memory(void);
