@@ -191,7 +191,7 @@ import Wire
                 loop.context.heldBytes = LoopContext.maximumHeldBytes - 3
                 for size in [4, 3, 1] {
                     [UInt8](repeating: 0, count: size).withUnsafeBytes { message in
-                        loop.context.hold(message) { error, _ in
+                        loop.context.hold(message, while: { _ in }) { error, _ in
                             if error == .tooManyRequests { steps.append("refused \(size)") }
                         }
                     }
@@ -207,7 +207,12 @@ import Wire
         try withStillNode { still in
             try still.onLoop { loop in
                 [UInt8](repeating: 0, count: 5).withUnsafeBytes {
-                    loop.context.hold($0, limit: .milliseconds(1)) { _, _ in }
+                    loop.context.hold($0) { resume in
+                        loop.context.whenReadIndexIsApplied(timeout: .milliseconds(1)) {
+                            resume($0.map(RPCStatus.init))
+                        }
+                    } then: { _, _ in
+                    }
                 }
             }
             #expect(eventually { (try? still.onLoop { $0.context.heldBytes }) == 0 })

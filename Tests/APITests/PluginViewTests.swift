@@ -51,13 +51,8 @@ import Wire
             (.with { $0.ignoreValue = true }, { $0.ignoreValue = true }),
             (.with { $0.ignoreLease = true }, { $0.ignoreLease = true }),
         ]
-        // The memory of one request serves the next, and nothing of the first may stay.
-        var reused = try seen(.range, Encoded.range("a", to: "b") { $0.limit = 1 })
         for (put, fields) in puts {
-            let message = Encoded.name("k") + put.encoded
-            _ = try message.withUnsafeBytes { try RequestOps.fill(&reused, .put, .put, $0) }
-            #expect(reused == PluginRequest(rpc: .put, ops: [op(.put, "k", fields)]))
-            #expect(try seen(.put, message) == reused)
+            #expect(try seen(.put, Encoded.name("k") + put.encoded).ops == [op(.put, "k", fields)])
         }
         let watch = Etcdserverpb_WatchCreateRequest.with {
             ($0.rangeEnd, $0.startRevision, $0.prevKv) = (Data("z".utf8), 5, true)
@@ -168,34 +163,29 @@ import Wire
     }
 
     @Test func theLeasesOfARequestAreLookedUpOnceEach() throws {
-        func question(_ method: API.Method, _ request: PluginRequest) -> LeaseQuestion {
-            LeaseQuestion(method, request, PluginIdentity(), outlivesCall: false)
-        }
         let ops = [Int64(7), 0, 8, 7].map { lease in op(.put, "k") { $0.lease = lease } }
-        let txn = question(.txn, PluginRequest(rpc: .txn, ops: ops))
-        #expect(txn.leases == [7, 8] && txn.needsRound)
-        let renewal = question(.leaseKeepAlive, try seen(.leaseKeepAlive, Encoded.id(5)))
-        #expect(renewal.leases == [5] && !renewal.needsRound)
-        #expect(question(.leaseRevoke, try seen(.leaseRevoke, [])).leases == [0])
+        #expect(RequestLeases.ids(in: PluginRequest(rpc: .txn, ops: ops)) == [7, 8])
+        #expect(RequestLeases.ids(in: try seen(.leaseKeepAlive, Encoded.id(5))) == [5])
+        #expect(RequestLeases.ids(in: try seen(.leaseRevoke, [])) == [0])
     }
 
     /// The lease could be granted, with keys that no plugin has seen, before the request is applied.
     @Test func aLeaseThatPluginsDidNotFindCannotBeUsed() throws {
-        var answer = LeaseAnswer(.put)
+        var answer = RequestLeases(.put)
         answer.add(1, LeaseKeys(count: 1, keys: [[1]]))
         answer.add(2, LeaseKeys(count: 2, keys: [[2], [3]]))
         answer.add(3, nil)
-        #expect(answer.count == 3 && answer.keys == [[1], [2], [3]] && answer.refusal == nil)
+        #expect(answer.count == 3 && answer.keys == [[1], [2], [3]] && answer.rejection == nil)
         for (lease, used) in [(Int64(2), Int64(2)), (3, Command.neverGrantedLease)] {
             let message = Encoded.put("k", lease: lease)
             let request = try seen(.put, message)
             let sealed = try message.withUnsafeBytes { try answer.withoutUnknown(request, $0) }
             #expect(sealed == Encoded.put("k", lease: used))
         }
-        var revocation = LeaseAnswer(.leaseRevoke)
+        var revocation = RequestLeases(.leaseRevoke)
         revocation.add(3, nil)
         var request = try seen(.leaseRevoke, Encoded.id(3))
         revocation.attach(to: &request)
-        #expect(request.leaseKeys == nil && revocation.refusal?.code == .notFound)
+        #expect(request.leaseKeys == nil && revocation.rejection?.code == .notFound)
     }
 }

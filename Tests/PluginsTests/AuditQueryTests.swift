@@ -35,7 +35,7 @@ import Text
                 request: item.request, identity: PluginIdentity(user: item.user, peer: "10.0.0.9:5"))
             record.message = item.message
             if !item.message.isEmpty { (record.isAllowed, record.code) = (false, 9) }
-            try sink.write(writer.encode(AuditEntry(record)), now: now)
+            try sink.write(writer.encode(record), now: now)
             try sink.flush(now: now)
         }
         sink.close()

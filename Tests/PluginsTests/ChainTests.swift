@@ -1,6 +1,7 @@
 // Property: hooks run in their order for the requests they are bound to and no others; a denial, a failure, a mode and
 // a failure policy each have exactly the effect that docs/plugin-api.md gives them. Method: small plugins on one loop.
 
+import RPC
 import Testing
 
 @testable import Plugins
@@ -13,7 +14,7 @@ import Testing
             authz.authorize(put("/a"), alice) == .deny(code: .permissionDenied, text: "etcdserver: permission denied"))
         #expect(authz.records.last?.detail?.text == "not you")
         for (code, expected) in [
-            ("", DenyCode.invalidArgument), (", 'failed_precondition'", .failedPrecondition),
+            ("", RPCCode.invalidArgument), (", 'failed_precondition'", .failedPrecondition),
             (", 'resource_exhausted'", .resourceExhausted),
         ] {
             let loop = try fixture.loop(hook: "admit_validate", body: "return false, 'too big'\(code)")

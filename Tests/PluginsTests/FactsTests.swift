@@ -1,6 +1,7 @@
 // Property: hooks get the facts that a policy needs. json.set changes one field and keeps every other byte; time.date knows
 // time zones. Method: scripts in a hook, whose assertions name the line.
 
+import RPC
 import MVCC
 import Testing
 
@@ -120,27 +121,25 @@ import Testing
                 """)
         let store = DistantStore()
         let loop = HookChain(try fixture.load("[[plugin]]\nname = \"p\""), storeView: store)
-        var taken: [DecisionRecord] = []
         loop.beginRequest(hasReadPoint: false)
-        #expect(loop.validate(put("/a"), alice) == .needsReadPoint(at: 0, warnings: []))
+        #expect(loop.validate(put("/a"), alice) == .wait(for: .readIndex))
         // It stopped at `store.incr`, so the lease is not known yet.
-        var replay = loop.replay
-        #expect(replay.wantedLease == nil)
+        var suspension = loop.suspend()
+        #expect(suspension.replay.wantedLease == nil)
         for (id, answer) in [
             (Int64(1), PluginLease.Answer.found(PluginLease(ttl: 60, remaining: 5, keyCount: 1, keys: [[97]]))),
             (2, .absent),
         ] {
-            loop.takeRecords(&taken)
-            loop.resumeRequest(&taken, [], replay)
-            #expect(loop.validate(put("/a"), alice) == .needsReadPoint(at: 0, warnings: []))
-            replay = loop.replay
-            #expect(replay.wantedLease == id)
-            replay.answer(answer)
+            loop.resume(suspension)
+            #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
+            suspension = loop.suspend()
+            #expect(suspension.replay.wantedLease == id)
+            suspension.replay.answer(answer)
             // Other requests run in the meantime.
             loop.beginRequest(hasReadPoint: false)
             _ = loop.validate(put("/b"), alice)
         }
-        loop.resumeRequest(&taken, [], replay)
+        loop.resume(suspension)
         #expect(loop.validate(put("/a"), alice) == .deny(code: .invalidArgument, text: "plugin p: 11 60 5 1 a nil"))
         #expect(fixture.log.all.filter { $0.message == "asked" }.count == 1)
         let shared = loop.set.plugins[0].shared

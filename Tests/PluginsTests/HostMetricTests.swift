@@ -1,6 +1,7 @@
 // Property: each outcome of a hook is counted once, in the series of docs/plugin-api.md 10, and is told in the log.
 // Method: a different number of each kind of event, and all series compared at once.
 
+import RPC
 import Testing
 
 @testable import Plugins
@@ -195,7 +196,7 @@ import Testing
         _ = loop.validate(put("/a"), alice)
         let outcome = try #require(loop.requestRequirements).failed([1, 2], put("/a"), alice)
         let isEnforced = mode == "enforce"
-        #expect(outcome.denial?.text == (isEnforced ? "plugin p: b" : nil))
+        #expect(outcome.denial?.message == (isEnforced ? "plugin p: b" : nil))
         #expect(outcome.decisions.map(\.detail?.text) == ["b", "c"])
         #expect(outcome.decisions.allSatisfy { $0.verdict == (isEnforced ? .deny : .wouldDeny) })
         #expect(series(loop.set).last == "\(isEnforced ? "denies" : "warns")_total admit_validate 2")

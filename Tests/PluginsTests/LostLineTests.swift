@@ -26,7 +26,7 @@ import Text
         try FileManager.default.removeItem(atPath: path)
         try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
         hooks.tick()
-        let large = AuditEntry.of(put("/a", String(repeating: "x", count: 3 << 20)))
+        let large = AuditRecord.of(put("/a", String(repeating: "x", count: 3 << 20)))
         let receipts = (0..<(isWaiting ? 3 : 2)).map { _ in hooks.audit(large) }
         if !isWaiting {
             var lines = AuditLines()
@@ -69,7 +69,7 @@ import Text
             manifest: "failure.audit = \"open\"")
         let zeros = [UInt8](repeating: 0, count: 400 << 10)
         let ops = [zeros, [0x76], zeros].map { PluginOp(kind: .put, key: [0x6B], value: $0) }
-        let entry = AuditEntry.of(PluginRequest(rpc: .txn, ops: ops))
+        let entry = AuditRecord.of(PluginRequest(rpc: .txn, ops: ops))
         #expect(hooks.audit([entry]) == [.written])
         let line = try #require(sinks.lines.lines.first)
         let written = try #require(try object(line)["ops"] as? [[String: Any]])

@@ -1,6 +1,7 @@
 // Property: the small values that decide about waits, batches and leases have the numbers of docs/plugin-api.md.
 // Method: tables, with the values on both sides of each limit.
 
+import RPC
 import Testing
 
 @testable import Plugins
@@ -116,8 +117,6 @@ import Testing
             revocation.leaseKeys == 5 && revocation.ops == [PluginOp(kind: .deleteRange, key: [1], rangeEnd: [9, 0])])
         revocation.detachLeaseKeys()
         #expect(revocation == PluginRequest(rpc: .leaseRevoke))
-        request.become(.put)
-        #expect(request.leaseKeys == nil)
     }
 
     @Test func aCallAsksForAtMost16Leases() {
@@ -170,7 +169,7 @@ import Testing
             fails('at most 256', a.require, a, { key = 'more', exists = true, text = 't' })
             """)
         let outcome = try #require(loop.requestRequirements).failed([0], put("/a"), alice)
-        #expect(outcome.denial?.text == "plugin p: " + String(repeating: "t", count: 512))
+        #expect(outcome.denial?.message == "plugin p: " + String(repeating: "t", count: 512))
         let members = try fixture.loop(
             hook: "admit_validate", body: "a:require{ key = 'k', exists = true, text = 't' }",
             binding: #"match.rpcs = ["member_add", "member_remove", "member_promote", "member_update"]"#)

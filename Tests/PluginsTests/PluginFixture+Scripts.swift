@@ -1,3 +1,4 @@
+import RPC
 import Synchronization
 import Testing
 
@@ -86,16 +87,16 @@ extension PluginFixture {
     }
 }
 
-extension AuditEntry {
+extension AuditRecord {
     /// A record of alice, made at 2023-11-14T22:13:20.25Z.
     static func of(
         _ request: PluginRequest, by identity: PluginIdentity = alice, _ change: (inout AuditRecord) -> Void = { _ in }
-    ) -> AuditEntry {
+    ) -> AuditRecord {
         var record = AuditRecord(
             stage: .decided, id: "r1", microseconds: 1_700_000_000_250_000, clusterID: 0xC1, memberID: 0xD2,
             request: request, identity: identity)
         change(&record)
-        return AuditEntry(record)
+        return record
     }
 }
 
@@ -117,4 +118,8 @@ func errorText(_ body: () throws -> Any) -> String {
     } catch {
         return "\(error)"
     }
+}
+
+extension Decision {
+    static func deny(code: RPCCode, text: String) -> Decision { .deny(RPCStatus(code, text)) }
 }

@@ -2,6 +2,7 @@
 // to wait. Method: hooks that read, hooks that do not, and hooks that have effects before they read, first without
 // and then with a read point.
 
+import RPC
 import Testing
 
 @testable import Plugins
@@ -30,7 +31,7 @@ import Testing
         loop.beginRequest(hasReadPoint: false)
         #expect(loop.validate(put("/free"), alice) == .allow)
         loop.beginRequest(hasReadPoint: false)
-        #expect(loop.validate(put("/a"), alice) == .needsReadPoint(at: 0, warnings: []))
+        #expect(loop.validate(put("/a"), alice) == .wait(for: .readIndex))
         #expect(loop.records.isEmpty)
         store.put(Array("/freeze".utf8), [])
         loop.beginRequest()
@@ -47,7 +48,7 @@ import Testing
             """)
         for n in 1...3 {
             loop.beginRequest(hasReadPoint: false)
-            #expect(loop.validate(put("/a"), alice) == .needsReadPoint(at: 0, warnings: []))
+            #expect(loop.validate(put("/a"), alice) == .wait(for: .readIndex))
             loop.beginRequest()
             #expect(loop.validate(put("/a"), alice) == .deny(code: .invalidArgument, text: "plugin p: \(n)"))
         }
@@ -70,17 +71,16 @@ import Testing
         var request = put("/a", "0")
         loop.beginRequest(hasReadPoint: false)
         let (stopped, isChanged) = loop.mutate(&request, alice)
-        #expect(stopped == .needsReadPoint(at: 1, warnings: ["first: first"]) && isChanged)
+        #expect(stopped == .wait(for: .readIndex) && isChanged)
         #expect(request.ops[0].value == Array("01".utf8))
-        var records: [DecisionRecord] = []
-        loop.takeRecords(&records)
+        let suspension = loop.suspend()
         // Another request comes in between.
         var other = put("/b", "x")
         loop.beginRequest()
         #expect(loop.mutate(&other, alice).decision == .allow(warnings: ["first: first"]))
         store.put(Array("/suffix".utf8), Array("2".utf8))
-        loop.resumeRequest(&records)
-        #expect(loop.mutate(&request, alice, from: 1).decision == .allow)
+        loop.resume(suspension)
+        #expect(loop.mutate(&request, alice).decision == .allow(warnings: ["first: first"]))
         #expect(request.ops[0].value == Array("0123".utf8))
         #expect(loop.records.map(\.plugin.id) == ["first", "second", "third"])
     }

@@ -14,7 +14,7 @@ import Text
 
     private func hash(_ text: String) -> String { Hex.encode(HashFunction.sha256.hash(Array(text.utf8)).bytes) }
 
-    private func lines(_ options: String, _ records: [AuditEntry], binding: String = "") throws -> [String] {
+    private func lines(_ options: String, _ records: [AuditRecord], binding: String = "") throws -> [String] {
         let (hooks, sinks) = try fixture.events(
             "sink.open{ path = 'a' }:records{ \(options) }", ["audit": "hook.records"],
             manifest: #"config.key = { type = "string", secret = true, default = "hush" }"#, binding: binding)
@@ -23,7 +23,7 @@ import Text
     }
 
     /// The operations of each line.
-    private func ops(_ options: String, _ records: [AuditEntry], binding: String = "") throws -> [String] {
+    private func ops(_ options: String, _ records: [AuditRecord], binding: String = "") throws -> [String] {
         try lines(options, records, binding: binding).map { line in
             guard let start = line.firstRange(of: "\"ops\":["), let end = line.ranges(of: "]").last,
                 start.upperBound <= end.lowerBound
@@ -32,7 +32,7 @@ import Text
         }
     }
 
-    private func finished() -> AuditEntry {
+    private func finished() -> AuditRecord {
         var request = PluginRequest(rpc: .leaseGrant)
         (request.name, request.lease, request.ttl, request.revision) = ("n", 2, 3, 4)
         let caller = PluginIdentity(user: "u", roles: ["a", "b"], peer: "h:1", source: .core)
@@ -53,7 +53,7 @@ import Text
 
     @Test func aLineHasEveryFactAndNoEmptyOnes() throws {
         fixture.environment.idPrefix = "m1/"
-        let bare = AuditEntry.of(PluginRequest(rpc: .status), by: PluginIdentity()) { $0.memberID = 3 }
+        let bare = AuditRecord.of(PluginRequest(rpc: .status), by: PluginIdentity()) { $0.memberID = 3 }
         let extra = #""extra":{"a":true,"b":1,"c":0.5,"d":"x"}}"#
         let whole = [
             #"{"id":"m1/r1","stage":"completed","time":"2023-11-14T22:13:20.250000Z","rpc":"lease_grant","#,
@@ -77,7 +77,7 @@ import Text
             rpc: .txn, ops: [PluginOp(kind: .compare, key: [0x61])] + put("/a").ops + get("/a").ops)
         (request.ops[0].path, request.ops[0].target, request.ops[0].number) = ("compare.0", .lease, .max)
         (request.ops[1].path, request.ops[1].lease, request.ops[2].path) = ("success.0", -7, "failure.0")
-        let entry = AuditEntry.of(request) { $0.request.ops[1].isSkipped = true }
+        let entry = AuditRecord.of(request) { $0.request.ops[1].isSkipped = true }
         let line = try #require(try lines("level = 'full'", [entry]).first)
         #expect(line.contains(#""skipped":[{"kind":"put""#) && line.contains(#""lease":"-000000000000007""#))
         #expect(RecordedRequest(audit: try JSONValue.parse(Array(line.utf8)), place: "")?.request == request)
@@ -128,7 +128,7 @@ import Text
         ]
     }
 
-    @Test func eachFlagHasItsOwnNameInLinesBatchesAndHooks() throws {
+    @Test func eachFlagHasItsOwnNameInLinesAndHooks() throws {
         let requests = Self.flags.map { flag, _, kind in
             var op = PluginOp(kind: kind, key: [0x61])
             op[keyPath: flag] = true
@@ -137,12 +137,6 @@ import Text
         let names = Self.flags.map(\.1)
         let lines = try ops("level = 'full'", requests.map { .of($0) })
         #expect(lines.map { line in names.filter { line.contains("\"\($0)\":true") } } == names.map { [$0] })
-        var batch = AuditBatch()
-        for request in requests { batch.append(.of(request)) }
-        var unpacked: [PluginRequest] = []
-        let entry = AuditEntry()
-        batch.forEach(into: entry) { unpacked.append(entry.record.request) }
-        #expect(unpacked == requests)
         let list = names.map { "'\($0)'" }.joined(separator: ", ")
         let loop = try fixture.loop(
             hook: "admit_validate", body: "for _, n in ipairs{ \(list) } do if a:op(1)[n] then a:warn(n) end end")
@@ -152,7 +146,7 @@ import Text
     @Test func rangesAndComparesAreWrittenWhole() throws {
         var range = PluginOp(kind: .range, key: [0xFF], rangeEnd: [0xFF, 1])
         (range.path, range.limit, range.revision) = ("success.0", 2, 3)
-        var records: [AuditEntry] = [.of(PluginRequest(rpc: .txn, ops: [range]))]
+        var records: [AuditRecord] = [.of(PluginRequest(rpc: .txn, ops: [range]))]
         var expected = [
             #"{"kind":"range","path":"success.0","key_b64":"/w==","range_end_b64":"/wE=","limit":2,"revision":3}"#
         ]
@@ -202,7 +196,7 @@ import Text
               { level = 'keys', users = { 'bob' }, roles = { 'x', 'ops' } }, { level = 'none', users = { '' } },
               { level = 'keys', users = { '*' }, prefixes = { '/named/' } } }
             """
-        let cases: [(AuditEntry, String?)] = [
+        let cases: [(AuditRecord, String?)] = [
             (.of(get("/a")) { $0.isAllowed = false }, "keys"), (.of(get("/a")), nil), (.of(put("/a")), "metadata"),
             (.of(put("/a"), by: PluginIdentity(user: "bob")), "keys"), (.of(put("/named/a")), "keys"),
             (.of(put("/a"), by: PluginIdentity(user: "eve", roles: ["y", "ops"])), "keys"),
@@ -257,15 +251,15 @@ import Text
             manifest: "failure.audit = \"open\"")
         let scribe = RecordScribe(hooks.set)
         var records: [AuditRecord] = []
-        func take(_ entry: AuditEntry) {
-            records.append(entry.record)
+        func take(_ entry: AuditRecord) {
+            records.append(entry)
             scribe.take(entry)
         }
         for change in changes {
-            let entry = AuditEntry.of(put("/a")) { $0.decisions = [usual] }
+            var entry = AuditRecord.of(put("/a")) { $0.decisions = [usual] }
             take(entry)
-            entry.record.stage = .completed
-            change(&entry.record)
+            entry.stage = .completed
+            change(&entry)
             take(entry)
         }
         for decision in unusual.flatMap({ [$0, usual] }) { take(.of(put("/a")) { $0.decisions = [decision] }) }
@@ -273,7 +267,7 @@ import Text
         #expect(written.count == records.count)
         hooks.write(written)
         _ = hooks.flushAudit()
-        #expect(sinks.lines.lines == (try records.flatMap { try lines("level = 'keys'", [AuditEntry($0)]) }))
+        #expect(sinks.lines.lines == (try records.flatMap { try lines("level = 'keys'", [$0]) }))
     }
 
     @Test func metricsCountWhatTheirRulesName() throws {

@@ -12,7 +12,7 @@ import Text
 
     init() throws { fixture = try PluginFixture() }
 
-    private func lines(_ records: [AuditEntry], to sink: String = "path = 'a'", _ options: String) throws -> [String] {
+    private func lines(_ records: [AuditRecord], to sink: String = "path = 'a'", _ options: String) throws -> [String] {
         let (hooks, sinks) = try fixture.events(
             "sink.open{ \(sink) }:records{ \(options) }", ["audit": "hook.records"])
         #expect(hooks.audit(records).allSatisfy { $0 == .written })
@@ -62,7 +62,7 @@ import Text
     }
 
     /// Every field that a caller or a plugin controls is long, and consists of the character with the longest escape.
-    private func oversized(_ length: Int) -> AuditEntry {
+    private func oversized(_ length: Int) -> AuditRecord {
         let text = long("\u{1}", length)
         var op = PluginOp(kind: .put, key: Array(text.utf8), rangeEnd: Array(text.utf8), value: Array(text.utf8))
         op.path = long("success.0.", 30)
@@ -89,7 +89,7 @@ import Text
     }
 
     @Test func theRecordOfAStrangerIsSmallAtEveryLevel() throws {
-        let entry = AuditEntry.of(put("/a", long("v", 30_000)), by: PluginIdentity()) { $0.isOfStranger = true }
+        let entry = AuditRecord.of(put("/a", long("v", 30_000)), by: PluginIdentity()) { $0.isOfStranger = true }
         #expect(try lines([entry], "level = 'full'").allSatisfy { $0.utf8.count <= 2048 })
     }
 
@@ -135,7 +135,7 @@ import Text
     private func login(_ name: String, from peer: String) -> AuditRecord {
         var request = PluginRequest(rpc: .authenticate)
         request.name = name
-        return AuditEntry.of(request, by: PluginIdentity(peer: peer)) { $0.code = 3 }.record
+        return AuditRecord.of(request, by: PluginIdentity(peer: peer)) { $0.code = 3 }
     }
 
     @Test func aBurstIsRecordedAndThenOneRequestASecond() {

@@ -1,5 +1,5 @@
-// Property: a reused record contains nothing of the request before; a record written directly into a buffer gives
-// the same line as one written through strings; metrics computed from records count what a script would count.
+// Property: a record written directly into a buffer gives the same line as one written through strings; metrics
+// computed from records count what a script would count.
 
 import Testing
 import Text
@@ -7,13 +7,6 @@ import Text
 @testable import Plugins
 
 @Suite struct RecordTests {
-    /// Everything in a value, by reflection, so fields added later are compared too.
-    private func contents(_ value: Any) -> String {
-        var text = ""
-        dump(value, to: &text)
-        return text
-    }
-
     private func filled() -> AuditRecord {
         var op = PluginOp(
             kind: .range, key: Array("/old".utf8), rangeEnd: Array("/olf".utf8), value: Array("secret".utf8))
@@ -34,80 +27,10 @@ import Text
         return record
     }
 
-    @Test func nothingStaysOfTheRequestBefore() throws {
-        let fixture = try PluginFixture()
-        try fixture.package("p", manifest: "hooks = [\"health\"]", lua: "return { health = function() end }")
-        let plugin = try #require(try fixture.load("[[plugin]]\nname = \"p\"").plugins.first)
-        let bob = PluginIdentity(user: "bob")
-        var used = filled()
-        used.decisions = [
-            DecisionRecord(plugin: plugin.label, hook: .authz, verdict: .deny, microseconds: 1, detail: nil)
-        ]
-        used.request.become(.put)
-        Array("/k".utf8).withUnsafeBytes { key in
-            Array("v".utf8).withUnsafeBytes { value in used.request.ops[0].become(.put, key: key, value: value) }
-        }
-        #expect(used.request == put("/k"))
-        used.restart(id: "new", clusterID: 1, memberID: 2, identity: bob)
-        let fresh = AuditRecord(
-            stage: .decided, id: "new", microseconds: 0, clusterID: 1, memberID: 2, request: put("/k"), identity: bob)
-        #expect(contents(used) == contents(fresh))
-        #expect(contents(filled()) != contents(fresh))
-    }
-
-    @Test func poolIsBounded() {
-        var pool = AuditEntryPool()
-        let first = pool.take()
-        pool.give(first)
-        #expect(pool.take() === first)
-        let large = pool.take()
-        large.record.request = put("/k", String(repeating: "v", count: AuditEntryPool.keptBytes))
-        large.measure()
-        pool.give(large)
-        #expect(pool.take() !== large)
-        let many = (0..<AuditEntryPool.capacity + 10).map { _ in pool.take() }
-        for entry in many { pool.give(entry) }
-        let known = Set(many.map { ObjectIdentifier($0) })
-        let again = (0..<many.count).map { _ in pool.take() }
-        #expect(again.filter { known.contains(ObjectIdentifier($0)) }.count == AuditEntryPool.capacity)
-    }
-
-    @Test func batchesCarryRecordsWhole() throws {
-        let fixture = try PluginFixture()
-        try fixture.package("p", manifest: "hooks = [\"health\"]", lua: "return { health = function() end }")
-        let plugin = try #require(try fixture.load("[[plugin]]\nname = \"p\"").plugins.first)
-        var second = filled()
-        second.decisions = [
-            DecisionRecord(plugin: plugin.label, hook: .authz, verdict: .deny, microseconds: 1, detail: nil)
-        ]
-        second.request.ops += put("/b", "").ops + get("/c", end: "/d").ops
-        var third = filled()
-        third.request = PluginRequest(rpc: .status)
-        let records = [filled(), second, third, filled()]
-        var batch = AuditBatch()
-        // One entry is reused for all records. Nothing of one record may appear in the next, for the writer and for
-        // the reader.
-        let entry = AuditEntry()
-        for record in records {
-            entry.record = record
-            entry.measure()
-            batch.append(entry)
-            #expect(contents(entry.record) == contents(record))
-        }
-        #expect(batch.count == 4 && batch.heldBytes == records.reduce(0) { $0 + AuditEntry($1).bytes })
-        var seen = 0
-        let reader = AuditEntry()
-        batch.forEach(into: reader) {
-            #expect(contents(reader.record) == contents(records[seen]))
-            seen += 1
-        }
-        #expect(seen == 4)
-    }
-
     @Test func emptyOperationsCountForTheSizeOfARecord() {
         var record = filled()
         record.request.ops = Array(repeating: PluginOp(kind: .compare, key: []), count: 100)
-        #expect(AuditEntry(record).bytes > 100 * MemoryLayout<PluginOp>.size)
+        #expect(record.byteCount > 100 * MemoryLayout<PluginOp>.size)
     }
 
     @Test func prefixHoldsARangeWhenItHoldsItsKeys() {
@@ -139,19 +62,6 @@ import Text
         #expect(wrong == 0)
     }
 
-    @Test func timesThatShareTheirSecond() {
-        var writer = Timestamp.Writer()
-        for time: Int64 in [
-            1_700_000_000_000_000, 1_700_000_000_999_999, 1_700_000_001_000_000, 1_700_000_001_000_007, -1, -2, 0, 1,
-            .max, 5,
-            1_700_000_001_000_008, -62_167_219_200_000_000,
-        ] {
-            let out = TextBuffer()
-            writer.append(microseconds: time, to: out)
-            #expect(String(decoding: out.bytes(), as: UTF8.self) == Timestamp.rfc3339(microseconds: time) ?? "")
-        }
-    }
-
     @Test func writtenWithoutATextInBetween() throws {
         let fixture = try PluginFixture()
         let lines = MemorySink.Lines()
@@ -169,8 +79,8 @@ import Text
                   end }
                 """)
         let events = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\""))
-        let records = [filled(), filled()].map { AuditEntry($0) }
-        records[1].record.request = put("/secret/a", "x\ny")
+        var records = [filled(), filled()]
+        records[1].request = put("/secret/a", "x\ny")
         #expect(events.audit(records) == [.written, .written])
         #expect(lines.lines.count == 4)
         #expect(
@@ -182,9 +92,9 @@ import Text
 
     /// The same three ways: a script for each record, the node on the plugin thread, and an event loop.
     @Test func theNodeWritesAndCountsWhatAScriptWould() throws {
-        let records = [filled(), filled(), filled()].map { AuditEntry($0) }
-        records[0].record.request = put("/secret/a", "x\ny")
-        records[1].record.request = put("/quiet/a")
+        var records = [filled(), filled(), filled()]
+        records[0].request = put("/secret/a", "x\ny")
+        records[1].request = put("/quiet/a")
         var results: [([String], Double?)] = []
         let script = "function(rec) rec:count() return writer:write(rec) end"
         for (audit, isRelieved) in [(script, false), ("hook.records", false), ("hook.records", true)] {
@@ -262,13 +172,13 @@ import Text
                 """))
         let set = try fixture.load("[[plugin]]\nname = \"p\"\n[plugin.match]\nstages = [\"completed\"]")
         let events = try EventHooks(set)
-        func record(_ request: PluginRequest, code: Int = 0) -> AuditEntry {
+        func record(_ request: PluginRequest, code: Int = 0) -> AuditRecord {
             var record = AuditRecord(
                 stage: .completed, id: "r", microseconds: 1, clusterID: 1, memberID: 1, request: request,
                 identity: alice)
             record.totalMicroseconds = 500_000
             record.code = code
-            return AuditEntry(record)
+            return record
         }
         let both = PluginRequest(rpc: .txn, ops: put("/a/1").ops + put("/b").ops)
         let outcomes = events.audit([record(put("/a/1")), record(both), record(both, code: 8), record(get("/a/1"))])

@@ -1,6 +1,7 @@
 // Property: req:require sets exactly the condition that the script writes, and a wrong one is an error of the hook. Method:
 // hooks with one requirement each, judged by the store of the plugin tests.
 
+import RPC
 import Testing
 
 @testable import Plugins
@@ -24,7 +25,7 @@ import Testing
         guard let requirements = loop.requestRequirements else { return nil }
         let outcome = requirements.failed(store.unmet(requirements, by: request), request, alice)
         if !outcome.warnings.isEmpty { return .allow(warnings: outcome.warnings) }
-        return outcome.denial.map { .deny(code: $0.code, text: $0.text) }
+        return outcome.denial.map(Decision.deny)
     }
 
     @Test(arguments: [(7, true), (8, false), (9, false), (0, false)] as [(Int64, Bool)])

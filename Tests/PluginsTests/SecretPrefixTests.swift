@@ -44,7 +44,7 @@ import Testing
         let record = AuditRecord(
             stage: .completed, id: "r", microseconds: 0, clusterID: 1, memberID: 1,
             request: PluginRequest(rpc: .txn, ops: ops), identity: alice)
-        #expect(events.audit([AuditEntry(record)]) == [.written])
+        #expect(events.audit([record]) == [.written])
         let text = lines.lines.joined(separator: "\n")
         #expect(lines.lines.count == 6 && !text.contains("horse") && !text.contains("password"))
         #expect(text.contains("/secrets/a none \(Self.secret.utf8.count)") && text.contains("/open visible 7"))
@@ -100,8 +100,7 @@ import Testing
         chain.beginRequest(hasReadPoint: true)
         let decision = withExtendedLifetime(store) { chain.validate(put("/secrets/a", Self.secret), alice) }
         #expect(decision == .deny(code: .invalidArgument, text: "plugin p: the text <value> was <value> before"))
-        var records: [DecisionRecord] = []
-        chain.takeRecords(&records)
+        let records = chain.records
         let texts =
             fixture.log.all.map { "\($0)" } + records.map { "\($0.detail?.text ?? "") \($0.detail?.annotations ?? [])" }
         #expect(texts.count > 2 && !texts.joined().contains("horse") && !texts.joined().contains("hunter2"))

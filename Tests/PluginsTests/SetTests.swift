@@ -138,7 +138,7 @@ import Testing
         let events = try EventHooks(try fixture.load("[[plugin]]\nname = \"p\""))
         let record = AuditRecord(
             stage: .decided, id: "r", microseconds: 1, clusterID: 1, memberID: 1, request: put("/a"), identity: alice)
-        #expect(events.audit([AuditEntry(record)]) == [.written], "\(fixture.log.all.map(\.fields))")
+        #expect(events.audit([record]) == [.written], "\(fixture.log.all.map(\.fields))")
     }
 
     /// Every function and hook has its place in docs/plugin-api.md.

@@ -1,6 +1,7 @@
 // Property: a shadow judges the requests of the plugin that it follows and changes nothing, and each difference is
 // counted and logged once. Method: two versions of a small plugin on one loop.
 
+import RPC
 import Testing
 
 @testable import Plugins
@@ -82,7 +83,7 @@ import Testing
         for (old, new) in [(reading, counting), (counting, reading)] {
             let chain = try chain(fixture, old: old, new: new, capabilities: "\"kv.read\", \"store\"")
             chain.beginRequest(hasReadPoint: false)
-            #expect(chain.validate(put("/a"), alice) == .needsReadPoint(at: 0, warnings: []))
+            #expect(chain.validate(put("/a"), alice) == .wait(for: .readIndex))
             #expect(chain.records.isEmpty)
             chain.beginRequest()
             _ = chain.validate(put("/a"), alice)
@@ -103,13 +104,11 @@ import Testing
             let set = try self.chain(fixture, old: old, new: new, capabilities: "\"kv.read\", \"store\"").set
             let loop = HookChain(set, storeView: past)
             loop.beginRequest()
-            #expect(loop.validate(put("/a"), alice) == .needsReadPoint(at: 0, warnings: []))
-            var replay = loop.replay
-            #expect(replay.wantedLease == 7)
-            replay.answer(.absent)
-            var records: [DecisionRecord] = []
-            loop.takeRecords(&records)
-            loop.resumeRequest(&records, [], replay)
+            #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
+            var suspension = loop.suspend()
+            #expect(suspension.replay.wantedLease == 7)
+            suspension.replay.answer(.absent)
+            loop.resume(suspension)
             #expect(loop.validate(put("/a"), alice).isAllowed == (old == counting))
             #expect(loop.records.count == 2 && differences(loop) == 1)
             for plugin in set.plugins {

@@ -213,10 +213,9 @@ import Testing
         for i in request.ops.indices { request.ops[i].path = "success.\(i)" }
         var options = AuditJSONOptions()
         options.level = .full
-        let entry = AuditEntry(
-            AuditRecord(
-                stage: .completed, id: "x", microseconds: 1_000_000, clusterID: 1, memberID: 2, request: request,
-                identity: alice))
+        let entry = AuditRecord(
+            stage: .completed, id: "x", microseconds: 1_000_000, clusterID: 1, memberID: 2, request: request,
+            identity: alice)
         let writer = AuditRecordJSON(options: options)
         try fixture.write("full", String(decoding: writer.encode(entry), as: UTF8.self) + "\n")
         var records = try RecordedRequests([fixture.root + "/full"])

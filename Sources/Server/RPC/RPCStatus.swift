@@ -57,6 +57,9 @@ package struct RPCStatus: Error, Sendable, Equatable, CustomStringConvertible {
     /// Success, without a text.
     package static var ok: RPCStatus { RPCStatus(.ok, "") }
 
+    /// Clients of etcd compare this message.
+    package static let permissionDenied = RPCStatus(.permissionDenied, "etcdserver: permission denied")
+
     /// The text that clients of gRPC's Go library print: `rpc error: code = NotFound desc = …`.
     package var description: String { "rpc error: code = \(code.name) desc = \(message)" }
 }

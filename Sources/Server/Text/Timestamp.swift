@@ -40,27 +40,6 @@ package enum Timestamp {
         out.add("Z")
     }
 
-    /// Writes times. It keeps the text of the last second, because most times share it with the one before.
-    package struct Writer {
-        private var second: Int64 = .min
-        private let text = TextBuffer(capacity: 64)
-
-        package init() {}
-
-        package mutating func append(microseconds: Int64, to out: TextBuffer) {
-            guard microseconds >= 0, microseconds / 1_000_000 == second else {
-                text.clear()
-                Timestamp.append(microseconds: microseconds, to: text)
-                // Kept up to the point: `2026-01-31T12:34:56.`
-                second = text.count == 27 && microseconds >= 0 ? microseconds / 1_000_000 : .min
-                return out.add(text.bytes())
-            }
-            out.add(UnsafeRawBufferPointer(rebasing: text.bytes().prefix(20)))
-            out.add(padded: microseconds % 1_000_000, 6)
-            out.add("Z")
-        }
-    }
-
     /// Reads RFC 3339 with `Z` or an offset; seconds since 1970, or nil.
     package static func parse(_ text: String) -> Double? {
         let bytes = Array(text.utf8)

@@ -11,12 +11,8 @@ import StateMachine
 
 /// Finds the user of each call and decides whether it may make its request. Confined to one event loop.
 final class AccessControl {
-    enum Judgement {
-        case allowed(SignedInUser)
-        case refused(RPCStatus, SignedInUser?)
-        /// This member may not know the newest users, roles and logins. Judge again after a read index.
-        case undecided
-    }
+    /// The decision about a request, and its user if that is known.
+    typealias Authorization = (decision: Decision, user: SignedInUser?)
 
     /// Most tokens whose users this loop remembers. At the limit it forgets all and looks them up again.
     private static let maximumRemembered = 4096
@@ -54,46 +50,48 @@ final class AccessControl {
     @inline(__always)
     var isOn: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
 
-    /// Judges a request.
+    /// Decides about a request.
     ///
     /// A refusal is final only on a member that is up to date: it might not know yet that the user has logged in or got
     /// a role. A request that leads to a command may go on without that, because its user is checked again when the
     /// command is applied.
     ///
     /// - Parameter isCurrent: whether this member has applied everything that was acknowledged before the request.
-    func judge(
+    func authorize(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
-    ) -> Judgement {
+    ) -> Authorization {
         refresh()
-        if !isCurrent && method.command(message) == nil { return .undecided }
+        if !isCurrent && method.command(message) == nil { return (.wait(for: .readIndex), nil) }
         switch find(call, isCurrent: isCurrent, usesKeys: method.usesKeys) {
         case .success(let user):
             call.trustConnection()
-            return judge(user, method, message, isCurrent: isCurrent)
-        case .failure(let error): return isCurrent ? .refused(error, nil) : .undecided
-        case nil: return .undecided
+            return authorize(user, method, message, isCurrent: isCurrent)
+        case .failure(let error): return isCurrent ? (.deny(error), nil) : (.wait(for: .readIndex), nil)
+        case nil: return (isCurrent ? .deny(.invalidToken) : .wait(for: .readIndex), nil)
         }
     }
 
-    /// Judges a request that the server makes for a user whose call may have ended.
+    /// Decides about a request that the server makes for a user whose call may have ended.
     ///
     /// - Parameter caller: the user as it was at its first request.
-    func judge(
-        for caller: Caller, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
-    ) -> Judgement {
+    func authorize(
+        _ caller: Caller, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
+    ) -> Authorization {
         refresh()
-        guard let user = user(caller) else { return isCurrent ? .refused(.invalidToken, nil) : .undecided }
-        return judge(user, method, message, isCurrent: isCurrent)
+        guard let user = user(caller) else {
+            return isCurrent ? (.deny(.invalidToken), nil) : (.wait(for: .readIndex), nil)
+        }
+        return authorize(user, method, message, isCurrent: isCurrent)
     }
 
-    private func judge(
+    private func authorize(
         _ user: SignedInUser, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
-    ) -> Judgement {
+    ) -> Authorization {
         do throws(ApplyError) {
             try user.check(method, message)
-            return .allowed(user)
+            return (.allow, user)
         } catch {
-            return isCurrent ? .refused(RPCStatus(error), user) : .undecided
+            return isCurrent ? (.deny(RPCStatus(error)), user) : (.wait(for: .readIndex), nil)
         }
     }
 

@@ -29,30 +29,15 @@ final class ConsoleCall: CallHandler {
             return call.finish(
                 RPCStatus(.unimplemented, "moonraft: the console is switched off; see clients.console"))
         }
-        path.admit(call, method, message) { [self] admission, user in
-            switch admission {
-            case .admitted(let message, let trail, _):
-                checkViewer(call, user, message) { [self] problem in
-                    trail?.completed(problem ?? .ok, revision: 0, index: 0, term: 0)
-                    if let problem { return call.finish(problem) }
-                    caller = user?.caller
-                    generation = path.gate?.generation
-                    follow(feed, call)
-                }
-            case .refused(let status, let trail):
-                call.finish(trail?.shown(status, on: call) ?? status)
-                trail?.completed(status, revision: 0, index: 0, term: 0)
-            }
+        // Only administrators see what other clients do.
+        let checks: [AdmissionCheck] = method == .consoleActivity ? .message + [.administrator] : .message
+        path.admit(call, method, message, checks: checks) { [self] request, rejection, _ in
+            if let rejection { return request.rejectStream(rejection) }
+            request.trail?.completed(.ok)
+            caller = request.caller
+            generation = path.gate?.generation
+            follow(feed, call)
         }
-    }
-
-    /// Only administrators see what other clients do.
-    private func checkViewer(
-        _ call: ServerCall, _ user: SignedInUser?, _ message: UnsafeRawBufferPointer,
-        _ body: @escaping (RPCStatus?) -> Void
-    ) {
-        guard method == .consoleActivity else { return body(nil) }
-        path.checkAdministrator(call, method, user, message) { rejection, _ in body(rejection) }
     }
 
     private func follow(_ feed: ConsoleFeed, _ call: ServerCall) {

@@ -71,7 +71,10 @@ final class GatewayCall: CallCarrier {
             guard let call else { return }
             if isWhole || route.method.flow != .bidirectional {
                 guard call.reserve(body.count) else { return call.finish(.strangerLimit) }
-                path.screen(call, body, cost) { [self] in translate($0, isWhole: isWhole) }
+                Admission(Request(call, path), route.method, [.login], cost: cost).run(body) {
+                    [self] request, rejection, body in
+                    if let rejection { request.refuse(rejection) } else { translate(body, isWhole: isWhole) }
+                }
             } else if path.screenAtOnce(call, cost) {
                 // Later messages of a WebSocket must not overtake this one, so it cannot wait.
                 translate(body, isWhole: false)

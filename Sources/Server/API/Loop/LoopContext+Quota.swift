@@ -5,23 +5,16 @@
 
 import NIOCore
 import Node
+import RPC
 import Replica
 import StateMachine
 
 extension LoopContext {
-    /// The end of ``LoopContext/waitForSpace(cost:holding:_:)``.
-    enum SpaceVerdict {
-        case fits
-        case full
-        /// The member could not find out, for example because it has no leader.
-        case unknown(NodeError)
-    }
-
     /// A write that waits for a compaction, or for the results of earlier writes.
     struct SpaceWaiter {
         let cost: Int64
         let deadline: NIODeadline
-        let finish: (SpaceVerdict) -> Void
+        let finish: (RPCStatus?) -> Void
     }
 
     /// The time between two checks of the waiting writes.
@@ -41,18 +34,18 @@ extension LoopContext {
     }
 
     /// Decides about a write for which ``hasSpace(cost:)`` is false. Raises the NOSPACE alarm if the database is really
-    /// full (etcd api/v3rpc/quota.go).
+    /// full (etcd api/v3rpc/quota.go). `body` gets nil if the write fits.
     ///
     /// - Parameter heldCount: the bytes that `body` keeps in memory. They count towards ``maximumHeldBytes``.
-    func waitForSpace(cost: Int64, holding heldCount: Int, _ body: @escaping (SpaceVerdict) -> Void) {
-        if heldBytes + heldCount > Self.maximumHeldBytes { return body(.unknown(.tooManyRequests)) }
+    func waitForSpace(cost: Int64, holding heldCount: Int, _ body: @escaping (RPCStatus?) -> Void) {
+        if heldBytes + heldCount > Self.maximumHeldBytes { return body(.tooManyRequests) }
         heldBytes += heldCount
-        let finish = { [self] (verdict: SpaceVerdict) in
+        let finish = { [self] (error: RPCStatus?) in
             heldBytes -= heldCount
-            body(verdict)
+            body(error)
         }
         whenReadIndexIsApplied { [self] error in
-            if let error { return finish(.unknown(error)) }
+            if let error { return finish(RPCStatus(error)) }
             decide(SpaceWaiter(cost: cost, deadline: .now() + TimeAmount(options.maxSpaceWait), finish: finish))
         }
     }
@@ -76,23 +69,27 @@ extension LoopContext {
     }
 
     private func decide(_ waiter: SpaceWaiter) {
-        if isStopping { return waiter.finish(.unknown(.stopped)) }
+        if isStopping { return waiter.finish(RPCStatus(NodeError.stopped)) }
         // Read first: if the compaction has ended, the sizes below are those after it.
         let isCompacting = status.isCompacting.load(ordering: .acquiring)
-        if hasSpace(cost: waiter.cost) { return waiter.finish(.fits) }
-        if status.hasNoSpaceAlarm { return waiter.finish(.full) }
+        if hasSpace(cost: waiter.cost) { return waiter.finish(nil) }
+        if status.hasNoSpaceAlarm { return waiter.finish(.noSpace) }
         // Earlier writes may still fail, or count twice for a moment. They are no reason for an alarm.
         let fitsAlone = quotaAllows(waiter.cost)
         if !fitsAlone && !isCompacting {
             _ = node.propose(
                 Command.alarm(.activate, member: node.memberID, type: .noSpace, origin: .core), waiter: nil)
-            return waiter.finish(.full)
+            return waiter.finish(.noSpace)
         }
         // No alarm: it would stop all members until an operator clears it, although space may be free in a moment.
-        if .now() >= waiter.deadline { return waiter.finish(fitsAlone ? .unknown(.tooManyRequests) : .full) }
+        if .now() >= waiter.deadline { return waiter.finish(fitsAlone ? .tooManyRequests : .noSpace) }
         spaceWaiters.append(waiter)
         guard spaceWaiters.count == 1 else { return }
         let again = LoopReturn { [self] (_: Void) in checkSpaceWaiters() }
         loop.eventLoop.scheduleTask(in: Self.spacePause) { [loop] in loop.batch { again.body(()) } }
     }
+}
+
+extension RPCStatus {
+    static let noSpace = RPCStatus(ApplyError.noSpace)
 }

@@ -26,7 +26,7 @@ final class LoopContext {
     private static let scratchLimit = 1 << 20
     /// Bytes of writes that wait for their result (``PendingWrite``).
     var waitingWriteBytes = 0
-    /// Bytes of the messages that wait for a read index or for space.
+    /// Bytes of the messages whose requests wait for their admission or for space.
     var heldBytes = 0
     /// Writes that wait for space, oldest first. ``heldBytes`` limits them.
     var spaceWaiters: [SpaceWaiter] = []
@@ -169,33 +169,49 @@ final class LoopContext {
         if !node.confirmRead(query, turns) { body(.tooManyRequests) }
     }
 
+    /// The same with a time limit. `body` is called once, and released then.
+    func whenReadIndexIsApplied(timeout: TimeAmount, _ body: @escaping (NodeError?) -> Void) {
+        var pending = Optional(body)
+        let timer = loop.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [loop] in
+            loop.batch { pending.take()?(.timedOut) }
+        }
+        whenReadIndexIsApplied { error in
+            timer.cancel()
+            pending.take()?(error)
+        }
+    }
+
     /// The most bytes of waiting messages on one event loop. Further requests are refused.
     static let maximumHeldBytes = 256 << 20
 
-    /// Keeps a message until this member is up to date, then calls `body` with it. `body` gets an error if that fails.
-    ///
-    /// - Parameter limit: how long to wait; nil for as long as the replica does.
+    /// Keeps a copy of a message during a wait, then calls `body` with it and with the error of the wait.
     func hold(
-        _ message: UnsafeRawBufferPointer, limit: TimeAmount? = nil,
-        _ body: @escaping (NodeError?, UnsafeRawBufferPointer) -> Void
+        _ message: UnsafeRawBufferPointer, while wait: (_ resume: @escaping (RPCStatus?) -> Void) -> Void,
+        then body: @escaping (RPCStatus?, UnsafeRawBufferPointer) -> Void
     ) {
+        if heldBytes + message.count > Self.maximumHeldBytes { return body(.tooManyRequests, message) }
         let kept = message.array
-        if heldBytes + kept.count > Self.maximumHeldBytes { return body(.tooManyRequests, message) }
         heldBytes += kept.count
-        var isHeld = true
-        var timer: Scheduled<Void>?
-        func goOn(_ error: NodeError?) {
-            guard isHeld else { return }
-            isHeld = false
-            timer?.cancel()
+        wait { [self] failure in
             heldBytes -= kept.count
-            kept.withUnsafeBytes { body(error, $0) }
+            kept.withUnsafeBytes { body(failure, $0) }
         }
-        if let limit {
-            let back = LoopReturn { (_: Void) in goOn(.timedOut) }
-            timer = loop.eventLoop.scheduleTask(in: limit) { [loop] in loop.batch { back.body(()) } }
+    }
+
+    /// The error that a request has for every user; nil if it is valid.
+    func validationError(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        do {
+            switch method {
+            case .put: try RequestCheck.put(try PutRequestView(message))
+            case .range, .rangeStream: try RequestCheck.range(try RangeRequestView(message))
+            case .deleteRange: try RequestCheck.deleteRange(try DeleteRangeRequestView(message))
+            case .txn: try RequestCheck.txn(try TxnRequestView(message), maxOps: options.maxTxnOps)
+            default: break
+            }
+            return nil
+        } catch {
+            return RPCStatus(error)
         }
-        whenReadIndexIsApplied(goOn)
     }
 
     /// Counts the keys in a range. This is cheap, because the index counts 64 keys with one word.

@@ -129,7 +129,6 @@ extension RPCStatus {
     static let serverStopped = RPCStatus(.unavailable, "etcdserver: server stopped")
     static let notForLearner = RPCStatus(
         .failedPrecondition, "etcdserver: rpc not supported for learner")
-    static let permissionDenied = RPCStatus(ApplyError.permissionDenied)
     static let invalidToken = RPCStatus(ApplyError.sessionEnded)
     static let authenticationFailed = RPCStatus(ApplyError.authenticationFailed)
     static let authNotEnabled = RPCStatus(ApplyError.authNotEnabled)

@@ -9,15 +9,15 @@ import Wire
 extension AuditTrail {
     /// Records what a command did. Must be called before ``completed(_:revision:index:term:)``.
     func applied(_ result: ApplyResult) {
-        if case .leaseRevoked(_, _, let keys) = result.effect { entry.record.deleted = Int64(keys) }
+        if case .leaseRevoked(_, _, let keys) = result.effect { record.deleted = Int64(keys) }
         guard result.error == nil else {
             // A full database or a response that is too large fails the request after its changes.
-            entry.record.isAppliedDespiteError = result.events != nil
+            record.isAppliedDespiteError = result.events != nil
             return
         }
-        switch entry.record.request.rpc {
+        switch record.request.rpc {
         case .txn: result.body.withUnsafeBytes(ran)
-        case .deleteRange: entry.record.deleted = result.body.withUnsafeBytes { try? TxnEffects.deleted($0) }
+        case .deleteRange: record.deleted = result.body.withUnsafeBytes { try? TxnEffects.deleted($0) }
         case .pluginPush:
             if let pushed = try? Moonraftpb_PluginPutSetResponse(serializedBytes: result.body) {
                 describe("set \(pushed.number)", outbox.node.details(ofSet: pushed.number))
@@ -26,7 +26,7 @@ extension AuditTrail {
             if let begun = try? Moonraftpb_PluginActivateResponse(serializedBytes: result.body).activation {
                 let details = outbox.node.details(ofSet: begun.set) + [("activation", .counter(begun.id))]
                 describe("set \(begun.set)", details)
-                outbox.node.remember(begun.id, by: entry.record.identity)
+                outbox.node.remember(begun.id, by: record.identity)
             }
         default: break
         }
@@ -35,15 +35,15 @@ extension AuditTrail {
     /// Records which operations of a transaction ran.
     ///
     /// - Parameter response: the fields of its TxnResponse.
-    func ran(_ response: UnsafeRawBufferPointer) { (try? TxnEffects(response))?.mark(&entry.record) }
+    func ran(_ response: UnsafeRawBufferPointer) { (try? TxnEffects(response))?.mark(&record) }
 
     /// Names the lease of a grant, which the member may have chosen.
-    func name(lease: Int64) { entry.record.request.lease = lease }
+    func name(lease: Int64) { record.request.lease = lease }
 
     /// Records facts that only the service knows.
     func describe(_ name: String? = nil, _ details: AuditRecord.Details) {
-        if let name { entry.record.request.name = name }
-        entry.record.details += details
+        if let name { record.request.name = name }
+        record.details += details
     }
 }
 

@@ -8,7 +8,7 @@ import Replica
 import StateMachine
 
 /// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
-struct AuditTrail {
+final class AuditTrail {
     /// What becomes of the record. Only requests of callers without a login are summed up (``StrangerTally``).
     enum Fate {
         case written
@@ -17,9 +17,8 @@ struct AuditTrail {
         case limitedIfRejected
     }
 
-    /// The gate owns it, which outlives its requests.
-    unowned(unsafe) let outbox: AuditOutbox
-    let entry: AuditEntry
+    let outbox: AuditOutbox
+    var record: AuditRecord
     private let admittedAt: UInt64
     /// What plugins require for the write; nil if they require nothing.
     private let requirements: RequestRequirements?
@@ -31,11 +30,11 @@ struct AuditTrail {
 
     /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
     init(
-        _ outbox: AuditOutbox, _ entry: AuditEntry, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
+        _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
         isWanted: Bool = true, isRecorded: Bool = true, fate: Fate = .written
     ) {
         self.outbox = outbox
-        self.entry = entry
+        self.record = record
         self.admittedAt = admittedAt
         self.requirements = requirements
         self.isWanted = isWanted
@@ -54,18 +53,18 @@ struct AuditTrail {
     /// - Returns: the error of the plugin that forbids the write; nil if the write was applied.
     func failed(_ unmet: [Int], _ call: ServerCall) -> RPCStatus? {
         guard !unmet.isEmpty, let requirements else { return nil }
-        let outcome = requirements.failed(unmet, entry.record.request, entry.record.identity)
-        entry.record.decisions += outcome.decisions
-        outbox.recent.note(outcome.decisions, entry.record.request, entry.record.identity)
+        let outcome = requirements.failed(unmet, record.request, record.identity)
+        record.decisions += outcome.decisions
+        outbox.recent.note(outcome.decisions, record.request, record.identity)
         if !outcome.warnings.isEmpty { call.addTrailers(outcome.warnings.map { ("moonraft-plugin-warning", $0) }) }
         guard let denial = outcome.denial else { return nil }
-        entry.record.isAllowed = false
-        return RPCStatus(denial: denial.code, denial.text)
+        record.isAllowed = false
+        return denial
     }
 
     /// Records that the write has no result, and returns the client's error.
     func failed(with error: NodeError) -> RPCStatus {
-        entry.record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
+        record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
         guard error == .notCapable, let requirements else { return RPCStatus(error) }
         return RPCStatus(.failedPrecondition, requirements.unknownToMembers)
     }
@@ -75,31 +74,30 @@ struct AuditTrail {
     /// Clients compare etcd's texts, so only those of plugins end with the id. The trailing metadata always has it.
     func shown(_ status: RPCStatus, on call: ServerCall? = nil) -> RPCStatus {
         if !isRecorded { return status }
-        let id = outbox.memberPrefix + entry.record.id
+        let id = outbox.memberPrefix + record.id
         call?.addTrailers([("moonraft-request-id", id)])
         return status.isFromPlugin ? RPCStatus(status.code, "\(status.message) [id \(id)]") : status
     }
 
     /// Records the result of the request after it has been answered. Must be called once.
-    func completed(_ status: RPCStatus, revision: Int64, index: UInt64, term: UInt64) {
-        if !isWanted && fate != .summed { return outbox.entries.give(entry) }
+    func completed(_ status: RPCStatus, revision: Int64 = 0, index: UInt64 = 0, term: UInt64 = 0) {
+        if !isWanted && fate != .summed { return }
         let now = monotonicNanoseconds()
-        entry.record.stage = .completed
-        entry.record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
-        entry.record.code = Int(status.code.rawValue)
-        if !status.message.isEmpty || !entry.record.message.isEmpty { entry.record.message = status.message }
+        record.stage = .completed
+        record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
+        record.code = Int(status.code.rawValue)
+        record.message = status.message
         // Conditions of plugins and new rights are judged when the write is applied.
-        if status.code != .ok && status.isDenial { entry.record.isAllowed = false }
-        entry.record.resultRevision = revision
-        entry.record.index = index
-        entry.record.term = term
-        entry.record.raftMicroseconds = Int64(clamping: (now &- admittedAt) / 1000)
-        entry.record.totalMicroseconds = entry.record.hooksMicroseconds &+ entry.record.raftMicroseconds
+        if status.code != .ok && status.isDenial { record.isAllowed = false }
+        record.resultRevision = revision
+        record.index = index
+        record.term = term
+        record.raftMicroseconds = Int64(clamping: (now &- admittedAt) / 1000)
+        record.totalMicroseconds = record.hooksMicroseconds &+ record.raftMicroseconds
         let isLimited = fate == .limitedIfRejected && status.code != .ok
-        if isLimited { entry.record.isOfStranger = true }
-        // Another request may reuse the entry from here on.
-        if fate == .summed || (isLimited && !outbox.node.admitsStranger()) { return outbox.sum(entry) }
-        outbox.handOver(entry)
+        if isLimited { record.isOfStranger = true }
+        if fate == .summed || (isLimited && !outbox.node.admitsStranger()) { return outbox.sum(record) }
+        outbox.add(record)
     }
 }
 

@@ -35,7 +35,7 @@ final class AuditWaiters {
     }
 
     /// Calls `body` with nil once the record is written, or with an error message.
-    func wait(for record: AuditEntry, _ body: @escaping (String?) -> Void) {
+    func wait(for record: AuditRecord, _ body: @escaping (String?) -> Void) {
         let timeout = TimeAmount.nanoseconds(Int64(thread.watchdog.timeoutNanoseconds))
         let waiter = Waiter(deadline: .now() + timeout) { [thread] failure in
             if let failure { thread.noteRefusal(record, failure) }

@@ -24,11 +24,11 @@ struct PluginThreadStatistics: Sendable {
 final class PluginThread: Sendable {
     private enum Job: Sendable {
         /// Records for which no request waits.
-        case records(AuditBatch)
+        case records([AuditRecord], bytes: Int)
         /// Lines of such records, for plugins that leave them to the event loops.
         case lines(AuditLines)
-        /// A record that a request waits for, or one too large for a batch.
-        case record(AuditEntry, (@Sendable (String?) -> Void)?)
+        /// A record that a request waits for.
+        case record(AuditRecord, @Sendable (String?) -> Void)
         /// A record that the node made itself.
         case own(AuditRecord)
         case events
@@ -127,8 +127,8 @@ final class PluginThread: Sendable {
     // MARK: From other threads
 
     /// Queues records for which no request waits.
-    func audit(_ records: AuditBatch) {
-        if !offer(.records(records), bytes: records.heldBytes, urgent: false) {
+    func audit(_ records: [AuditRecord], bytes: Int) {
+        if !offer(.records(records, bytes: bytes), bytes: bytes, urgent: false) {
             counters.withLock { $0.auditDropped += UInt64(records.count) }
         }
     }
@@ -140,13 +140,6 @@ final class PluginThread: Sendable {
         }
     }
 
-    /// Queues one record, together with its memory, for which no request waits.
-    func audit(_ record: AuditEntry) {
-        if !offer(.record(record, nil), bytes: record.bytes, urgent: false) {
-            counters.withLock { $0.auditDropped += 1 }
-        }
-    }
-
     /// Queues a record that the node made itself.
     func audit(own record: AuditRecord) {
         if !jobs.offer(.own(record)) { counters.withLock { $0.auditDropped += 1 } }
@@ -154,16 +147,15 @@ final class PluginThread: Sendable {
 
     /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
     /// written, or an error text.
-    func audit(_ record: AuditEntry, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
-        offer(.record(record, done), bytes: record.bytes, urgent: true)
+    func audit(_ record: AuditRecord, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
+        offer(.record(record, done), bytes: record.byteCount, urgent: true)
     }
 
     /// Counts and logs a request that is refused because its audit record could not be written.
-    func noteRefusal(_ entry: AuditEntry, _ reason: String) {
+    func noteRefusal(_ record: AuditRecord, _ reason: String) {
         counters.withLock { $0.auditRefusals += 1 }
         let now = Double(monotonicNanoseconds()) / 1e9
         guard let dropped = refusalLines.withLock({ $0.take(now: now) }) else { return }
-        let record = entry.record
         var metadata: Logger.Metadata = [
             "hook": "audit", "rpc": "\(record.request.rpc.name)", "user": "\(record.identity.user)",
             "peer": "\(record.identity.peer)", "reason": "\(reason)", "id": "\(idPrefix)\(record.id)",
@@ -239,8 +231,6 @@ final class PluginThread: Sendable {
     private func run(_ first: EventHooks, _ deliveries: EventDeliveries, _ view: PolicyStoreView) {
         var plugins = first
         var batch: [Job] = []
-        // Reused for every record of a batch.
-        let entry = AuditEntry()
         var receipts: [Receipt] = []
         var isStopping = false
         var nextTick = monotonicNanoseconds() &+ Self.tickNanoseconds
@@ -252,20 +242,20 @@ final class PluginThread: Sendable {
             for job in batch {
                 watchdog.begin(.audit)
                 switch job {
-                case .records(let records):
-                    taken += records.heldBytes
-                    records.forEach(into: entry) {
-                        let receipt = plugins.audit(entry, isSeen: true)
-                        if !receipt.isOptional { receipts.append(Receipt(receipt, entry.record.stage)) }
+                case .records(let records, let bytes):
+                    taken += bytes
+                    for record in records {
+                        let receipt = plugins.audit(record, isSeen: true)
+                        if !receipt.isOptional { receipts.append(Receipt(receipt, record.stage)) }
                     }
                     continue
                 case .lines(let lines):
                     taken += lines.heldBytes
                     plugins.write(lines)
                     continue
-                case .record(let entry, let done):
-                    taken += entry.bytes
-                    receipts.append(Receipt(plugins.audit(entry, isSeen: true), entry.record.stage, done))
+                case .record(let record, let done):
+                    taken += record.byteCount
+                    receipts.append(Receipt(plugins.audit(record, isSeen: true), record.stage, done))
                     continue
                 default: if taken > 0 { finishAudit(plugins, &receipts) }
                 }
@@ -386,7 +376,7 @@ final class PluginThread: Sendable {
     /// Writes records that the node made itself. No event loop has seen them.
     private func write(_ records: [AuditRecord], _ plugins: EventHooks) {
         if records.isEmpty { return }
-        let gaps = plugins.audit(records.map { AuditEntry($0) }).count { $0 != .written }
+        let gaps = plugins.audit(records).count { $0 != .written }
         counters.withLock { $0.auditGaps += UInt64(gaps) }
     }
 

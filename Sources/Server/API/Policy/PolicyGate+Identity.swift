@@ -15,7 +15,7 @@ extension PolicyGate {
         request.metadata = call.metadata.strings.filter {
             $0.name != "token" && $0.name != "authorization" && !$0.name.hasPrefix(":")
         }
-        plugins.beginRequest(hasReadPoint: isAtReadPoint)
+        plugins.beginRequest(hasReadPoint: context.isReadable(serializable: false))
         switch plugins.authenticate(request) {
         case .identity(let identity):
             if plugins.identityHolds > 0 {
@@ -27,17 +27,22 @@ extension PolicyGate {
         }
     }
 
-    /// The identity that belongs to a token; nil if a read point is needed first.
-    func identity(_ token: UnreadToken, hasReadPoint: Bool) -> Result<PluginIdentity, RPCStatus>? {
-        if token.identity == nil && hasReadPoint {
-            plugins.beginRequest()
-            if case .identity(let identity) = plugins.authenticate(token.request) {
-                token.identity = .success(identity)
-            } else {
-                token.identity = .failure(.invalidToken)
+    /// The identity of a client; nil if a plugin must read the store and needs a read index first.
+    func resolve(_ caller: CallerIdentity, hasReadPoint: Bool) -> Result<PluginIdentity, RPCStatus>? {
+        switch caller {
+        case .known(let identity): return .success(identity)
+        case .refused(let status): return .failure(status)
+        case .unread(let token):
+            if token.identity == nil && hasReadPoint {
+                plugins.beginRequest()
+                if case .identity(let identity) = plugins.authenticate(token.request) {
+                    token.identity = .success(identity)
+                } else {
+                    token.identity = .failure(.invalidToken)
+                }
             }
+            return token.identity
         }
-        return token.identity
     }
 
     /// Returns the header `token`, or else `authorization` without a leading "Bearer ".
@@ -79,12 +84,7 @@ extension PolicyGate {
     func userName(_ call: ServerCall, isCurrent: Bool) -> String? {
         refreshIfReloaded()
         guard plugins.set.hasAuthn else { return "" }
-        switch identity(call) {
-        case .known(let identity): return identity.user
-        case .refused: return ""
-        case .unread(let token):
-            return identity(token, hasReadPoint: isCurrent).map { (try? $0.get())?.user ?? "" }
-        }
+        return resolve(identity(call), hasReadPoint: isCurrent).map { (try? $0.get())?.user ?? "" }
     }
 
     /// The caller of a request about which no hook has decided, for its audit record.
@@ -99,12 +99,7 @@ extension PolicyGate {
         }
         guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }
         if let known = lastIdentity(call, token) ?? engine.tokens.find(token) { return known }
-        guard asksPlugins else { return anonymous(call) }
-        switch identity(call) {
-        case .known(let found): return found
-        case .refused: return anonymous(call)
-        case .unread(let token): return (try? identity(token, hasReadPoint: true)?.get()) ?? anonymous(call)
-        }
+        return (asksPlugins ? try? resolve(identity(call), hasReadPoint: true)?.get() : nil) ?? anonymous(call)
     }
 
     /// The identity that a plugin has accepted for this token on this connection, if it still holds.
@@ -153,7 +148,8 @@ extension PolicyGate {
                 loop.eventLoop.execute { loop.batch { dropped.body(()) } }
             }
         }
-        if plugins.set.authnReadsStore && !isAtReadPoint { atReadPoint(ask) } else { ask(nil) }
+        guard plugins.set.authnReadsStore && !context.isReadable(serializable: false) else { return ask(nil) }
+        context.whenReadIndexIsApplied { ask($0.map(RPCStatus.init)) }
     }
 }
 

@@ -10,23 +10,6 @@ import Wire
 
 /// Builds plugin requests from messages and messages from changed requests.
 enum RequestOps {
-    /// Fills `request` from a message and reuses its memory.
-    ///
-    /// - Returns: whether the request uses leases.
-    static func fill(
-        _ request: inout PluginRequest, _ method: Method, _ kind: RPCKind, _ message: UnsafeRawBufferPointer
-    ) throws(DecodeError) -> Bool {
-        guard method == .put, request.ops.count == 1 else {
-            request = try Self.request(method, kind, message)
-            return request.usesLeases
-        }
-        let put = try PutRequestView(message)
-        request.become(kind)
-        request.ops[0].become(.put, key: put.key, value: put.value)
-        set(&request.ops[0], put)
-        return put.lease != 0
-    }
-
     static func request(
         _ method: Method, _ kind: RPCKind, _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> PluginRequest {
@@ -135,15 +118,11 @@ enum RequestOps {
 
     static func op(_ put: PutRequestView) -> PluginOp {
         var op = PluginOp(kind: .put, key: put.key.array, value: put.value.array)
-        set(&op, put)
-        return op
-    }
-
-    private static func set(_ op: inout PluginOp, _ put: PutRequestView) {
         op.lease = put.lease
         op.previousKV = put.prevKV
         op.ignoreValue = put.ignoreValue
         op.ignoreLease = put.ignoreLease
+        return op
     }
 
     static func op(_ range: RangeRequestView) -> PluginOp {

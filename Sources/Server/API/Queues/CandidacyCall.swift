@@ -95,8 +95,8 @@ final class CandidacyCall: CallHandler, RangeFollower {
             prefix: candidate.prefix)
         path.carryOut(.txn, .txn, txn, for: client) { [self] outcome in
             switch outcome {
-            case .refused(let status): call.finish(status)
-            case .applied(let result): tookPlace(result)
+            case .failure(let status): call.finish(status)
+            case .success(let result): tookPlace(result)
             }
         }
     }
@@ -127,10 +127,10 @@ final class CandidacyCall: CallHandler, RangeFollower {
             // If the call has ended in the meantime, the key stays.
             guard call.isOpen else { return }
             switch outcome {
-            case .refused(let status):
+            case .failure(let status):
                 leavesFoundKey = true
                 call.finish(status)
-            case .applied(let result):
+            case .success(let result):
                 if QueueTxn.succeeded(result.body) { return stand(isFirst) }
                 place = nil
                 call.finish(.notLeader)

@@ -10,101 +10,32 @@ import RPC
 import Replica
 import StateMachine
 
-/// The client for whom the service makes requests. Its identity is read while the call is open, because a closed call
-/// no longer has it.
-final class Client {
-    let call: ServerCall
-    /// What plugins see while authentication is off. Nil without plugins.
-    fileprivate let identity: CallerIdentity?
-    /// The cluster's user as it was at the first request; nil while authentication is off.
-    fileprivate var caller: Caller?
-
-    init(_ call: ServerCall, _ path: RequestPath) {
-        self.call = call
-        path.gate?.refreshIfReloaded()
-        identity = path.access.isOn ? nil : path.gate?.identity(call)
-    }
-}
-
-/// The result of a request made for a client.
-enum ClientOutcome {
-    case applied(ApplyResult)
-    case refused(RPCStatus)
-}
-
 extension RequestPath {
     /// Runs a transaction, deletion or lease grant for a client: the plugins check it, then it is proposed and applied.
     ///
     /// - Parameter method: `txn`, `deleteRange` or `leaseGrant`, depending on the type of `message`.
     func carryOut(
         _ method: Method, _ kind: Command.Kind, _ message: [UInt8], for client: Client,
-        _ then: @escaping (ClientOutcome) -> Void
+        _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
-        gate?.refreshIfReloaded()
-        let activation = gate?.activation ?? 0
-        judge(method, message, for: client, refuse: { then(.refused($0)) }) { [self] final, user, trail in
-            if method == .txn, final != message, !Self.haveSameKeys(final, message) {
-                then(.refused(.changedKeys))
-                trail?.completed(.changedKeys, revision: 0, index: 0, term: 0)
-                return
-            }
-            propose(kind, final, for: client, user, trail, activation) { [self] outcome in
-                // The cluster has activated other plugins before this command, which had no effect.
-                if case .refused(let status) = outcome, status == RPCStatus(ApplyError.pluginsChanged) {
-                    return carryOut(method, kind, message, for: client, then)
+        let admission = Admission(Request(client.call, self), method, .message, for: client)
+        message.withUnsafeBytes { bytes in
+            admission.run(bytes) { [self] request, rejection, admitted in
+                if rejection == nil { client.caller = client.caller ?? request.caller }
+                let final = [UInt8](admitted)
+                let hasOtherKeys = method == .txn && request.original != nil && !Self.haveSameKeys(final, message)
+                if let status = rejection ?? (hasOtherKeys ? .changedKeys : nil) {
+                    then(.failure(request.trail?.shown(status, on: client.call) ?? status))
+                    request.trail?.completed(status)
+                    return
                 }
-                then(outcome)
-            }
-        }
-    }
-
-    /// Runs the plugins. Then calls `proceed` with the message, which they may have changed, or `refuse`.
-    private func judge(
-        _ method: Method, _ message: [UInt8], for client: Client,
-        refuse: @escaping (RPCStatus) -> Void,
-        _ proceed: @escaping ([UInt8], SignedInUser?, AuditTrail?) -> Void
-    ) {
-        func askPlugins(_ message: UnsafeRawBufferPointer, _ user: SignedInUser?) {
-            if gate?.isOutdated == true {
-                return whenCurrent(message) { status, message in
-                    if let status { refuse(status) } else { askPlugins(message, user) }
-                }
-            }
-            guard let gate, gate.selects(method) else { return proceed([UInt8](message), user, nil) }
-            let identity = user.map { .known(gate.identity(of: $0, client.call)) } ?? client.identity
-            gate.admit(client.call, method, message, from: identity, outlivesCall: true) { admission in
-                switch admission {
-                case .admitted(let message, let trail, _):
-                    // A plugin may have changed the keys.
-                    if let status = user?.refusal(method, message) {
-                        refuse(status)
-                        trail?.completed(status, revision: 0, index: 0, term: 0)
-                        return
+                propose(kind, final, for: client, request.user, request.trail, request.activation) { [self] result in
+                    // The cluster has activated other plugins before this command, which had no effect.
+                    if case .failure(RPCStatus(ApplyError.pluginsChanged)) = result {
+                        return carryOut(method, kind, message, for: client, then)
                     }
-                    proceed([UInt8](message), user, trail)
-                case .refused(let status, let trail):
-                    refuse(trail?.shown(status, on: client.call) ?? status)
-                    trail?.completed(status, revision: 0, index: 0, term: 0)
+                    then(result)
                 }
-            }
-        }
-        func decided(_ decision: AccessDecision, _ message: UnsafeRawBufferPointer) {
-            switch decision {
-            case .allowed(let user, _):
-                client.caller = client.caller ?? user?.caller
-                askPlugins(message, user)
-            case .refused(let status, let user):
-                report(client.call, method, message, status, user)
-                let trail = gate?.trailOfRefusal(client.call, method, message, user)
-                refuse(trail?.shown(status, on: client.call) ?? status)
-                trail?.completed(status, revision: 0, index: 0, term: 0)
-            }
-        }
-        message.withUnsafeBytes { message in
-            if let caller = client.caller {
-                decide(for: caller, method, message, decided)
-            } else {
-                decide(client.call, method, message, decided)
             }
         }
     }
@@ -132,11 +63,11 @@ extension RequestPath {
     private func propose(
         _ kind: Command.Kind, _ message: [UInt8], for client: Client, _ user: SignedInUser?, _ trail: AuditTrail?,
         _ activation: UInt64,
-        _ then: @escaping (ClientOutcome) -> Void
+        _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
         func refuse(_ status: RPCStatus) {
-            then(.refused(trail?.shown(status, on: client.call) ?? status))
-            trail?.completed(status, revision: 0, index: 0, term: 0)
+            then(.failure(trail?.shown(status, on: client.call) ?? status))
+            trail?.completed(status)
         }
         let waiter = PendingQuery(loopIndex: context.loop.index) { answer in
             switch answer {
@@ -144,7 +75,7 @@ extension RequestPath {
                 trail?.applied(result)
                 let denial = result.unmet.isEmpty ? nil : trail?.failed(result.unmet, client.call)
                 let status = denial ?? result.error.map { Self.asClientsSee($0) }
-                then(status.map { .refused(trail?.shown($0, on: client.call) ?? $0) } ?? .applied(result))
+                then(status.map { .failure(trail?.shown($0, on: client.call) ?? $0) } ?? .success(result))
                 trail?.completed(status ?? .ok, revision: result.revision, index: index, term: term)
             case .refused(let error): refuse(trail?.failed(with: error) ?? RPCStatus(error))
             default: preconditionFailure("a command was answered with \(answer)")
@@ -161,12 +92,9 @@ extension RequestPath {
         // Commands without a cost, such as an unlock, are allowed even if there is no space.
         let cost = cost(kind, message)
         if cost == 0 || context.hasSpace(cost: cost) { return offer() }
-        context.waitForSpace(cost: cost, holding: command.count) { verdict in
-            switch verdict {
-            case .fits: offer()
-            case .full: refuse(Self.asClientsSee(.noSpace))
-            case .unknown(let error): refuse(RPCStatus(error))
-            }
+        context.waitForSpace(cost: cost, holding: command.count) { error in
+            guard let error else { return offer() }
+            refuse(error == .noSpace ? Self.asClientsSee(.noSpace) : error)
         }
     }
 
@@ -194,12 +122,7 @@ extension RequestPath {
         var grant = ByteWriter(capacity: 16)
         grant.int64(1, seconds)
         grant.int64(2, id)
-        carryOut(.leaseGrant, .leaseGrant, grant.bytes, for: client) { outcome in
-            switch outcome {
-            case .applied: then(.success(id))
-            case .refused(let status): then(.failure(status))
-            }
-        }
+        carryOut(.leaseGrant, .leaseGrant, grant.bytes, for: client) { then($0.map { _ in id }) }
     }
 
     // MARK: Places

@@ -60,8 +60,8 @@ final class ElectionService {
         delete.data(1, key)
         path.carryOut(.deleteRange, .deleteRange, delete.bytes, for: Client(request.call, path)) { [context] outcome in
             switch outcome {
-            case .refused(let status): request.refuse(status)
-            case .applied(let result): request.reply(revision: result.revision, term: context.term)
+            case .failure(let status): request.refuse(status)
+            case .success(let result): request.reply(revision: result.revision, term: context.term)
             }
         }
     }
@@ -113,7 +113,7 @@ final class ElectionService {
                 case .success:
                     // The audit record describes the read, which succeeded.
                     var request = request
-                    request.trail?.completed(.ok, revision: 0, index: 0, term: 0)
+                    request.trail?.completed(.ok)
                     request.trail = nil
                     request.refuse(.noElectionLeader)
                 }
@@ -128,8 +128,8 @@ final class ElectionService {
     ) {
         path.carryOut(.txn, .txn, txn, for: client) { [context] outcome in
             switch outcome {
-            case .refused(let status): request.refuse(status)
-            case .applied(let result):
+            case .failure(let status): request.refuse(status)
+            case .success(let result):
                 if let status = problem(QueueTxn.succeeded(result.body)) { return request.refuse(status) }
                 request.reply(revision: result.revision, term: context.term)
             }

@@ -55,14 +55,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         }
         guard name.count <= QueueReads.maxNameBytes else { return call.finish(.nameTooLong) }
         let range = QueueRange.head(of: name + [UInt8(ascii: "/")])
-        queues.path.decide(call, .observe, message) { [self] decision, message in
-            var request = Request(call, queues.path)
-            switch decision {
-            case .refused(let status, let user): return queues.path.refuse(request, status, message, user)
-            case .allowed(let user, let hasReadPoint):
-                request.user = user
-                request.hasReadPoint = hasReadPoint
-            }
+        Request(call, queues.path).admit(.observe, message, checks: [.user]) { [self] request, _ in
             caller = request.caller
             range.withUnsafeBytes { range in
                 request.admit(.range, range) { [self] request, range in try admitted(request, range) }
@@ -88,7 +81,7 @@ final class ObserveCall: CallHandler, RangeFollower {
                 Request(call, queues.path).whenReadable(serializable: request.hasReadPoint) { [self] in
                     follow(range, key, end)
                 }
-                watching.trail?.completed(.ok, revision: 0, index: 0, term: 0)
+                watching.trail?.completed(.ok)
             }
         }
     }
@@ -198,7 +191,7 @@ final class ObserveCall: CallHandler, RangeFollower {
 
     /// Completes the audit record of the first read, once.
     private func completed(_ status: RPCStatus) {
-        trail?.completed(status, revision: 0, index: 0, term: 0)
+        trail?.completed(status)
         trail = nil
     }
 }

@@ -22,8 +22,8 @@ struct Request {
     /// The user who makes the request. Nil while authentication is off.
     var user: SignedInUser?
     /// The activation of the cluster's plugins that judge the request. A later one means that it must be judged again.
-    let activation: UInt64
-    /// The client's message, if plugins may have changed it.
+    var activation: UInt64
+    /// The client's message, if plugins have changed it.
     var original: [UInt8]?
 
     init(_ call: ServerCall, _ path: RequestPath) {
@@ -61,60 +61,7 @@ struct Request {
     /// The user, for log entries.
     var caller: Caller? { user?.caller }
 
-    // MARK: Plugins
-
-    /// Runs the plugins that are bound to the method, then calls `body` with the message, which they may have changed.
-    /// `body` runs at once unless a plugin reads the store or an audit record must be written first. A rejection ends
-    /// the request.
-    ///
-    /// - Parameter hooks: the hooks that may run, if the caller knows them.
-    @inline(__always)
-    func admit(
-        _ method: Method, _ message: UnsafeRawBufferPointer, hooks: HookSet = .everything,
-        _ body: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
-    ) {
-        if let user, method != Method(call) {
-            // The service makes this request for the client, who needs the right to it.
-            if let status = user.refusal(method, message) {
-                return with(path.gate?.trailOfRefusal(call, method, message, user), hasReadPoint: false).refuse(status)
-            }
-        }
-        guard let gate = path.gate, gate.selects(method) else { return run(message, body) }
-        let verdict = gate.judge(
-            call, method, message, hooks: hooks, from: user.map { .known(gate.identity(of: $0, call)) })
-        guard case .pass(let trail) = verdict else { return settle(verdict, gate, method, message, body) }
-        var request = self
-        request.trail = trail
-        request.run(message, body)
-    }
-
-    private func settle(
-        _ verdict: PolicyGate.Verdict, _ gate: PolicyGate, _ method: Method, _ message: UnsafeRawBufferPointer,
-        _ body: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
-    ) {
-        var original: [UInt8]?
-        if case .refused = verdict {} else { original = message.array }
-        gate.settle(verdict, call, message) { [self] admission in
-            switch admission {
-            case .admitted(let message, let trail, let hasReadPoint):
-                var request = with(trail, hasReadPoint: hasReadPoint)
-                request.original = original
-                request.run(message) { request, message in
-                    // A plugin may have changed the keys, and taken its time.
-                    if let status = request.refusal(method, message) { throw status }
-                    try body(request, message)
-                }
-            case .refused(let status, let trail): with(trail, hasReadPoint: false).refuse(status)
-            }
-        }
-    }
-
-    private func with(_ trail: AuditTrail?, hasReadPoint: Bool) -> Request {
-        var request = self
-        request.trail = trail
-        request.hasReadPoint = hasReadPoint || self.hasReadPoint
-        return request
-    }
+    // MARK: Permissions
 
     /// Checks the user again after a wait: its rights may have changed since the request arrived.
     ///
@@ -132,13 +79,6 @@ struct Request {
     }
 
     static let leaseRule = "the lease has keys to which the user has no right, or its rights have just changed"
-
-    @inline(__always)
-    private func run(
-        _ message: UnsafeRawBufferPointer, _ body: (Request, UnsafeRawBufferPointer) throws -> Void
-    ) {
-        do { try body(self, message) } catch { refuse(RPCStatus(error)) }
-    }
 
     // MARK: Reads and writes
 
@@ -175,13 +115,10 @@ struct Request {
     @inline(__always)
     private func propose(judged command: [UInt8], cost: Int64, showsRevision: Bool, asker: String?) {
         if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, asker) }
-        context.waitForSpace(cost: cost, holding: command.count) { verdict in
-            switch verdict {
+        context.waitForSpace(cost: cost, holding: command.count) { error in
+            if let error { return refuse(error) }
             // A client that has given up may have written a newer value by now.
-            case .fits: call.isOpen ? offer(command, showsRevision, asker) : refuse(call.status)
-            case .full: refuse(RPCStatus(ApplyError.noSpace))
-            case .unknown(let error): refuse(RPCStatus(error))
-            }
+            call.isOpen ? offer(command, showsRevision, asker) : refuse(call.status)
         }
     }
 
@@ -216,6 +153,12 @@ struct Request {
     ) {
         call.finish(trail?.shown(status, on: call) ?? status)
         end(status, position, about())
+    }
+
+    /// Ends a stream with an error. A stream may have been open for any time, so this reports no slow request.
+    func rejectStream(_ status: RPCStatus) {
+        call.finish(trail?.shown(status, on: call) ?? status)
+        trail?.completed(status)
     }
 
     /// Ends the request with a header and the fields that follow it.

@@ -8,56 +8,6 @@ import RPC
 import StateMachine
 
 extension RequestPath {
-    /// A unary method that only administrators may call. It is audited, although no hook decides about it.
-    ///
-    /// - Parameter auditsItself: whether `serve` writes the record of an admitted call.
-    func administrative(
-        auditsItself: Bool = false, _ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
-    ) -> MethodKind {
-        unary { [self] request, message in
-            guard let method = Method(request.call) else { preconditionFailure("a route without a method") }
-            checkAdministrator(request.call, method, request.user, message) { [self] rejection, message in
-                if let rejection {
-                    report(request.call, method, nil, rule: rejection.message)
-                    return refuse(request, rejection, message)
-                }
-                var request = request
-                request.call.trustConnection()
-                if !auditsItself {
-                    request.trail = gate?.trail(request.call, method, message, request.user, asksPlugins: true)
-                }
-                do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
-            }
-        }
-    }
-
-    /// Calls `body` with nil if the caller is an administrator, otherwise with the reason to reject it.
-    ///
-    /// - Parameter user: the user who has passed the check of users and roles, which lets only root get here.
-    func checkAdministrator(
-        _ call: ServerCall, _ method: Method, _ user: SignedInUser?, _ message: UnsafeRawBufferPointer,
-        _ body: @escaping (RPCStatus?, UnsafeRawBufferPointer) -> Void
-    ) {
-        // These callers do not depend on any plugin, so they can repair a cluster whose plugins do not load.
-        if user != nil || (call.isRootByConnection && !access.isOn) { return body(nil, message) }
-        func evaluate(_ message: UnsafeRawBufferPointer) {
-            // The operator must be able to replace a set that does not load, unless it might have kept this caller out.
-            if gate?.engine.loadFailure.load(ordering: .relaxed) == .ofPolicies {
-                return body(administratorRejection(call), message)
-            }
-            whenCurrent(message) { [self] problem, message in body(problem ?? administratorRejection(call), message) }
-        }
-        let isServedAnyway = method.isServedWithoutLeader(message)
-        if context.isReadable(serializable: false) || (isServedAnyway && !context.status.hasLeader) {
-            return evaluate(message)
-        }
-        // A member that lags may not know yet that the cluster authenticates its clients.
-        context.hold(message, limit: isServedAnyway ? context.options.leaderWait : nil) { error, message in
-            if let error, !isServedAnyway { return body(RPCStatus(error), message) }
-            evaluate(message)
-        }
-    }
-
     /// Why a caller without a user of the cluster is no administrator; nil if it is one.
     func administratorRejection(_ call: ServerCall) -> RPCStatus? {
         if access.isOn { return RPCStatus(ApplyError.userNameEmpty) }
@@ -80,12 +30,10 @@ extension PolicyGate {
     /// itself root anyway. Call this after a read index, because the hooks may read the store.
     fileprivate func administratorRejection(_ call: ServerCall) -> RPCStatus? {
         let caller: PluginIdentity
-        switch identity(call) {
-        case .known(let known): caller = known
-        case .refused(let status): return status
-        case .unread(let token):
-            guard case .success(let found) = identity(token, hasReadPoint: true) else { return .invalidToken }
-            caller = found
+        switch resolve(identity(call), hasReadPoint: true) {
+        case .success(let found): caller = found
+        case .failure(let status): return status
+        case nil: return .invalidToken
         }
         if caller.user.isEmpty { return .needsAdministrator("a plugin checks credentials, so log in") }
         plugins.beginRequest()

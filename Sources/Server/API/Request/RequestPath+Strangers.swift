@@ -1,5 +1,6 @@
 // Finds out who sends a costly request before that request is decoded (ARCHITECTURE.md, "Strangers").
 
+import Plugins
 import RPC
 import StateMachine
 
@@ -8,79 +9,44 @@ extension RequestPath: ClientIdentifier {
     var requiresLogin: Bool { access.isOn || gate?.plugins.set.hasAuthn == true }
 
     func identifies(_ call: ServerCall) -> Bool {
-        if case .identified = credentials(call, isCurrent: false) { true } else { false }
+        if case .success(true) = hasLogin(call, isCurrent: false) { true } else { false }
     }
 
-    private enum Credentials {
-        case identified
-        /// Only plugins authenticate, and they decide what a client without credentials may do.
-        case anonymous
-        case rejected(RPCStatus)
-        /// This member must be up to date to tell.
-        case undecided
+    /// Whether a call proves an identity; nil if this member must be up to date to tell. The result is false if only
+    /// plugins authenticate, because they decide what a client without credentials may do.
+    private func hasLogin(_ call: ServerCall, isCurrent: Bool) -> Result<Bool, RPCStatus>? {
+        if access.isOn { return access.user(of: call, isCurrent: isCurrent)?.map { _ in true } }
+        guard let gate, gate.checksCredentials else { return .success(false) }
+        return gate.resolve(gate.identity(call), hasReadPoint: isCurrent)?.map { !$0.user.isEmpty }
     }
 
-    private func credentials(_ call: ServerCall, isCurrent: Bool) -> Credentials {
-        if access.isOn {
-            switch access.user(of: call, isCurrent: isCurrent) {
-            case .success: return .identified
-            case .failure(let status): return .rejected(status)
-            case nil: return .undecided
-            }
-        }
-        guard let gate, gate.checksCredentials else { return .anonymous }
-        switch gate.identity(call) {
-        case .known(let identity): return identity.user.isEmpty ? .anonymous : .identified
-        case .refused(let status): return .rejected(status)
-        case .unread(let token):
-            switch gate.identity(token, hasReadPoint: isCurrent) {
-            case .success: return .identified
-            case .failure(let status): return .rejected(status)
-            case nil: return .undecided
-            }
-        }
-    }
-
-    /// Calls `body` with a message unless it is costly and its caller has no login. The call is then rejected.
-    func screen(
-        _ call: ServerCall, _ message: UnsafeRawBufferPointer, _ cost: DecodingCost,
-        _ body: @escaping (UnsafeRawBufferPointer) -> Void
-    ) {
-        if cost == .low { return body(message) }
-        let known = credentials(call, isCurrent: context.isReadable(serializable: false))
-        guard case .undecided = known else {
-            if passes(call, known, cost) { body(message) }
-            return
-        }
-        context.hold(message) { [self] error, message in
-            guard call.isOpen else { return }
-            let known = error.map { .rejected(RPCStatus($0)) } ?? credentials(call, isCurrent: true)
-            if passes(call, known, cost) { body(message) }
-        }
-    }
-
-    /// The same for a message of a stream, which cannot wait. Returns false if the call has been rejected.
-    func screenAtOnce(_ call: ServerCall, _ cost: DecodingCost) -> Bool {
-        cost == .low || passes(call, credentials(call, isCurrent: context.isReadable(serializable: false)), cost)
-    }
-
-    private func passes(_ call: ServerCall, _ credentials: Credentials, _ cost: DecodingCost) -> Bool {
-        var status: RPCStatus
-        switch credentials {
-        case .identified:
+    /// Denies a request that is costly to decode if its caller has no login.
+    ///
+    /// - Parameter canWait: false for a message of a stream. Later messages must not overtake it.
+    func screen(_ call: ServerCall, _ cost: DecodingCost, isCurrent: Bool, canWait: Bool = true) -> Decision {
+        let status: RPCStatus
+        switch hasLogin(call, isCurrent: isCurrent) {
+        case .success(true):
             call.trustConnection()
-            return true
-        case .anonymous, .undecided:
+            return .allow
+        case nil where canWait: return .wait(for: .readIndex)
+        case .success(false), nil:
             // The usual checks decide. They only copy a long value.
-            if cost == .long || !call.isFromStranger { return true }
+            if cost == .long || !call.isFromStranger { return .allow }
             status = .tooManyFields
-        case .rejected(let reason): status = reason
+        case .failure(let reason): status = reason
         }
-        guard let method = Method(call) else { return false }
-        if !method.needsUser { status = .requestTooLarge }
-        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        report(call, method, nil, rule: status.message)
-        refuse(Request(call, self), status, nothing)
+        return .deny(Method(call)?.needsUser == true ? status : .requestTooLarge)
+    }
+
+    /// Screens a message of a stream. Returns false if the call has been rejected.
+    func screenAtOnce(_ call: ServerCall, _ cost: DecodingCost) -> Bool {
+        let isCurrent = context.isReadable(serializable: false)
+        guard cost != .low, case .deny(let status) = screen(call, cost, isCurrent: isCurrent, canWait: false) else {
+            return true
+        }
+        if let method = Method(call) { report(call, method, nil, rule: status.message) }
+        refuse(Request(call, self), status, UnsafeRawBufferPointer(start: nil, count: 0))
         return false
     }
 }

@@ -25,38 +25,6 @@ final class RequestPath {
         leaderWatch = LeaderWatch(context)
     }
 
-    /// A method with one request and one reply. If `serve` throws, the request ends with that error, and the audit
-    /// plugins see it as refused before any check. So `serve` itself may throw only before it calls the plugins.
-    func unary(_ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void) -> MethodKind {
-        .unary { [self] call, message in
-            guard message.count > DecodingCost.alwaysLowBytes, requiresLogin else { return begin(call, message, serve) }
-            screen(call, message, DecodingCost(message, isTxn: Method(call) == .txn)) { [self] in
-                begin(call, $0, serve)
-            }
-        }
-    }
-
-    @inline(__always)
-    private func begin(
-        _ call: ServerCall, _ message: UnsafeRawBufferPointer,
-        _ serve: @escaping (Request, UnsafeRawBufferPointer) throws -> Void
-    ) {
-        if gate?.isOutdated == true, Method(call)?.pluginKind != nil { return serveAgain(call, message) }
-        let request = Request(call, self)
-        if let status = refusal(call) ?? sizeError(call, message) {
-            return refuse(request, status, message, access.isOn ? access.userIfKnown(call) : nil)
-        }
-        if access.isOn, let method = Method(call) { return authorize(request, method, message, serve) }
-        run(request, message, serve)
-    }
-
-    func run(
-        _ request: Request, _ message: UnsafeRawBufferPointer,
-        _ serve: (Request, UnsafeRawBufferPointer) throws -> Void
-    ) {
-        do { try serve(request, message) } catch { refuse(request, RPCStatus(error), message, request.user) }
-    }
-
     /// A method with a ``CallHandler``: a stream, or a unary call that may wait for any length of time.
     func handled(_ make: @escaping (ServerCall) -> any CallHandler) -> MethodKind {
         .stream { [self] call in
@@ -72,13 +40,11 @@ final class RequestPath {
     }
 
     /// Refuses a request that the plugins have not seen, and tells the audit plugins about it.
-    func refuse(
-        _ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil
-    ) {
+    func refuse(_ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer) {
         var request = request
         if let gate, let method = Method(request.call) {
             request.trail = gate.trail(
-                request.call, method, message, user, isAllowed: false, asksPlugins: status != .invalidToken)
+                request.call, method, message, request.user, isAllowed: false, asksPlugins: status != .invalidToken)
         }
         request.refuse(status)
     }
@@ -93,7 +59,7 @@ final class RequestPath {
 
     /// Checks role and metadata. Refuses methods that a learner does not serve, calls that require a leader when none
     /// is known, and malformed client versions.
-    private func refusal(_ call: ServerCall) -> RPCStatus? {
+    func refusal(_ call: ServerCall) -> RPCStatus? {
         let method = Method(call)
         let isUnary = method?.flow == .unary
         if context.isLearner, method?.isServedByLearner != true { return .notForLearner }

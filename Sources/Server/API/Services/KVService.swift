@@ -28,10 +28,10 @@ final class KVService {
     func put(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let put = try PutRequestView(message)
         try RequestCheck.put(put)
-        guard let hooks = gate?.hooks(for: put), !hooks.isEmpty else {
+        guard gate?.selects(put) == true else {
             return request.propose(.put, message, cost: QuotaCost.put(put))
         }
-        request.admit(.put, message, hooks: hooks) { request, message in
+        request.admit(.put, message) { request, message in
             request.propose(.put, message, cost: QuotaCost.put(try PutRequestView(message)))
         }
     }

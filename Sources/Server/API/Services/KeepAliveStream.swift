@@ -31,20 +31,17 @@ final class KeepAliveStream: CallHandler {
         // Count before the plugins run. They may read the store or have to write an audit record first.
         outstanding += 1
         if outstanding >= Self.maxOutstanding { call.pauseReceiving() }
-        guard path.isJudged(.leaseKeepAlive) else { return renew(id, call, nil) }
+        guard path.needsAdmission(.leaseKeepAlive) else { return renew(id, call, nil) }
         let place = order.enter()
         func refuse(_ status: RPCStatus, _ trail: AuditTrail?) {
             // Earlier renewals are answered first.
             order.judged(place) { [self] in answers.next { [self] in end(call, status, trail) } }
         }
-        path.admit(call, .leaseKeepAlive, message) { [self] admission, user in
-            switch admission {
-            case .admitted(_, let trail, _):
-                path.checkLease(id, user, call) { [self] refusal in
-                    if let refusal { return refuse(refusal, trail) }
-                    order.judged(place) { [self] in renew(id, call, trail) }
-                }
-            case .refused(let status, let trail): refuse(status, trail)
+        path.admit(call, .leaseKeepAlive, message) { [self] request, rejection, _ in
+            if let rejection { return refuse(rejection, request.trail) }
+            path.checkLease(id, request.user, call) { [self] refusal in
+                if let refusal { return refuse(refusal, request.trail) }
+                order.judged(place) { [self] in renew(id, call, request.trail) }
             }
         }
     }
@@ -63,7 +60,7 @@ final class KeepAliveStream: CallHandler {
     /// A refused renewal ends the stream, as in etcd.
     private func end(_ call: ServerCall, _ status: RPCStatus, _ trail: AuditTrail?) {
         call.finish(trail?.shown(status, on: call) ?? status)
-        trail?.completed(status, revision: 0, index: 0, term: 0)
+        trail?.completed(status)
     }
 
     private func answered(
@@ -79,7 +76,7 @@ final class KeepAliveStream: CallHandler {
             message.int64(2, id)
             message.int64(3, seconds ?? 0)
             message.bytes.withUnsafeBytes { call.send($0) }
-            trail?.completed(.ok, revision: 0, index: 0, term: 0)
+            trail?.completed(.ok)
         case .refused(let error): end(call, RPCStatus(error), trail)
         default:
             preconditionFailure("a renewal was answered with \(answer)")

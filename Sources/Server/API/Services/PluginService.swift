@@ -36,7 +36,7 @@ final class PluginService {
     func reload(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Google_Protobuf_Empty = try decodeMessage(message)
         guard pendingReloads < Self.maxPendingReloads else {
-            return request.path.refuse(request, .tooManyRequests, message, request.user)
+            return request.path.refuse(request, .tooManyRequests, message)
         }
         pendingReloads += 1
         let back = LoopReturn { [self] (problem: String?) in

@@ -43,15 +43,10 @@ final class RangeStreamCall: CallHandler {
             }
             let isSelected = path.gate?.selects(.rangeStream, request.key, request.rangeEnd) == true
             guard isSelected || path.needsUser(.rangeStream) else { return begin([UInt8](bytes), call, false) }
-            path.admit(call, .rangeStream, bytes) { [self] admission, _ in
-                switch admission {
-                case .admitted(let message, let trail, let hasReadPoint):
-                    self.trail = trail
-                    begin([UInt8](message), call, hasReadPoint)
-                case .refused(let status, let trail):
-                    call.finish(trail?.shown(status, on: call) ?? status)
-                    trail?.completed(status, revision: 0, index: 0, term: 0)
-                }
+            path.admit(call, .rangeStream, bytes) { [self] request, rejection, message in
+                if let rejection { return request.rejectStream(rejection) }
+                trail = request.trail
+                begin([UInt8](message), call, request.hasReadPoint)
             }
         } catch let error as DecodeError {
             call.finish(.undecodableMessage(error))
@@ -94,7 +89,7 @@ final class RangeStreamCall: CallHandler {
 
     /// Completes the audit record, once.
     private func completed(_ status: RPCStatus) {
-        trail?.completed(status, revision: 0, index: 0, term: 0)
+        trail?.completed(status)
         trail = nil
     }
 

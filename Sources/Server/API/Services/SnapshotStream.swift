@@ -36,16 +36,10 @@ final class SnapshotStream: CallHandler {
             }
             format = chosen
         }
-        guard path.isJudged(.snapshot) else { return begin(call) }
-        path.admit(call, .snapshot, message) { [self] admission, _ in
-            switch admission {
-            case .admitted(_, let trail, _):
-                self.trail = trail
-                begin(call)
-            case .refused(let status, let trail):
-                self.trail = trail
-                refuse(call, status)
-            }
+        guard path.needsAdmission(.snapshot) else { return begin(call) }
+        path.admit(call, .snapshot, message) { [self] request, rejection, _ in
+            trail = request.trail
+            if let rejection { refuse(call, rejection) } else { begin(call) }
         }
     }
 
@@ -110,7 +104,7 @@ final class SnapshotStream: CallHandler {
     }
 
     private func completed(_ status: RPCStatus) {
-        trail?.completed(status, revision: 0, index: 0, term: 0)
+        trail?.completed(status)
         trail = nil
     }
 }

@@ -57,16 +57,14 @@ final class WatchStream: CallHandler, WatcherStream {
         }
         guard isSelected || path.needsUser(.watch) else { return order.next { [self] in create(request, for: nil) } }
         let place = order.enter()
-        path.admit(call, .watch, bytes) { [self] admission, user in
+        path.admit(call, .watch, bytes) { [self] admitted, rejection, _ in
             judged(place) { [self] in
-                switch admission {
-                case .admitted(_, let trail, _):
-                    create(request, for: user?.caller)
-                    trail?.completed(.ok, revision: 0, index: 0, term: 0)
-                case .refused(let status, let trail):
-                    refuseCreation((trail?.shown(status) ?? status).description)
-                    trail?.completed(status, revision: 0, index: 0, term: 0)
+                if let rejection {
+                    refuseCreation((admitted.trail?.shown(rejection) ?? rejection).description)
+                } else {
+                    create(request, for: admitted.caller)
                 }
+                admitted.trail?.completed(rejection ?? .ok)
             }
         }
     }

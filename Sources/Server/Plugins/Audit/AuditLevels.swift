@@ -17,10 +17,9 @@ package struct AuditLevels: Sendable {
 
         package init(_ level: Level) { self.level = level }
 
-        /// Whether it matches every record of its calls.
-        fileprivate var isPlain: Bool { prefixes == nil && users == nil && roles == nil }
-
-        fileprivate func matches(_ identity: PluginIdentity) -> Bool {
+        fileprivate func matches(_ record: AuditRecord) -> Bool {
+            guard rpcs.contains(record.request.rpc), isDenied != record.isAllowed else { return false }
+            let identity = record.identity
             guard users != nil || roles != nil else { return true }
             if let users, users.contains(identity.user) || (!identity.user.isEmpty && users.contains("*")) {
                 return true
@@ -37,55 +36,27 @@ package struct AuditLevels: Sendable {
         package var each: [Level] = []
     }
 
-    /// The rules that can match the records of one call.
-    private enum Plan: Sendable {
-        case same(Level)
-        case rules([Rule])
-    }
-
     private let standard: Level
-    /// Two for each call: for allowed requests, then for denied ones.
-    private let plans: [Plan]
-    /// The levels of ``plans`` that need no look at the record; nil for the others.
-    private let fixed: [Level?]
+    private let rules: [Rule]
 
     /// - Parameter standard: the level where no rule matches.
     package init(_ standard: Level, _ rules: [Rule] = []) {
         self.standard = standard
-        let plans: [Plan] = RPCKind.allCases.flatMap { rpc in
-            [false, true].map { isDenied in
-                var found: [Rule] = []
-                for rule in rules where rule.rpcs.contains(rpc) && rule.isDenied ?? isDenied == isDenied {
-                    found.append(rule)
-                    if rule.isPlain { break }
-                }
-                guard let first = found.first else { return .same(standard) }
-                return first.isPlain ? .same(first.level) : .rules(found)
-            }
-        }
-        self.plans = plans
-        fixed = plans.map { if case .same(let level) = $0 { level } else { nil } }
+        self.rules = rules
     }
 
-    package func choose(_ entry: AuditEntry) -> Choice {
-        let place = Int(entry.record.request.rpc.rawValue) * 2 + (entry.record.isAllowed ? 0 : 1)
-        if let level = fixed[place] { return Choice(level: level) }
-        guard case .rules(let rules) = plans[place] else { return Choice(level: standard) }
-        return choose(entry, rules)
-    }
-
-    private func choose(_ entry: AuditEntry, _ rules: [Rule]) -> Choice {
+    package func choose(_ record: AuditRecord) -> Choice {
         // Rules with prefixes that come before the first one without.
         var narrow: [Rule] = []
         var rest = standard
-        for rule in rules where rule.matches(entry.record.identity) {
+        for rule in rules where rule.matches(record) {
             if rule.prefixes == nil {
                 rest = rule.level
                 break
             }
             narrow.append(rule)
         }
-        let ops = entry.record.request.ops
+        let ops = record.request.ops
         if narrow.isEmpty || ops.isEmpty { return Choice(level: rest) }
         let levels = ops.map { Self.level(of: $0, narrow, rest) }
         let highest = levels.max() ?? rest

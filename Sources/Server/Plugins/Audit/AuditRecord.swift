@@ -1,5 +1,3 @@
-// Audit records. AuditBatch.swift carries them to the plugin thread.
-
 import Text
 
 /// One stage of one request, as the `audit` hooks see it (docs/plugin-api.md 5.5). The caller never adds a password or
@@ -59,82 +57,11 @@ package struct AuditRecord: Sendable {
         self.identity = identity
     }
 
-    /// Turns it into the record of another request, and keeps the memory. `request` already is the new one.
-    package mutating func restart(
-        id: String, clusterID: UInt64, memberID: UInt64, identity: PluginIdentity
-    ) {
-        // Field by field, because assigning a new value would copy it and count all its references.
-        stage = .decided
-        self.id = id
-        microseconds = 0
-        self.clusterID = clusterID
-        self.memberID = memberID
-        if self.identity !== identity { self.identity = identity }
-        if !decisions.isEmpty { decisions = [] }
-        isAllowed = true
-        code = 0
-        if !message.isEmpty { message = "" }
-        (branch, deleted, details) = (nil, nil, [])
-        (isAppliedDespiteError, isOfStranger, ignoresStages) = (false, false, false)
-        isOutcomeUnknown = false
-        (resultRevision, term, index) = (0, 0, 0)
-        (hooksMicroseconds, raftMicroseconds, totalMicroseconds) = (0, 0, 0)
-    }
-}
-
-/// A record and its size, passed as one reference. The record itself has hundreds of bytes and a dozen references.
-///
-/// `@unchecked Sendable`: confined to the event loop that created it. If it is queued, only the plugin thread uses it
-/// from then on.
-package final class AuditEntry: @unchecked Sendable {
-    package var record: AuditRecord
-    /// Approximate size in bytes, as of the last ``measure()``.
-    package private(set) var bytes = 0
-
-    package init(_ record: consuming AuditRecord) {
-        self.record = record
-        measure()
-    }
-
-    /// An empty entry.
-    package convenience init() {
-        self.init(
-            AuditRecord(
-                stage: .decided, id: "", microseconds: 0, clusterID: 0, memberID: 0,
-                request: PluginRequest(rpc: .range), identity: Self.nobody))
-    }
-
-    private static let nobody = PluginIdentity()
-
-    /// Measures the request, which must not change afterwards.
-    package func measure() {
-        bytes = record.request.ops.withUnsafeBufferPointer { ops in
-            var bytes = 512 + ops.count * MemoryLayout<PluginOp>.stride
-            for i in ops.indices {
-                bytes += ops[i].key.count + ops[i].rangeEnd.count + ops[i].value.count + ops[i].path.utf8.count
-            }
-            return bytes
+    /// The approximate memory of the record, for the limits of queues.
+    package var byteCount: Int {
+        request.ops.reduce(512) { bytes, op in
+            bytes + MemoryLayout<PluginOp>.stride + op.key.count + op.rangeEnd.count + op.value.count
+                + op.path.utf8.count
         }
-    }
-}
-
-/// Entries of one event loop for reuse, because a record consists of about ten blocks of memory. The most recently
-/// returned entry is used first, since its memory is still in the cache.
-///
-/// It keeps at most ``capacity`` entries of at most ``keptBytes`` each, and frees others.
-package struct AuditEntryPool {
-    package static let capacity = 512
-    package static let keptBytes = 4096
-
-    private var ready: [AuditEntry] = []
-
-    package init() {}
-
-    /// An entry with the contents of an earlier request.
-    package mutating func take() -> AuditEntry { ready.popLast() ?? AuditEntry() }
-
-    /// Returns an entry that nobody else uses.
-    package mutating func give(_ entry: AuditEntry) {
-        if ready.count < Self.capacity && entry.bytes <= Self.keptBytes { ready.append(entry) }
     }
 }

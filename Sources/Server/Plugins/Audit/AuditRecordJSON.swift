@@ -17,7 +17,6 @@ package final class AuditRecordJSON {
     let out = TextBuffer()
     /// `"extra":{…}` with its comma, or nothing: the same for all records.
     private let extra: [UInt8]
-    private var time = Timestamp.Writer()
     /// The form of the current line, and whether the line lacks something that its level asks for.
     private(set) var form = RecordForm.whole
     var isTruncated = false
@@ -31,18 +30,18 @@ package final class AuditRecordJSON {
     /// The record's line. Its bytes are valid until the next call.
     ///
     /// - Parameter choice: the levels; nil for the level of the options.
-    func encode(_ entry: AuditEntry, _ choice: AuditLevels.Choice? = nil) -> UnsafeRawBufferPointer {
+    func encode(_ record: AuditRecord, _ choice: AuditLevels.Choice? = nil) -> UnsafeRawBufferPointer {
         out.clear(keeping: Self.keptBytes)
-        add(entry.record, choice ?? AuditLevels.Choice(level: options.level))
+        add(record, choice ?? AuditLevels.Choice(level: options.level))
         return out.bytes()
     }
 
     /// Adds the record's line to those that ``takeLines()`` returns.
     ///
     /// - Returns: the length of the line with its newline.
-    func addLine(_ entry: AuditEntry, _ choice: AuditLevels.Choice) -> Int {
+    func addLine(_ record: AuditRecord, _ choice: AuditLevels.Choice) -> Int {
         let start = out.count
-        add(entry.record, choice)
+        add(record, choice)
         out.add(byte: UInt8(ascii: "\n"))
         return out.count - start
     }
@@ -92,7 +91,7 @@ package final class AuditRecordJSON {
         out.add(
             record.stage == .decided ? "\",\"stage\":\"decided\",\"time\":\"" : "\",\"stage\":\"completed\",\"time\":\""
         )
-        time.append(microseconds: record.microseconds, to: out)
+        Timestamp.append(microseconds: record.microseconds, to: out)
         out.add("\",\"rpc\":\"")
         out.add(record.request.rpc.name)
         out.add(record.isAllowed ? "\",\"allowed\":true,\"code\":" : "\",\"allowed\":false,\"code\":")

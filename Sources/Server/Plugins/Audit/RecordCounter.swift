@@ -25,8 +25,6 @@ struct RecordRule: Sendable {
     let except: RPCSet
     /// Places of series by the code of their labels. At most the metric's `max_series`.
     fileprivate var places: [UInt64: Int] = [:]
-    /// The last code and its place. Most records are like the one before.
-    fileprivate var last: (code: UInt64, place: Int) = (.max, 0)
 
     init(metric: Int, update: MetricRegistry.Update, value: Value, labels: [Label], except: RPCSet) {
         self.metric = metric
@@ -81,17 +79,17 @@ package struct RecordCounter: Sendable {
     /// Counts a record. ``flush(into:)`` makes the result visible.
     ///
     /// - Returns: the work done, in comparisons and updates.
-    mutating func count(_ entry: AuditEntry, into registry: MetricRegistry) -> Int {
-        let ops = entry.record.request.ops.count
+    mutating func count(_ record: AuditRecord, into registry: MetricRegistry) -> Int {
+        let ops = record.request.ops.count
         timed.removeAll(keepingCapacity: true)
         var work = 0
-        for i in 0..<ops where !entry.record.request.ops[i].isSkipped {
+        for i in 0..<ops where !record.request.ops[i].isSkipped {
             for list in lists.indices {
-                found[list] = Self.place(entry.record.request.ops, i, lists[list])
+                found[list] = Self.place(record.request.ops, i, lists[list])
                 work += found[list] + 1
             }
-            for rule in rules.indices where !rules[rule].except.contains(entry.record.request.rpc) {
-                apply(rule, entry, i, isOnly: ops == 1, registry)
+            for rule in rules.indices where !rules[rule].except.contains(record.request.rpc) {
+                apply(rule, record, i, isOnly: ops == 1, registry)
                 work += 1
             }
         }
@@ -109,15 +107,16 @@ package struct RecordCounter: Sendable {
     }
 
     /// Applies one rule to one operation.
-    private mutating func apply(_ rule: Int, _ entry: AuditEntry, _ i: Int, isOnly: Bool, _ registry: MetricRegistry) {
-        let isOK = entry.record.code == 0
+    private mutating func apply(_ rule: Int, _ record: AuditRecord, _ i: Int, isOnly: Bool, _ registry: MetricRegistry)
+    {
+        let isOK = record.code == 0
         let value: Double
         switch rules[rule].value {
         case .operations: value = 1
         case .writtenBytes:
-            guard isOK, entry.record.request.ops[i].kind == .put else { return }
-            value = Double(entry.record.request.ops[i].key.count + entry.record.request.ops[i].value.count)
-        case .seconds: value = Double(entry.record.totalMicroseconds) / 1e6
+            guard isOK, record.request.ops[i].kind == .put else { return }
+            value = Double(record.request.ops[i].key.count + record.request.ops[i].value.count)
+        case .seconds: value = Double(record.totalMicroseconds) / 1e6
         }
         // One byte for each label. Equal codes mean the same series.
         var code: UInt64 = 0
@@ -125,10 +124,10 @@ package struct RecordCounter: Sendable {
             let part: Int
             switch label {
             case .prefix: part = found[rules[rule].list]
-            case .kind: part = Int(entry.record.request.ops[i].kind.rawValue)
-            case .result: part = isOK ? 0 : entry.record.isAllowed ? 1 : 2
-            case .rpc: part = Int(entry.record.request.rpc.rawValue)
-            case .stage: part = entry.record.stage == .decided ? 0 : 1
+            case .kind: part = Int(record.request.ops[i].kind.rawValue)
+            case .result: part = isOK ? 0 : record.isAllowed ? 1 : 2
+            case .rpc: part = Int(record.request.rpc.rawValue)
+            case .stage: part = record.stage == .decided ? 0 : 1
             }
             code = code << 8 | UInt64(part)
         }
@@ -138,12 +137,8 @@ package struct RecordCounter: Sendable {
             if timed.contains(mark) { return }
             timed.append(mark)
         }
-        if rules[rule].last.code == code { return note(rule, value, at: rules[rule].last.place) }
-        if let place = rules[rule].places[code] {
-            rules[rule].last = (code, place)
-            return note(rule, value, at: place)
-        }
-        let key = key(entry, i, rule)
+        if let place = rules[rule].places[code] { return note(rule, value, at: place) }
+        let key = key(record, i, rule)
         if let place = registry.place(rules[rule].metric, key: key) {
             rules[rule].places[code] = place
             note(rule, value, at: place)
@@ -158,7 +153,7 @@ package struct RecordCounter: Sendable {
     }
 
     /// The key of the series in the ``MetricRegistry``.
-    private func key(_ entry: AuditEntry, _ i: Int, _ rule: Int) -> [UInt8] {
+    private func key(_ record: AuditRecord, _ i: Int, _ rule: Int) -> [UInt8] {
         var key: [UInt8] = []
         for label in rules[rule].labels {
             switch label {
@@ -168,10 +163,10 @@ package struct RecordCounter: Sendable {
                 let text = place < list.count ? list[place] : Self.other
                 // Labels are UTF-8; 0xff separates them in the key.
                 key += String(decoding: text.prefix(MetricRegistry.maximumLabelBytes), as: UTF8.self).utf8
-            case .kind: key += "\(entry.record.request.ops[i].kind.name)".utf8
-            case .result: key += (entry.record.code == 0 ? "ok" : entry.record.isAllowed ? "failed" : "denied").utf8
-            case .rpc: key += "\(entry.record.request.rpc.name)".utf8
-            case .stage: key += entry.record.stage.rawValue.utf8
+            case .kind: key += "\(record.request.ops[i].kind.name)".utf8
+            case .result: key += (record.code == 0 ? "ok" : record.isAllowed ? "failed" : "denied").utf8
+            case .rpc: key += "\(record.request.rpc.name)".utf8
+            case .stage: key += record.stage.rawValue.utf8
             }
             key.append(0xFF)
         }

@@ -45,17 +45,17 @@ struct AuditFilter: Sendable {
         looksAtRequests = plugin.looksAtRequests
     }
 
-    func wants(_ entry: AuditEntry) -> Bool {
-        let rpc = entry.record.request.rpc
+    func wants(_ record: AuditRecord) -> Bool {
+        let rpc = record.request.rpc
         // A summary stands for records that any binding may have wanted.
         if rpc == .summary { return true }
-        guard (entry.record.stage == .decided ? decided : completed) || entry.record.ignoresStages, rpcs.contains(rpc)
+        guard (record.stage == .decided ? decided : completed) || record.ignoresStages, rpcs.contains(rpc)
         else { return false }
-        return !looksAtRequests || plugin.matches(entry.record.request.ops, entry.record.identity)
+        return !looksAtRequests || plugin.matches(record.request.ops, record.identity)
     }
 
     /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.
-    func uses(_ entry: AuditEntry) -> Bool {
-        wants(entry) && plugin.recordLevels?.contains { $0.choose(entry).level != .none } ?? true
+    func uses(_ record: AuditRecord) -> Bool {
+        wants(record) && plugin.recordLevels?.contains { $0.choose(record).level != .none } ?? true
     }
 }

@@ -40,19 +40,19 @@ extension EventHooks {
     /// Runs the `audit` hooks on a record.
     ///
     /// - Parameter isSeen: whether a ``RecordScribe`` has seen the record.
-    package func audit(_ entry: AuditEntry, isSeen: Bool = false) -> AuditReceipt {
+    package func audit(_ record: AuditRecord, isSeen: Bool = false) -> AuditReceipt {
         var receipt = AuditReceipt()
         var isShown = false
-        scope.record = entry
-        for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].filter.wants(entry) {
+        scope.record = record
+        for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].filter.wants(record) {
             let attempts = auditors[a].vm.functions.sinks.attempts
             let problem: String?
             if auditors[a].vm.leavesRecords {
-                problem = take(entry, auditors[a])
+                problem = take(record, auditors[a])
             } else {
                 // All hooks read the record through the same view, and none of them can change it.
                 if !isShown {
-                    show(entry)
+                    show(record)
                     isShown = true
                 }
                 problem = auditOne(auditors[a].plugin, auditors[a].vm)
@@ -66,7 +66,7 @@ extension EventHooks {
             }
         }
         scope.record = nil
-        // The entry is reused, so release its memory.
+        // The scope must not keep a large request alive.
         if isShown { scope.request.ops = [] }
         return receipt
     }
@@ -109,30 +109,30 @@ extension EventHooks {
     }
 
     /// Runs the hooks for a batch of records and flushes. The outcomes are in the order of `records`.
-    package func audit(_ records: [AuditEntry]) -> [AuditOutcome] {
+    package func audit(_ records: [AuditRecord]) -> [AuditOutcome] {
         let receipts = records.map { audit($0) }
         let flush = flushAudit()
         return receipts.map(flush.outcome)
     }
 
-    private func show(_ entry: AuditEntry) {
-        scope.request = entry.record.request
-        scope.show(entry.record.identity)
+    private func show(_ record: AuditRecord) {
+        scope.request = record.request
+        scope.show(record.identity)
         let prefix = set.environment.idPrefix
-        scope.setText(MOONRAFT_TEXT_ID, prefix.isEmpty ? entry.record.id : prefix + entry.record.id)
-        scope.setText(MOONRAFT_TEXT_STAGE, entry.record.stage.rawValue)
-        if !entry.record.message.isEmpty { scope.setText(MOONRAFT_TEXT_MESSAGE, entry.record.message) }
-        if let branch = entry.record.branch { scope.setText(MOONRAFT_TEXT_BRANCH, branch.rawValue) }
-        scope.set(MOONRAFT_INT_DELETED, entry.record.deleted ?? 0)
-        scope.set(MOONRAFT_INT_TIME_MICROSECONDS, entry.record.microseconds)
-        scope.set(MOONRAFT_INT_CODE, Int64(entry.record.code))
-        scope.set(MOONRAFT_INT_ALLOWED, entry.record.isAllowed ? 1 : 0)
-        scope.set(MOONRAFT_INT_RESULT_REVISION, entry.record.resultRevision)
-        scope.set(MOONRAFT_INT_TERM, Int64(clamping: entry.record.term))
-        scope.set(MOONRAFT_INT_INDEX, Int64(clamping: entry.record.index))
-        scope.set(MOONRAFT_INT_HOOKS, entry.record.hooksMicroseconds)
-        scope.set(MOONRAFT_INT_RAFT, entry.record.raftMicroseconds)
-        scope.set(MOONRAFT_INT_TOTAL, entry.record.totalMicroseconds)
+        scope.setText(MOONRAFT_TEXT_ID, prefix.isEmpty ? record.id : prefix + record.id)
+        scope.setText(MOONRAFT_TEXT_STAGE, record.stage.rawValue)
+        if !record.message.isEmpty { scope.setText(MOONRAFT_TEXT_MESSAGE, record.message) }
+        if let branch = record.branch { scope.setText(MOONRAFT_TEXT_BRANCH, branch.rawValue) }
+        scope.set(MOONRAFT_INT_DELETED, record.deleted ?? 0)
+        scope.set(MOONRAFT_INT_TIME_MICROSECONDS, record.microseconds)
+        scope.set(MOONRAFT_INT_CODE, Int64(record.code))
+        scope.set(MOONRAFT_INT_ALLOWED, record.isAllowed ? 1 : 0)
+        scope.set(MOONRAFT_INT_RESULT_REVISION, record.resultRevision)
+        scope.set(MOONRAFT_INT_TERM, Int64(clamping: record.term))
+        scope.set(MOONRAFT_INT_INDEX, Int64(clamping: record.index))
+        scope.set(MOONRAFT_INT_HOOKS, record.hooksMicroseconds)
+        scope.set(MOONRAFT_INT_RAFT, record.raftMicroseconds)
+        scope.set(MOONRAFT_INT_TOTAL, record.totalMicroseconds)
     }
 
     private static let notWritten = "the audit record cannot be written"
@@ -148,9 +148,9 @@ extension EventHooks {
     }
 
     /// The same for a plugin that leaves its records to the node.
-    private func take(_ entry: AuditEntry, _ auditor: Auditor) -> String? {
+    private func take(_ record: AuditRecord, _ auditor: Auditor) -> String? {
         do {
-            return try auditor.vm.take(entry).map { refused(auditor.plugin, auditor.vm, $0) }
+            return try auditor.vm.take(record).map { refused(auditor.plugin, auditor.vm, $0) }
         } catch {
             auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.text)])
             return Self.notWritten

@@ -69,22 +69,22 @@ package final class RecordScribe {
     }
 
     /// Whether the plugin thread must get the record itself.
-    package func othersUse(_ entry: AuditEntry) -> Bool { others.contains { $0.uses(entry) } }
+    package func othersUse(_ record: AuditRecord) -> Bool { others.contains { $0.uses(record) } }
 
     /// Whether a required plugin may write the record. Only then does its request depend on the plugin thread.
-    package func isRequired(_ entry: AuditEntry) -> Bool { required.contains { $0.uses(entry) } }
+    package func isRequired(_ record: AuditRecord) -> Bool { required.contains { $0.uses(record) } }
 
-    /// Takes a record, which the caller may use again.
+    /// Counts a record, and encodes its lines.
     ///
     /// - Parameter isWritten: false for a record that only counts in metrics.
-    package func take(_ entry: AuditEntry, isWritten: Bool = true) {
-        for auditor in auditors where auditor.filter.wants(entry) {
+    package func take(_ record: AuditRecord, isWritten: Bool = true) {
+        for auditor in auditors where auditor.filter.wants(record) {
             auditor.records += 1
-            if !auditor.counter.isEmpty { _ = auditor.counter.count(entry, into: auditor.plugin.metrics) }
+            if !auditor.counter.isEmpty { _ = auditor.counter.count(record, into: auditor.plugin.metrics) }
             for writer in auditor.writers where isWritten {
-                let choice = writer.levels.choose(entry)
+                let choice = writer.levels.choose(record)
                 if choice.level == .none { continue }
-                bytes += writer.form.addLine(entry, choice)
+                bytes += writer.form.addLine(record, choice)
                 writer.count += 1
             }
             count += 1

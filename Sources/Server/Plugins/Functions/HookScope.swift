@@ -27,7 +27,7 @@ final class HookScope {
     var token: [UInt8]?
     var metadata: [(name: String, value: String)] = []
     /// Valid during `audit` only.
-    var record: AuditEntry?
+    var record: AuditRecord?
 
     /// Values of the events that the running `on_event` hook has received.
     var eventValues: [[UInt8]] = []

@@ -72,7 +72,7 @@ final class MetricFunctions {
     /// Counts a record in every metric that follows records.
     ///
     /// - Returns: the work done, as ``RecordCounter/count(_:into:)``.
-    func count(_ record: AuditEntry) -> Int {
+    func count(_ record: AuditRecord) -> Int {
         defer { counter.flush(into: context.plugin.metrics) }
         return counter.count(record, into: context.plugin.metrics)
     }

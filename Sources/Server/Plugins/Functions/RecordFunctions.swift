@@ -29,7 +29,7 @@ final class RecordFunctions {
 
     func reset() { writers.removeAll() }
 
-    private func record() throws(HostError) -> AuditEntry {
+    private func record() throws(HostError) -> AuditRecord {
         guard let record = context.scope.record else { throw HostError("there is no record here") }
         return record
     }
@@ -38,7 +38,7 @@ final class RecordFunctions {
         let record = try record()
         call.push(
             .array(
-                record.record.decisions.map { decision in
+                record.decisions.map { decision in
                     .table([
                         ("id", .text(decision.plugin.id)), ("version", .text(decision.plugin.version)),
                         ("hook", .text(decision.hook.name)), ("verdict", .text(decision.verdict.name)),
@@ -88,7 +88,7 @@ final class RecordFunctions {
 
     /// - Returns: why the record was not written, or nil.
     private func write(
-        _ record: AuditEntry, _ writer: Writer, _ choice: AuditLevels.Choice? = nil, _ call: HostCall? = nil
+        _ record: AuditRecord, _ writer: Writer, _ choice: AuditLevels.Choice? = nil, _ call: HostCall? = nil
     ) throws(HostError) -> String? {
         let choice = choice ?? writer.levels.choose(record)
         if choice.level == .none { return nil }
@@ -98,8 +98,8 @@ final class RecordFunctions {
         return try sinks.append(line, to: writer.sink)
     }
 
-    private static func choice(_ value: LuaValue, of record: AuditEntry) throws(HostError) -> AuditLevels.Choice {
-        guard let items = value.items, items.count == record.record.request.ops.count else {
+    private static func choice(_ value: LuaValue, of record: AuditRecord) throws(HostError) -> AuditLevels.Choice {
+        guard let items = value.items, items.count == record.request.ops.count else {
             throw HostError("levels must be an array with a level for each operation")
         }
         var levels: [AuditJSONOptions.Level] = []
@@ -116,7 +116,7 @@ final class RecordFunctions {
     /// Does with a record what `init` has described: writes it with all writers, and counts it.
     ///
     /// - Returns: why it was not written, or nil.
-    func take(_ record: AuditEntry, _ call: HostCall? = nil) throws(HostError) -> String? {
+    func take(_ record: AuditRecord, _ call: HostCall? = nil) throws(HostError) -> String? {
         if metrics.followsRecords {
             let work = metrics.count(record)
             call?.charge(20 + work / 4)

@@ -1,3 +1,4 @@
+import RPC
 import KVCodec
 import StateMachine
 
@@ -5,7 +6,7 @@ import StateMachine
 struct HookRequirement: Equatable {
     var alternatives: [Condition] = []
     /// What the client gets if the requirement is not met.
-    var code = DenyCode.failedPrecondition
+    var code = RPCCode.failedPrecondition
     var text = ""
 
     /// Approximate size in a log entry.
@@ -44,7 +45,7 @@ enum RequirementFunctions {
                 guard let text = pair.value.string else { throw HostError("text must be a string") }
                 requirement.text = scope.withoutValues(text).cut(to: longestText)
             case "code":
-                let code = DenyCode.admission.first { $0.name == pair.value.string }
+                let code = RPCCode.ofAdmissionHooks.first { $0.luaName == pair.value.string }
                 guard let code else { throw HostError("\(pair.value.described) is not a code that a hook may use") }
                 requirement.code = code
             case "any":

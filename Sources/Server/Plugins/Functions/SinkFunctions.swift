@@ -309,7 +309,7 @@ final class SinkFunctions {
     /// What the hook that runs says about a line, or what the plugin says instead.
     private func attributes(_ options: LuaValue?) throws(HostError) -> LineAttributes {
         var attributes = LineAttributes(time: 0)
-        if let record = context.scope.record?.record {
+        if let record = context.scope.record {
             attributes.id = "\(record.id)/\(record.stage.rawValue)"
             attributes.type = "moonraft.audit"
             attributes.time = Double(record.microseconds) / 1e6

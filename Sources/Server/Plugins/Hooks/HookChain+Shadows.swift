@@ -6,21 +6,21 @@
 extension HookChain {
     /// What one version made of a request. The wording of a refusal does not count.
     private struct Answer {
-        enum Verdict: String { case agrees, refuses, fails }
+        enum Kind: String { case agrees, refuses, fails }
 
-        var verdict = Verdict.agrees
+        var kind = Kind.agrees
         /// The operations afterwards, if the request continues.
         var ops: [PluginOp]
         var reason = ""
 
         func differs(from other: Answer) -> Bool {
-            verdict != other.verdict || verdict == .agrees && ops != other.ops
+            kind != other.kind || kind == .agrees && ops != other.ops
         }
 
         /// `refuses (the key is too long)`
         func described(besides other: Answer) -> String {
-            if verdict == .agrees && other.verdict == .agrees { return "makes other changes" }
-            return reason.isEmpty ? verdict.rawValue : "\(verdict.rawValue) (\(reason))"
+            if kind == .agrees && other.kind == .agrees { return "makes other changes" }
+            return reason.isEmpty ? kind.rawValue : "\(kind.rawValue) (\(reason))"
         }
     }
 
@@ -41,7 +41,7 @@ extension HookChain {
             let decision = runOne(hook, part, position, &warnings)
             resumed = nil
             replays[i] = scope.replay
-            guard case .needsReadPoint? = decision else { return decision }
+            guard case .wait? = decision else { return decision }
             // All of them run again.
             scope.replay = HookReplay(together: replays, waiting: i)
             records.removeLast(records.count - noted)
@@ -57,7 +57,7 @@ extension HookChain {
             answers.append((shadow, lastAnswer()))
         }
         let decision = runs ? runPart(link.shadows.count, link, &warnings) : nil
-        if case .needsReadPoint? = decision { return decision }
+        if case .wait? = decision { return decision }
         guard let own = runs ? lastAnswer() : Answer(ops: before) else { return decision }
         for (shadow, answer) in answers {
             guard let answer, answer.differs(from: own) else { continue }
@@ -112,8 +112,8 @@ extension HookChain {
         let reason = record.detail?.text ?? ""
         switch record.verdict {
         case .allow, .changed: return Answer(ops: discardedOps ?? scope.request.ops)
-        case .deny, .wouldDeny: return Answer(verdict: .refuses, ops: [], reason: reason)
-        case .error: return Answer(verdict: .fails, ops: [], reason: reason)
+        case .deny, .wouldDeny: return Answer(kind: .refuses, ops: [], reason: reason)
+        case .error: return Answer(kind: .fails, ops: [], reason: reason)
         case .skipped: return nil
         }
     }

@@ -1,3 +1,4 @@
+import RPC
 import CLua
 
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
@@ -20,8 +21,10 @@ package final class HookChain {
         }
     }
 
-    /// The decisions of the last request whose hooks remembered it. Requests with the same decisions share this array.
-    var recalled: [DecisionRecord] = []
+    /// Where the next run of a chain begins. The hooks before it have allowed the request.
+    var start = Position.first
+    /// Where the last hook was stopped.
+    private var stop = Position.first
 
     let scope: HookScope
     /// What the first hook of a continued request keeps from its last run.
@@ -39,6 +42,25 @@ package final class HookChain {
     var discardedOps: [PluginOp]?
     /// The identity that the last `authn` hook returned.
     var foundIdentity: PluginIdentity?
+
+    /// A place in the hooks of a request.
+    struct Position {
+        static let first = Position(hook: .authz, index: 0)
+
+        let hook: PluginHook
+        let index: Int
+        /// The warnings of the earlier plugins in this chain.
+        var warnings: [String] = []
+    }
+
+    /// The state of a request while one of its hooks waits. Other requests use the chain in the meantime.
+    package struct Suspension {
+        fileprivate let position: Position
+        fileprivate let requirements: [RequestRequirements.Item]
+        package let records: [DecisionRecord]
+        /// What the stopped hook keeps for its next run.
+        package var replay: HookReplay
+    }
 
     /// One hook of one plugin.
     final class Link {
@@ -118,7 +140,8 @@ package final class HookChain {
     package func beginRequest(hasReadPoint: Bool = true) {
         scope.hasReadPoint = hasReadPoint
         resumed = nil
-        if !records.isEmpty { records = [] }
+        start = .first
+        records = []
         if !requirements.isEmpty { requirements = [] }
     }
 
@@ -127,49 +150,37 @@ package final class HookChain {
         requirements.isEmpty ? nil : RequestRequirements(requirements)
     }
 
-    /// What the stopped hook keeps for its next run.
-    package var replay: HookReplay { scope.replay }
-
-    /// Continues a request that waited for a read index or a lease, with the records from ``takeRecords(_:)`` and the
-    /// requirements from ``takeRequirements()``.
-    package func resumeRequest(
-        _ taken: inout [DecisionRecord], _ requirements: [RequestRequirements.Item] = [],
-        _ replay: HookReplay = HookReplay()
-    ) {
-        beginRequest()
-        resumed = replay
-        swap(&records, &taken)
-        if !requirements.isEmpty { self.requirements = requirements }
+    /// Returns the state of the request after a chain has returned ``Decision/wait(for:)``.
+    package func suspend() -> Suspension {
+        Suspension(position: stop, requirements: requirements, records: records, replay: scope.replay)
     }
 
-    /// The requirements so far, for a request that must wait before its next hook.
-    package func takeRequirements() -> [RequestRequirements.Item] { requirements }
-
-    /// Moves the records to `target`. The array is not reused, because other requests may share it (``recalled``).
-    package func takeRecords(_ target: inout [DecisionRecord]) {
-        target = records
-        records = []
+    /// Continues a request after its read index. The next run of the stopped chain begins with the stopped hook.
+    package func resume(_ suspension: Suspension) {
+        beginRequest()
+        start = suspension.position
+        requirements = suspension.requirements
+        records = suspension.records
+        resumed = suspension.replay
     }
 
     // MARK: - Chains
 
     /// Runs the `authz` hooks. The client gets etcd's text for a denial. The plugin's text is in ``records``.
-    ///
-    /// - Parameter start: the position from ``Decision/needsReadPoint(at:warnings:)`` where the chain continues.
-    package func authorize(_ request: PluginRequest, _ identity: PluginIdentity, from start: Int = 0) -> Decision {
+    package func authorize(_ request: PluginRequest, _ identity: PluginIdentity) -> Decision {
         guard set.selects(request.rpc).contains(.authz) else { return .allow }
-        return run(.authz, request, identity, from: start)
+        return run(.authz, request, identity)
     }
 
     /// Runs the `admit_mutate` hooks, which may change the operations. If `changed` is true, the caller checks the
     /// request again before the next stage.
     package func mutate(
-        _ request: inout PluginRequest, _ identity: PluginIdentity, from start: Int = 0
+        _ request: inout PluginRequest, _ identity: PluginIdentity
     ) -> (decision: Decision, changed: Bool) {
         guard set.selects(request.rpc).contains(.admitMutate) else { return (.allow, false) }
         scope.isChanged = false
         defer { scope.request.ops = [] }
-        let decision = run(.admitMutate, request, identity, from: start)
+        let decision = run(.admitMutate, request, identity)
         if case .deny = decision { return (decision, false) }
         guard scope.isChanged else { return (decision, false) }
         request.ops = scope.request.ops
@@ -177,22 +188,23 @@ package final class HookChain {
     }
 
     /// Runs the `admit_validate` hooks on the final ops.
-    package func validate(_ request: PluginRequest, _ identity: PluginIdentity, from start: Int = 0) -> Decision {
+    package func validate(_ request: PluginRequest, _ identity: PluginIdentity) -> Decision {
         guard set.selects(request.rpc).contains(.admitValidate) else { return .allow }
-        return run(.admitValidate, request, identity, from: start)
+        return run(.admitValidate, request, identity)
     }
 
     private func run(
-        _ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity, from start: Int
+        _ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity
     ) -> Decision {
-        defer {
-            // The caller uses the memory of its operations again, which it could not if they were shared.
-            if hook != .admitMutate { scope.request.ops = [] }
-        }
-        var warnings: [String] = []
+        if hook.rawValue < start.hook.rawValue { return .allow }
+        let first = hook == start.hook ? start.index : 0
+        var warnings = start.warnings
+        start = .first
+        // The scope must not keep a large request alive.
+        defer { if hook != .admitMutate { scope.request.ops = [] } }
         var isShown = false
         let chain = chain(hook)
-        for position in start..<chain.count {
+        for position in first..<chain.count {
             let link = chain[position]
             let runs = isAsked(link, request, identity, isShown: isShown)
             guard runs || !link.shadows.isEmpty else { continue }
@@ -259,13 +271,14 @@ package final class HookChain {
             }
         }
         do throws(PluginVM.Failure) {
-            let verdict = try vm.call(hook, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_ID)
-            if case .stopped = verdict {
+            let result = try vm.call(hook, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_ID)
+            if case .stopped = result {
                 restores = true
-                return .needsReadPoint(at: position, warnings: warnings)
+                stop = Position(hook: hook, index: position, warnings: warnings)
+                return .wait(for: scope.replay.wantedLease == nil ? .readIndex : .lease)
             }
             if isOpen { link.breaker.succeeded() }
-            guard case .refused = verdict else {
+            guard case .refused = result else {
                 restores = plugin.mode != .enforce
                 if plugin.mode != .audit && plugin.mode != .shadow && !scope.warnings.isEmpty {
                     warnings.append(contentsOf: scope.warnings.map { "\(plugin.id): \($0)" })
@@ -295,23 +308,19 @@ package final class HookChain {
             }
             vm.counters.denied(hook)
             plugin.logBounded(.warning, "request refused", scope.described(hook, text))
-            if hook == .authz { return .deny(code: .permissionDenied, text: Self.permissionDenied) }
-            return .deny(
-                code: .failedPrecondition, text: "plugin \(plugin.id): policy could not be evaluated")
+            if hook == .authz { return .deny(.permissionDenied) }
+            return .deny(RPCStatus(.failedPrecondition, "plugin \(plugin.id): policy could not be evaluated"))
         }
     }
-
-    /// etcd's text for `PermissionDenied`; clients compare it.
-    package static let permissionDenied = "etcdserver: permission denied"
 
     private func refused(
         _ hook: PluginHook, _ plugin: LoadedPlugin, _ vm: PluginVM, _ warnings: inout [String]
     ) throws(PluginVM.Failure) -> Decision? {
         let reason = vm.refusalText.isEmpty ? "denied" : scope.withoutValues(vm.refusalText)
-        var code = DenyCode.invalidArgument
+        var code = RPCCode.invalidArgument
         if hook != .authz && !vm.refusalCode.isEmpty {
             let name = String(decoding: vm.refusalCode, as: UTF8.self)
-            guard let known = DenyCode.admission.first(where: { $0.name == name }) else {
+            guard let known = RPCCode.ofAdmissionHooks.first(where: { $0.luaName == name }) else {
                 throw PluginVM.Failure(
                     kind: .result, text: "\"\(name)\" is not a code that a hook may use", isRefusal: true)
             }
@@ -322,8 +331,8 @@ package final class HookChain {
             vm.counters.denied(hook)
             plugin.logBounded(.warning, "request refused", scope.described(hook, reason))
             note(plugin, hook, .deny, vm: vm, text: reason)
-            if hook == .authz { return .deny(code: .permissionDenied, text: Self.permissionDenied) }
-            return .deny(code: code, text: "plugin \(plugin.id): \(reason)")
+            if hook == .authz { return .deny(.permissionDenied) }
+            return .deny(RPCStatus(code, "plugin \(plugin.id): \(reason)"))
         case .warn:
             warn(reason, hook, vm, &warnings)
             plugin.logBounded(.warning, "would deny", scope.described(hook, reason))

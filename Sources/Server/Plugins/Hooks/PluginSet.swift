@@ -248,7 +248,7 @@ package final class PluginSet: Sendable {
     @usableFromInline package enum AuditNeed: Sendable { case none, bestEffort, required }
 
     /// The needs of both stages for every request of a call; nil if an audit hook depends on keys or callers.
-    package func auditNeeds(of rpc: RPCKind) -> (decided: AuditNeed, completed: AuditNeed)? {
+    func auditNeeds(of rpc: RPCKind) -> (decided: AuditNeed, completed: AuditNeed)? {
         fixedNeeds[Int(rpc.rawValue)]
     }
 

@@ -17,7 +17,8 @@ final class PluginVM {
         var refusesConfiguration = false
     }
 
-    enum Verdict {
+    /// What a hook has returned.
+    enum Return {
         case accepted
         case refused
         case table(LuaValue)
@@ -112,12 +113,12 @@ final class PluginVM {
         handle = created
         functions.vm = created
         try setGlobals(created)
-        guard let entry = plugin.package.file(plugin.manifest.entry) else {
-            throw Failure(kind: .lua, text: "no entry file")
+        guard let record = plugin.package.file(plugin.manifest.entry) else {
+            throw Failure(kind: .lua, text: "no record file")
         }
         let budget = plugin.budget(.initialize)
-        let status = entry.bytes.withUnsafeBufferPointer {
-            moonraft_vm_load(created, plugin.package.chunk(entry), $0.baseAddress, $0.count, 0, budget)
+        let status = record.bytes.withUnsafeBufferPointer {
+            moonraft_vm_load(created, plugin.package.chunk(record), $0.baseAddress, $0.count, 0, budget)
         }
         if status != MOONRAFT_OK.int32 { throw failure(status) }
         leavesRecords = moonraft_vm_leaves(created, PluginHook.audit.rawValue) != 0
@@ -192,7 +193,7 @@ final class PluginVM {
     /// - Throws: why the call failed. The failure is counted, and a VM that exceeded a budget is destroyed.
     func call(
         _ hook: PluginHook, _ object1: Int = 0, _ object2: Int = 0, data: [UInt8]? = nil
-    ) throws(Failure) -> Verdict {
+    ) throws(Failure) -> Return {
         if handle == nil {
             do {
                 try build()
@@ -279,7 +280,7 @@ final class PluginVM {
     /// Does with an audit record what the script described in `init`. The scope must have the record.
     ///
     /// - Throws: why it was not written. The failure is counted.
-    func take(_ record: AuditEntry) throws(Failure) -> String? {
+    func take(_ record: AuditRecord) throws(Failure) -> String? {
         if handle == nil { try build() }
         taken += 1
         do throws(HostError) {

@@ -1,3 +1,4 @@
+import RPC
 import StateMachine
 
 /// What the plugins require for one request. The log entry has the conditions, and this object who set them and what the
@@ -34,7 +35,7 @@ package final class RequestRequirements {
     /// What follows from requirements that were not met.
     package struct Outcome {
         /// Why the request was refused; nil if all of them were only advisory.
-        package var denial: (code: DenyCode, text: String)?
+        package var denial: RPCStatus?
         package var warnings: [String] = []
         /// For the audit record.
         package var decisions: [DecisionRecord] = []
@@ -52,7 +53,7 @@ package final class RequestRequirements {
             let isBinding = plugin.mode == .enforce
             if isBinding {
                 item.counters.denied(item.hook)
-                outcome.denial = outcome.denial ?? (item.requirement.code, "plugin \(plugin.id): \(text)")
+                outcome.denial = outcome.denial ?? RPCStatus(item.requirement.code, "plugin \(plugin.id): \(text)")
             } else {
                 item.counters.warned(item.hook)
                 if plugin.mode == .warn {

@@ -1,4 +1,5 @@
 import CLua
+import RPC
 
 /// The names that a plugin's code can use, and what is known about them.
 struct LuaVocabulary {
@@ -281,7 +282,7 @@ struct LuaVocabulary {
     /// - Parameter isHook: whether the value certainly goes to the host.
     func returned(_ values: [LuaShape], isHook: Bool) -> String? {
         guard values.count == 3, case .refusal = values[0], case .literal(let code) = values[2] else { return nil }
-        let codes = DenyCode.admission.map(\.name)
+        let codes = RPCCode.ofAdmissionHooks.map(\.luaName)
         if codes.contains(code) { return nil }
         let near = suggestion(code, codes) { "\"\($0)\"" }
         if near.isEmpty && !isHook { return nil }

@@ -83,33 +83,8 @@ package struct PluginOp: Sendable, Equatable {
         self.value = value
     }
 
-    /// Turns it into another operation on one key, and keeps the memory. It assigns field by field, because assigning a
-    /// new value would copy it and count all its references.
-    package mutating func become(_ kind: Kind, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
-        self.kind = kind
-        if !path.isEmpty { path = "" }
-        self.key.become(key)
-        if !rangeEnd.isEmpty { rangeEnd = [] }
-        self.value.become(value)
-        (lease, limit, revision, number) = (0, 0, 0, 0)
-        (previousKV, ignoreValue, ignoreLease) = (false, false, false)
-        (keysOnly, countOnly, serializable) = (false, false, false)
-        (target, result) = (.version, .equal)
-        (isSkipped, deleted) = (false, nil)
-    }
-
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
     var hasValue: Bool { kind.hasValue(target) }
-}
-
-extension [UInt8] {
-    /// Replaces the bytes, and keeps the memory.
-    @inline(__always)
-    fileprivate mutating func become(_ bytes: UnsafeRawBufferPointer) {
-        if count == bytes.count { return withUnsafeMutableBytes { $0.copyMemory(from: bytes) } }
-        removeAll(keepingCapacity: true)
-        append(contentsOf: bytes)
-    }
 }
 
 /// A request as hooks see it.
@@ -133,14 +108,6 @@ package struct PluginRequest: Sendable, Equatable {
     package init(rpc: RPCKind, ops: [PluginOp] = []) {
         self.rpc = rpc
         self.ops = ops
-    }
-
-    /// Turns it into another request with the same number of operations. The caller fills them.
-    package mutating func become(_ rpc: RPCKind) {
-        self.rpc = rpc
-        (ttl, lease, revision) = (0, 0, 0)
-        leaseKeys = nil
-        if !name.isEmpty { name = "" }
     }
 
     /// Whether it uses leases. Their keys then matter for the decision.

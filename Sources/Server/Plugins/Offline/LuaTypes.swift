@@ -1,3 +1,5 @@
+import RPC
+
 /// The LuaCATS file that gives editors completion and types, generated from the definitions of the host functions.
 package enum LuaTypes {
     /// The text of `plugins/types/moonraft.lua`.
@@ -165,7 +167,7 @@ package enum LuaTypes {
         ---@field metrics_collect? fun()
         ---@field health? fun(): boolean?, string?
 
-        ---@alias moonraft.code \(names(DenyCode.admission.map(\.name)))
+        ---@alias moonraft.code \(names(RPCCode.ofAdmissionHooks.map(\.luaName)))
         ---@alias moonraft.rpc \(names(RPCKind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.kind \(names(PluginOp.Kind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}

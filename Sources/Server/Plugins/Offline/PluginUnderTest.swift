@@ -1,3 +1,4 @@
+import RPC
 import Configuration
 import Synchronization
 
@@ -167,7 +168,7 @@ final class PluginUnderTest {
         if case .allow(let warnings) = decision, request.isWrite, let requirements = loop.requestRequirements {
             let outcome = requirements.failed(store.unmet(requirements, by: request), request, identity)
             decision =
-                outcome.denial.map { .deny(code: $0.code, text: $0.text) }
+                outcome.denial.map(Decision.deny)
                 ?? .allow(warnings: warnings + outcome.warnings)
             record = outcome.decisions.first ?? record
         }
@@ -176,12 +177,12 @@ final class PluginUnderTest {
         case .allow(let warnings):
             pairs.append(("verdict", .text("allow")))
             pairs.append(("warnings", .array(warnings.map { .text($0) })))
-        case .deny(let code, let text):
+        case .deny(let status):
             pairs.append(("verdict", .text("deny")))
-            pairs.append(("code", .text(code.name)))
-            pairs.append(("text", .text(text)))
+            pairs.append(("code", .text(status.code.luaName)))
+            pairs.append(("text", .text(status.message)))
             pairs.append(("warnings", .array([])))
-        case .needsReadPoint: preconditionFailure("a test's store is never behind")
+        case .wait: preconditionFailure("a test's store is never behind")
         }
         if let record {
             switch record.verdict {
@@ -227,7 +228,7 @@ final class PluginUnderTest {
         let record = try TestValues.record(value, now: clock.now)
         let plugin = set.plugins[0]
         let before = plugin.shared.hookStatistics
-        let outcome = events.audit([AuditEntry(record)]).first ?? .written
+        let outcome = events.audit([record]).first ?? .written
         note(.audit, events.lastStatistics(0))
         switch outcome {
         case .failed(let text): return Self.result(text)

@@ -5,9 +5,9 @@ import Synchronization
 package final class PolicyTrial {
     /// What the policy would do to one request.
     package struct Finding: Sendable, Equatable {
-        package enum Verdict: String, Sendable, CaseIterable { case refused, failed, changed, warned }
+        package enum Kind: String, Sendable, CaseIterable { case refused, failed, changed, warned }
 
-        package var verdict: Verdict
+        package var verdict: Kind
         package var plugin: String
         package var hook = ""
         package var text: String
@@ -136,7 +136,7 @@ package final class PolicyTrial {
             decision = chain.validate(request, identity)
             warnings += Self.warnings(decision)
         }
-        if case .needsReadPoint = decision {
+        if case .wait = decision {
             waitsForLease = true
             return nil
         }

@@ -7,7 +7,7 @@ package struct TrialTotals: Sendable {
     package var unknown = 0
     /// Requests that only this policy refused when they were made, and would now pass.
     package var released = 0
-    private var verdicts: [PolicyTrial.Finding.Verdict: Int] = [:]
+    private var verdicts: [PolicyTrial.Finding.Kind: Int] = [:]
     private var reasons: [String: Int] = [:]
 
     /// Texts can contain keys, so there can be as many as requests.
@@ -32,7 +32,7 @@ package struct TrialTotals: Sendable {
 
     /// The last lines of a report.
     package var text: String {
-        func count(_ verdict: PolicyTrial.Finding.Verdict) -> Int { verdicts[verdict] ?? 0 }
+        func count(_ verdict: PolicyTrial.Finding.Kind) -> Int { verdicts[verdict] ?? 0 }
         var lines = [
             "\(requests) requests: \(count(.refused)) would be refused, \(count(.failed)) would fail, "
                 + "\(count(.changed)) would be changed, \(count(.warned)) would cause warnings"
@@ -51,7 +51,7 @@ package struct TrialTotals: Sendable {
 
     package var json: String {
         var pairs: [(String, LuaValue)] = [("requests", .integer(Int64(requests)))]
-        for verdict in PolicyTrial.Finding.Verdict.allCases {
+        for verdict in PolicyTrial.Finding.Kind.allCases {
             pairs.append((verdict.rawValue, .integer(Int64(verdicts[verdict] ?? 0))))
         }
         return LuaText.json(

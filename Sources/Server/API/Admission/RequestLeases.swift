@@ -1,39 +1,15 @@
-// The keys of the leases that a request uses, for its hooks.
-
 import KVCodec
 import Plugins
 import RPC
 import Replica
 import StateMachine
 
-/// A query for the keys of leases. The hooks need them to decide about a request that uses these leases.
-struct LeaseQuestion {
-    let method: Method
-    /// The client's identity. It is stored here, because a closed call no longer has it.
-    let caller: PluginIdentity
-    /// Whether the request continues after its call has ended.
-    let outlivesCall: Bool
-    let leases: [Int64]
-
-    init(_ method: Method, _ request: PluginRequest, _ caller: PluginIdentity, outlivesCall: Bool) {
-        var leases = request.lease == 0 && !request.ops.isEmpty ? [] : [request.lease]
-        var seen = Set(leases)
-        for op in request.ops where op.kind == .put && op.lease != 0 {
-            if seen.insert(op.lease).inserted { leases.append(op.lease) }
-        }
-        self.method = method
-        self.caller = caller
-        self.outlivesCall = outlivesCall
-        self.leases = leases
-    }
-
-    /// Whether the query must wait for a read index. Renewals need not: they are frequent, and slightly outdated keys
-    /// do no harm.
-    var needsRound: Bool { method != .leaseKeepAlive }
-}
-
-/// The keys of all leases of one request.
-struct LeaseAnswer {
+/// The keys of all leases that one request uses, for its hooks.
+///
+/// A lease deletes its keys when it ends. So, as in etcd, the permission to use a lease depends on its keys. This
+/// applies to revoking, renewing and listing a lease. It also applies to attaching another key, because the owner of the
+/// lease could then not delete it.
+struct RequestLeases {
     private(set) var count = 0
     /// All keys, or at least the first and the last of each lease.
     private(set) var keys: [[UInt8]] = []
@@ -42,6 +18,13 @@ struct LeaseAnswer {
     private let method: Method
 
     init(_ method: Method) { self.method = method }
+
+    /// The leases that a request uses, without repetitions.
+    static func ids(in request: PluginRequest) -> [Int64] {
+        if request.ops.isEmpty { return [request.lease] }
+        var seen: Set<Int64> = [0]
+        return request.ops.filter { $0.kind == .put && seen.insert($0.lease).inserted }.map(\.lease)
+    }
 
     mutating func add(_ lease: Int64, _ found: LeaseKeys?) {
         guard let found else { return _ = unknown.insert(lease) }
@@ -56,9 +39,9 @@ struct LeaseAnswer {
         request.attach(leaseKeys: keys, count: count)
     }
 
-    /// Refuses to revoke an unknown lease even if the hooks agree. When the request is applied, the lease may exist and
+    /// Rejects the revocation of an unknown lease even if the hooks agree. When the request is applied, the lease may exist and
     /// hold keys of any client.
-    var refusal: RPCStatus? {
+    var rejection: RPCStatus? {
         method == .leaseRevoke && !unknown.isEmpty ? RPCStatus(ApplyError.leaseNotFound) : nil
     }
 

@@ -1,0 +1,166 @@
+// The checks of an admission. Each runs again after it has waited, so it must not have an effect before its wait.
+
+import KVCodec
+import Plugins
+import RPC
+import StateMachine
+
+extension Admission {
+    func decide(_ check: AdmissionCheck, _ message: UnsafeRawBufferPointer) -> Decision {
+        switch check {
+        case .login: cost == .low ? .allow : path.screen(call, cost, isCurrent: isCurrent)
+        case .plugins: checkPlugins()
+        case .call: checkCall(message)
+        case .user: checkUser(message)
+        case .administrator: checkAdministrator(message)
+        case .identity: beginEvaluation(message)
+        case .leaseKeys: attachLeaseKeys()
+        case .authz: evaluation?.authorize() ?? .allow
+        case .admitMutate: evaluation?.mutate(message) ?? .allow
+        case .admitValidate: evaluation?.validate(message) ?? .allow
+        case .audit: recordDecision()
+        case .permissions: checkPermissions(message)
+        }
+    }
+
+    /// Whether this member has applied everything that was acknowledged before the request arrived.
+    var isCurrent: Bool { state.readIndex == .applied || context.isReadable(serializable: false) }
+
+    // MARK: The member and the call
+
+    private func checkPlugins() -> Decision {
+        guard let gate = path.gate else { return .allow }
+        if gate.isOutdated { return gate.hasFailedToLoad ? .deny(.pluginsMissing) : .wait(for: .plugins) }
+        request.activation = gate.activation
+        return .allow
+    }
+
+    private func checkCall(_ message: UnsafeRawBufferPointer) -> Decision {
+        guard let status = path.refusal(call) ?? path.sizeError(call, message) else { return .allow }
+        if path.access.isOn { request.user = path.access.userIfKnown(call) }
+        return .deny(status)
+    }
+
+    // MARK: Users and roles
+
+    private func checkUser(_ message: UnsafeRawBufferPointer) -> Decision {
+        let access = path.access
+        guard access.isOn else { return .allow }
+        guard method.needsUser else {
+            // Plugins still see who asks.
+            request.user = access.userIfKnown(call)
+            return .allow
+        }
+        let isFinal = isCurrent || state.readIndex == .unavailable
+        let isServedAnyway = method.isServedWithoutLeader(message)
+        // Without a leader, nobody can tell whether permissions have changed. The member then uses those that it knows.
+        let trustsItsState = isFinal || (isServedAnyway && !context.status.hasLeader)
+        let (decision, user) =
+            client?.caller.map { access.authorize($0, method, message, isCurrent: trustsItsState) }
+            ?? access.authorize(call, method, message, isCurrent: trustsItsState)
+        // A denial must wait too, because the next leader may know of a permission that this member has not heard of.
+        guard decision.isAllowed || isFinal else {
+            return .wait(for: isServedAnyway ? .readIndexIfPossible : .readIndex)
+        }
+        request.user = user
+        return decision
+    }
+
+    /// The check of the user does not cover a request that the service has made, that a hook has changed, or that has
+    /// waited since.
+    private func checkPermissions(_ message: UnsafeRawBufferPointer) -> Decision {
+        if let changed = evaluation?.changedMessage {
+            return Decision(rejection: changed.withUnsafeBytes { request.refusal(method, $0) })
+        }
+        guard method != Method(call) || state.hasWaited else { return .allow }
+        return Decision(rejection: request.refusal(method, message))
+    }
+
+    /// Only root passes the check of the user for such a method.
+    private func checkAdministrator(_ message: UnsafeRawBufferPointer) -> Decision {
+        // These callers do not depend on any plugin, so they can repair a cluster whose plugins do not load.
+        if request.user != nil || (call.isRootByConnection && !path.access.isOn) { return .allow }
+        // A member that lags may not know yet that the cluster authenticates its clients.
+        if !isCurrent && state.readIndex != .unavailable {
+            if !method.isServedWithoutLeader(message) { return .wait(for: .readIndex) }
+            if context.status.hasLeader { return .wait(for: .readIndexIfPossible) }
+        }
+        // The operator must be able to replace a set that does not load, unless it might have kept this caller out.
+        if path.gate?.engine.loadFailure.load(ordering: .relaxed) != .ofPolicies {
+            let plugins = checkPlugins()
+            guard plugins.isAllowed else { return plugins }
+        }
+        return Decision(rejection: path.administratorRejection(call))
+    }
+
+    // MARK: Plugins
+
+    private func beginEvaluation(_ message: UnsafeRawBufferPointer) -> Decision {
+        evaluation = nil
+        guard let gate = path.gate, gate.selects(method), let kind = method.pluginKind else { return .allow }
+        let claimed =
+            identity ?? request.user.map { .known(gate.identity(of: $0, call)) } ?? client?.identity
+            ?? gate.identity(call)
+        identity = claimed
+        let caller: PluginIdentity
+        switch gate.resolve(claimed, hasReadPoint: isCurrent) {
+        case .success(let found): caller = found
+        case .failure(let status): return .deny(status)
+        case nil: return .wait(for: .readIndex)
+        }
+        if call.isFromStranger, !caller.user.isEmpty { call.trustConnection() }
+        do {
+            let decoded = try RequestOps.request(method, kind, message)
+            evaluation = HookEvaluation(gate, method, decoded, caller, isImport: Method(call) == .importData)
+            return .allow
+        } catch {
+            return .deny(.undecodable(error))
+        }
+    }
+
+    private func attachLeaseKeys() -> Decision {
+        guard let evaluation else { return .allow }
+        if leases == nil, evaluation.needsLeaseKeys {
+            // Renewals are frequent, and slightly outdated keys do no harm to them.
+            return .wait(for: isCurrent || method == .leaseKeepAlive ? .leaseKeys : .readIndex)
+        }
+        evaluation.begin(leases, hasReadPoint: isCurrent)
+        return .allow
+    }
+
+    private func recordDecision() -> Decision {
+        guard let evaluation else { return .allow }
+        if !state.warnings.isEmpty { call.addTrailers(state.warnings.map { ("moonraft-plugin-warning", $0) }) }
+        request.trail = evaluation.record(state.rejection)
+        return evaluation.requiredRecord == nil ? .allow : .wait(for: .auditRecord)
+    }
+
+    // MARK: Rejections
+
+    /// Logs a rejection, and gives the request an audit trail if it has none. Returns the status for the client.
+    func recordRejection(_ status: RPCStatus, _ message: UnsafeRawBufferPointer) -> RPCStatus {
+        let (check, user) = (state.check, request.user)
+        // A request that failed the `login` check is too costly to decode.
+        let decodable = check == .login ? UnsafeRawBufferPointer(start: nil, count: 0) : message
+        if evaluation?.isRecorded != true {
+            // The `authn` hooks must not see, and log, a wrong token twice.
+            request.trail = path.gate?.trail(
+                call, method, decodable, user, isAllowed: false, asksPlugins: status != .invalidToken)
+        }
+        if status == .abandoned { return status }
+        switch check {
+        case .login, .administrator: path.report(call, method, nil, rule: status.message)
+        case .user:
+            path.report(call, method, message, status, user)
+            // As in etcd, every user gets the same error for an invalid request. Without a user it is not checked.
+            if user != nil, let error = context.validationError(method, message) { return error }
+        default: break
+        }
+        return status
+    }
+}
+
+extension RPCStatus {
+    static let pluginsMissing = RPCStatus(
+        .unavailable, "moonraft: this member has not loaded the plugins of the cluster; see its log")
+}

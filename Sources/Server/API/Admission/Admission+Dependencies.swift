@@ -1,0 +1,114 @@
+// How a request waits for each ``Decision/Dependency``.
+
+import NIOCore
+import Node
+import Plugins
+import RPC
+import Replica
+import StateMachine
+
+extension Admission {
+    /// How long a request waits for the cluster's plugins on this member, and how often it looks for them.
+    private static let pluginsTimeout = TimeAmount.seconds(10)
+    private static let pluginsInterval = TimeAmount.milliseconds(5)
+
+    /// Calls `resume` once on this event loop: with nil when the dependency is there, or with an error.
+    func wait(for dependency: Decision.Dependency, then resume: @escaping (RPCStatus?) -> Void) {
+        switch dependency {
+        case .plugins: waitForPlugins(until: context.loop.now + Self.pluginsTimeout, resume)
+        case .readIndex: context.whenReadIndexIsApplied { resume($0.map(RPCStatus.init)) }
+        case .readIndexIfPossible:
+            context.whenReadIndexIsApplied(timeout: context.options.leaderWait) { resume($0.map(RPCStatus.init)) }
+        case .leaseKeys: findLeaseKeys(resume)
+        case .lease:
+            if isCurrent { return findLease(resume) }
+            wait(for: .readIndex) { [self] failure in failure == nil ? findLease(resume) : resume(failure) }
+        case .auditRecord:
+            guard let record = evaluation?.requiredRecord, let gate = path.gate else {
+                preconditionFailure("a request to \(method) waits for an audit record, but has none")
+            }
+            gate.outbox.whenWritten(record) { resume($0.map { RPCStatus(.failedPrecondition, $0) }) }
+        }
+    }
+
+    private func waitForPlugins(until deadline: NIODeadline, _ resume: @escaping (RPCStatus?) -> Void) {
+        let loop = context.loop
+        loop.eventLoop.assumeIsolated().scheduleTask(in: Self.pluginsInterval) { [self] in
+            loop.batch {
+                guard let gate = path.gate, gate.isOutdated else { return resume(nil) }
+                if gate.hasFailedToLoad || loop.now > deadline { return resume(.pluginsMissing) }
+                waitForPlugins(until: deadline, resume)
+            }
+        }
+    }
+
+    // MARK: Leases
+
+    private func findLeaseKeys(_ resume: @escaping (RPCStatus?) -> Void) {
+        guard let ids = evaluation?.leaseIDs, !ids.isEmpty else {
+            preconditionFailure("a request to \(method) waits for the keys of leases, but uses none")
+        }
+        var found = RequestLeases(method)
+        var failure: RPCStatus?
+        var outstanding = ids.count
+        for id in ids {
+            keys(ofLease: id) { [self] result in
+                switch result {
+                case .success(let keys): found.add(id, keys)
+                case .failure(let status): failure = status
+                }
+                outstanding -= 1
+                guard outstanding == 0 else { return }
+                leases = found
+                resume(failure)
+            }
+        }
+    }
+
+    /// Finds the keys of the lease that a hook has asked for on this member, and asks the leader for its remaining time.
+    private func findLease(_ resume: @escaping (RPCStatus?) -> Void) {
+        guard let evaluation, let id = evaluation.wantedLease else {
+            preconditionFailure("a request to \(method) waits for a lease, but no hook has asked for one")
+        }
+        func found(_ lease: PluginLease?) {
+            evaluation.supply(lease)
+            resume(nil)
+        }
+        keys(ofLease: id) { [context] result in
+            let keys: LeaseKeys
+            switch result {
+            case .success(let known?): keys = known
+            case .success(nil): return found(nil)
+            case .failure(let status): return resume(status)
+            }
+            let query = PendingQuery(loopIndex: context.loop.index) { answer in
+                switch answer {
+                case .leaseTimeToLive(let status):
+                    found(
+                        status.map {
+                            PluginLease(
+                                ttl: $0.grantedTTLSeconds, remaining: $0.remainingSeconds ?? 0, keyCount: keys.count,
+                                keys: keys.keys.count == keys.count ? keys.keys : nil)
+                        })
+                case .refused(let error): resume(RPCStatus(error))
+                default: preconditionFailure("a query for the time to live of a lease got \(answer)")
+                }
+            }
+            if !context.node.leaseTimeToLive(id, withKeys: false, query) { resume(.tooManyRequests) }
+        }
+    }
+
+    /// The result is nil if the lease does not exist.
+    private func keys(ofLease id: Int64, _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void) {
+        let query = PendingQuery(loopIndex: context.loop.index) { answer in
+            switch answer {
+            case .leaseKeys(let keys): body(.success(keys))
+            case .refused(let error): body(.failure(RPCStatus(error)))
+            default: preconditionFailure("a query for the keys of a lease got \(answer)")
+            }
+        }
+        if !context.node.leaseKeys(id, atMost: PluginRequest.maximumLeaseKeys, query, context.turns) {
+            body(.failure(.tooManyRequests))
+        }
+    }
+}

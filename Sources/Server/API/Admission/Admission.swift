@@ -1,0 +1,86 @@
+import KVCodec
+import Plugins
+import RPC
+import StateMachine
+
+/// Takes one request through a list of checks: it does what ``AdmissionState`` says. Confined to the request's event loop.
+///
+/// Usually no check waits, so the completion runs before ``run(_:_:then:)`` returns and the message is not copied.
+final class Admission {
+    /// Gets the request with its user and audit trail, the reason to reject it or nil, and the message, which hooks may
+    /// have changed. The message is valid only during the call. The completion must complete the trail.
+    typealias Completion = (Request, _ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer) -> Void
+
+    var request: Request
+    let method: Method
+    private(set) var state: AdmissionState
+    /// For the `login` check.
+    let cost: DecodingCost
+    /// Set for a request that the server makes for a client. It continues after the client's call has ended.
+    let client: Client?
+    /// The identity that hooks see. It is kept, because a closed call no longer has it.
+    var identity: CallerIdentity?
+    /// The keys of the request's leases, once they are known.
+    var leases: RequestLeases?
+    /// Nil if no plugin is bound to the method, and before the `identity` check.
+    var evaluation: HookEvaluation?
+
+    var path: RequestPath { request.path }
+    var context: LoopContext { path.context }
+    var call: ServerCall { request.call }
+
+    /// - Parameter method: the type of the message. A service can make other requests than the one of its call.
+    init(
+        _ request: Request, _ method: Method, _ checks: [AdmissionCheck], cost: DecodingCost = .low,
+        for client: Client? = nil
+    ) {
+        self.request = request
+        self.method = method
+        self.cost = cost
+        self.client = client
+        state = AdmissionState(checks, hasReadIndex: request.hasReadPoint)
+    }
+
+    func run(_ message: UnsafeRawBufferPointer, then completion: @escaping Completion) {
+        perform(state.start(), message, completion)
+    }
+
+    private func perform(
+        _ first: AdmissionState.Action, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion
+    ) {
+        var action = first
+        while true {
+            switch action {
+            case .run(let check):
+                let decision = decide(check, message)
+                action = state.decided(decision)
+            case .wait(let dependency): return suspend(for: dependency, message, completion)
+            case .admit: return finish(nil, message, completion)
+            case .reject(let status): return finish(status, message, completion)
+            }
+        }
+    }
+
+    private func suspend(
+        for dependency: Decision.Dependency, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion
+    ) {
+        context.hold(message, while: { wait(for: dependency, then: $0) }) { [self] failure, message in
+            path.gate?.refreshIfReloaded()
+            let action = state.resumed(
+                failure: failure, isAbandoned: client == nil && !call.isOpen,
+                hasOtherPlugins: evaluation?.isOutdated == true)
+            call.chargingTime { perform(action, message, completion) }
+        }
+    }
+
+    private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: Completion) {
+        request.hasReadPoint = state.readIndex == .applied
+        if let rejection {
+            let status = recordRejection(rejection, message)
+            return completion(request, status, message)
+        }
+        guard let changed = evaluation?.changedMessage else { return completion(request, nil, message) }
+        request.original = message.array
+        changed.withUnsafeBytes { completion(request, nil, $0) }
+    }
+}

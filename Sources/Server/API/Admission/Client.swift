@@ -1,0 +1,18 @@
+import RPC
+import StateMachine
+
+/// The client for whom a service makes requests, for example for a lock. Its identity is read while the call is open,
+/// because a closed call no longer has it.
+final class Client {
+    let call: ServerCall
+    /// What plugins see while authentication is off. Nil without plugins.
+    let identity: CallerIdentity?
+    /// The cluster's user as it was at the first request; nil while authentication is off.
+    var caller: Caller?
+
+    init(_ call: ServerCall, _ path: RequestPath) {
+        self.call = call
+        path.gate?.refreshIfReloaded()
+        identity = path.access.isOn ? nil : path.gate?.identity(call)
+    }
+}

@@ -1,0 +1,94 @@
+// Which checks each kind of request passes. Users and roles decide first, then the plugins.
+
+import Plugins
+import RPC
+
+extension [AdmissionCheck] {
+    /// A unary request before its service decodes it.
+    fileprivate static let unary: Self = [.login, .plugins, .call, .user]
+    /// The same for a method about which no hook decides. It is served while the plugins do not load.
+    fileprivate static let unaryWithoutHooks: Self = [.login, .call, .user]
+    /// A unary request after its service has decoded it, or one that the service has made from it.
+    static let decoded: Self = [.permissions] + AdmissionCheck.hooks + [.permissions]
+    /// A message of a stream, or a request for a ``Client``.
+    static let message: Self = [.plugins, .user] + AdmissionCheck.hooks + [.permissions]
+}
+
+extension RequestPath {
+    typealias Serve = (Request, UnsafeRawBufferPointer) throws -> Void
+
+    /// A method with one request and one response. If `serve` throws, the request ends with that error, and the audit
+    /// plugins see it as rejected before any hook. So `serve` itself may throw only before it calls the plugins.
+    func unary(_ serve: @escaping Serve) -> MethodKind {
+        let completion: Admission.Completion = { [self] request, rejection, message in
+            if let rejection { return request.refuse(rejection) }
+            do { try serve(request, message) } catch { refuse(request, RPCStatus(error), message) }
+        }
+        return .unary { [self] call, message in
+            let method = Self.method(of: call)
+            let mayBeCostly = message.count > DecodingCost.alwaysLowBytes && requiresLogin
+            let cost = mayBeCostly ? DecodingCost(message, isTxn: method == .txn) : .low
+            Admission(Request(call, self), method, method.pluginKind == nil ? .unaryWithoutHooks : .unary, cost: cost)
+                .run(message, then: completion)
+        }
+    }
+
+    /// A unary method that only administrators may call. It is audited, although no hook decides about it.
+    ///
+    /// - Parameter auditsItself: whether `serve` writes the record of an admitted call.
+    func administrative(auditsItself: Bool = false, _ serve: @escaping Serve) -> MethodKind {
+        unary { [self] request, message in
+            let method = Self.method(of: request.call)
+            request.admit(method, message, checks: [.administrator]) { [self] request, message in
+                var request = request
+                request.call.trustConnection()
+                if !auditsItself {
+                    request.trail = gate?.trail(request.call, method, message, request.user, asksPlugins: true)
+                }
+                do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
+            }
+        }
+    }
+
+    /// Whether users and roles must decide about a request.
+    func needsUser(_ method: Method) -> Bool { access.isOn && method.needsUser }
+
+    /// Whether the messages of a stream need an admission.
+    func needsAdmission(_ method: Method) -> Bool { needsUser(method) || gate?.selects(method) == true }
+
+    /// Decides about one message of a stream.
+    func admit(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, checks: [AdmissionCheck] = .message,
+        then completion: @escaping Admission.Completion
+    ) {
+        Admission(Request(call, self), method, checks).run(message, then: completion)
+    }
+
+    /// Serves a unary request from its beginning, as soon as this member has the plugins that are in force.
+    func serveAgain(_ call: ServerCall, _ message: UnsafeRawBufferPointer) {
+        let method = Self.method(of: call)
+        guard case .unary(let handler) = handlers[method.rawValue] else {
+            preconditionFailure("\(method) is not unary, so it cannot be served again")
+        }
+        Request(call, self).admit(method, message, checks: [.plugins]) { _, message in handler(call, message) }
+    }
+
+    private static func method(of call: ServerCall) -> Method {
+        guard let method = Method(call) else { preconditionFailure("the route \(call.method) has no method") }
+        return method
+    }
+}
+
+extension Request {
+    /// Runs the plugins that are bound to the method, then calls `body` with the message, which they may have changed.
+    /// `body` runs at once unless a check must wait. A rejection or an error of `body` ends the request.
+    func admit(
+        _ method: Method, _ message: UnsafeRawBufferPointer, checks: [AdmissionCheck] = .decoded,
+        _ body: @escaping RequestPath.Serve
+    ) {
+        Admission(self, method, checks).run(message) { request, rejection, message in
+            if let rejection { return request.refuse(rejection) }
+            do { try body(request, message) } catch { request.refuse(RPCStatus(error)) }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+// Creates the audit records of requests.
+
+import Node
+import Plugins
+import RPC
+
+extension PolicyGate {
+    /// A request after its hooks.
+    struct Decided {
+        let request: PluginRequest
+        let identity: PluginIdentity
+        let records: [DecisionRecord]
+        let rejection: RPCStatus?
+        let requirements: RequestRequirements?
+        /// When the hooks started, in monotonic nanoseconds; nil if no script ran.
+        let startedAt: UInt64?
+    }
+
+    /// Creates the audit records of a decision.
+    ///
+    /// - Returns: the record that must be written before the request continues, and the trail for its result. Each is
+    ///   nil if no plugin wants it. A request with requirements always has a trail.
+    func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
+        let (request, identity, rejection) = (decided.request, decided.identity, decided.rejection)
+        if engine.decisions.isCollecting { engine.decisions.note(decided.records, request, identity) }
+        let needs = plugins.set.auditNeeds(request, identity)
+        let isRecorded = needs != (.none, .none)
+        guard isRecorded || decided.requirements != nil else { return (nil, nil) }
+
+        let now = monotonicNanoseconds()
+        var record = newRecord(request, identity)
+        record.decisions = decided.records
+        if let startedAt = decided.startedAt { record.hooksMicroseconds = Int64(clamping: (now &- startedAt) / 1000) }
+        if let rejection {
+            record.isAllowed = false
+            record.code = Int(rejection.code.rawValue)
+            record.message = rejection.message
+        }
+        // Allowed reads could wash other records away too, but a required record is never left out.
+        let isOptionalRead = !request.isWrite && needs.decided != .required
+        if rejection != nil || isOptionalRead || Self.probes.contains(request.rpc), isStranger(identity) {
+            record.isOfStranger = true
+            if !outbox.node.admitsStranger() {
+                return (nil, AuditTrail(outbox, record, admittedAt: now, fate: .summed))
+            }
+        }
+        var trail: AuditTrail?
+        // A rejection shows its id even if no plugin wants the result.
+        if needs.completed != .none || decided.requirements != nil || rejection != nil {
+            trail = AuditTrail(
+                outbox, record, admittedAt: now, decided.requirements, isWanted: needs.completed != .none,
+                isRecorded: isRecorded)
+        }
+        if needs.decided == .none { return (nil, trail) }
+        record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
+        if needs.decided == .required && outbox.isRequired(record) { return (record, trail) }
+        outbox.add(record)
+        return (nil, trail)
+    }
+
+    private func newRecord(_ request: PluginRequest, _ identity: PluginIdentity) -> AuditRecord {
+        AuditRecord(
+            stage: .decided, id: outbox.nextRequestID(), microseconds: 0, clusterID: context.node.clusterID,
+            memberID: context.node.memberID, request: request, identity: identity)
+    }
+
+    /// Calls that a caller without a login may be allowed to make, and that touch no data.
+    private static let probes = RPCSet([.authStatus, .status, .memberList])
+
+    /// Whether the caller has no login although it could have one. While nothing authenticates, all callers are
+    /// anonymous, and each of their requests is recorded.
+    private func isStranger(_ identity: PluginIdentity) -> Bool {
+        identity.user.isEmpty
+            && (plugins.set.hasAuthn || context.node.status.authRevision.load(ordering: .acquiring) != 0)
+    }
+
+    /// The trail of a call about which no hook decides: a login, a call of the Plugins service, or a request that
+    /// was rejected before its hooks. The call does not wait for its record, so a broken audit plugin can still be replaced.
+    ///
+    /// - Parameter asksPlugins: whether the `authn` hooks may run to name the caller.
+    func trail(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil,
+        isAllowed: Bool = true, asksPlugins: Bool = false
+    ) -> AuditTrail? {
+        refreshIfReloaded()
+        // The set that an activation brings may have the first audit plugin, which must learn who asked.
+        let isNeeded = method == .pluginActivate && isAllowed
+        guard let kind = method.auditKind, isNeeded || !plugins.set.chain(.audit).isEmpty else { return nil }
+        // A record has room for few operations, so a rejected request must not cost the memory for all of them.
+        let isCostly = method == .txn && DecodingCost(message, isTxn: true) == .manyFields
+        let request = (isCostly ? nil : try? RequestOps.request(method, kind, message)) ?? PluginRequest(rpc: kind)
+        let identity = auditedIdentity(call, method, user, asksPlugins: asksPlugins)
+        let isWanted = plugins.set.auditNeeds(request, identity) != (.none, .none)
+        guard isWanted || isNeeded else { return nil }
+        var record = newRecord(request, identity)
+        record.isAllowed = isAllowed
+        record.ignoresStages = true
+        var fate = isStranger(identity) ? AuditTrail.Fate.limitedIfRejected : .written
+        if fate != .written && !isAllowed {
+            // Decided now, so the client gets no id of a record that will not exist.
+            record.isOfStranger = true
+            fate = outbox.node.admitsStranger() ? .written : .summed
+        }
+        return AuditTrail(
+            outbox, record, admittedAt: monotonicNanoseconds(), isWanted: isWanted, isRecorded: isWanted,
+            fate: fate)
+    }
+}

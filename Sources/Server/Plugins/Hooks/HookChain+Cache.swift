@@ -1,0 +1,35 @@
+// Most requests are like earlier ones, so pure hooks cache that they allow them (`hook.pure`). No script runs then, and
+// the scope needs no copy of the request.
+
+extension HookChain {
+    /// Skips the first hooks of a request for as long as their caches allow it, and records their decisions. Call it
+    /// after ``beginRequest(hasReadPoint:)``, for a request without the keys of leases.
+    ///
+    /// - Returns: whether any hook must still run.
+    package func skipCachedHooks(_ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
+        if let index = firstUncached(.authz, request, identity) {
+            start = Position(hook: .authz, index: index)
+        } else if set.selects(request.rpc).contains(.admitMutate) {
+            start = Position(hook: .admitMutate, index: 0)
+        } else if let index = firstUncached(.admitValidate, request, identity) {
+            start = Position(hook: .admitValidate, index: index)
+        } else {
+            start = Position(hook: .audit, index: 0)
+        }
+        return start.hook != .audit
+    }
+
+    private func firstUncached(_ hook: PluginHook, _ request: PluginRequest, _ identity: PluginIdentity) -> Int? {
+        for (index, link) in chain(hook).enumerated() {
+            if !link.shadows.isEmpty { return index }
+            guard isAsked(link, request, identity, isShown: false) else { continue }
+            // A circuit breaker must see each call.
+            guard link.vm.hasRecalled, !link.isOpen else { return index }
+            if records.isEmpty { scope.show(identity, request) }
+            guard link.vm.recall(hook) else { return index }
+            records.append(
+                DecisionRecord(plugin: link.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil))
+        }
+        return nil
+    }
+}

@@ -1,0 +1,50 @@
+import RPC
+
+/// The result of one check of a request: by users and roles, by a chain of hooks, or by the server itself.
+package enum Decision: Sendable, Equatable {
+    /// The request continues. The client gets the warnings in the trailing metadata `moonraft-plugin-warning`.
+    case allow(warnings: [String])
+    /// The request is rejected with this status.
+    case deny(RPCStatus)
+    /// The check cannot decide yet.
+    case wait(for: Dependency)
+
+    /// What a check can wait for.
+    package enum Dependency: Sendable {
+        /// This member has loaded the plugins that are in force in the cluster.
+        case plugins
+        /// This member has applied everything that was acknowledged before the request arrived.
+        case readIndex
+        /// The same for a request that is served without a leader too. If the wait fails, the check runs anyway.
+        case readIndexIfPossible
+        /// The keys of all leases that the request uses.
+        case leaseKeys
+        /// The lease that a hook has asked for. This implies a read index.
+        case lease
+        /// The required audit plugins have written the record of the decision.
+        case auditRecord
+    }
+
+    package static let allow = Decision.allow(warnings: [])
+
+    /// Denies the request if there is a reason.
+    package init(rejection: RPCStatus?) { self = rejection.map(Decision.deny) ?? .allow }
+
+    package var isAllowed: Bool { if case .allow = self { true } else { false } }
+}
+
+extension RPCCode {
+    /// The codes that admission hooks may return. `permissionDenied` belongs to `authz`.
+    static let ofAdmissionHooks: [RPCCode] = [.invalidArgument, .resourceExhausted, .failedPrecondition]
+
+    /// The name in Lua, for example `invalid_argument`.
+    var luaName: String {
+        switch self {
+        case .invalidArgument: "invalid_argument"
+        case .permissionDenied: "permission_denied"
+        case .resourceExhausted: "resource_exhausted"
+        case .failedPrecondition: "failed_precondition"
+        default: name
+        }
+    }
+}
