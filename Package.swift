@@ -149,7 +149,7 @@ let tests: [Target] = [
     .testTarget(
         name: "PeeringTests",
         dependencies: ["Peering", "TLS", "Replica", "RaftCore", "StateMachine", "CSupport", nio, nioPosix, nioLocks]),
-    .testTarget(name: "MoonctlTests", dependencies: ["moonctl", "Wire", "Configuration"]),
+    .testTarget(name: "MoonctlTests", dependencies: ["moonctl", "Wire", "Configuration", argumentParser]),
     .testTarget(name: "TLSTests", dependencies: ["TLS", "RPC", nio, nioPosix, nioLocks]),
     .testTarget(name: "RPCTests", dependencies: ["RPC", "CNGHTTP2", "CZlib", nio, nioPosix, nioLocks, nioEmbedded]),
     .testTarget(

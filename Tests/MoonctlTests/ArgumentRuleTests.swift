@@ -7,18 +7,15 @@ import Wire
 @testable import moonctl
 
 @Suite struct ArgumentRuleTests {
-    private func parse(_ line: String) throws(CommandError) -> Invocation {
-        try Invocation(try TxnText.words(Array(line.utf8)), root: Moonctl.root, globals: GlobalOptions.flags)
-    }
-
     /// Nothing listens at the endpoint, so a command that passes its checks fails in another way.
     private func failure(_ line: String) async -> CommandError? {
-        do throws(CommandError) {
-            let invocation = try parse("--endpoints unix:/absent --command-timeout 1ms --dial-timeout 1ms " + line)
-            try await invocation.command.run?(invocation)
+        do {
+            let flags = "--endpoints unix:/absent --command-timeout 1ms --dial-timeout 1ms "
+            var command = try parse(flags + line) as? any ClientCommand
+            try await command?.run()
             return nil
         } catch {
-            return error
+            return error as? CommandError
         }
     }
 
@@ -86,32 +83,29 @@ import Wire
             ("--order ASCEND --sort-by CREATE", .ascend, .create), ("--sort-by VALUE", .none, .value),
         ]
         for (flags, order, target) in cases {
-            let request = try GetCommand.request(try parse("get a --rev -1 " + flags))
+            let request = try parse("get a --rev -1 " + flags, as: GetCommand.self).request()
             #expect(request.sortOrder == order && request.sortTarget == target && request.revision == 0, "\(flags)")
         }
     }
 
     @Test func eachOptionHasEtcdctlsDefaultAndItsOwnFlag() throws {
-        let plain = try parse("get")
-        let names = ["dial-timeout", "command-timeout", "keepalive-time", "keepalive-timeout"]
-        #expect(names.map(plain.words) == ["2s", "5s", "2s", "6s"])
+        let plain = try GlobalOptions(parse("get a --endpoints a:1", as: GetCommand.self).global)
         #expect(
-            ["endpoints", "insecure-transport", "insecure-discovery"].map(plain.words) == [
-                "127.0.0.1:2379", "true", "true",
-            ])
+            [plain.dialTimeout, plain.commandTimeout, plain.keepaliveTime, plain.keepaliveTimeout]
+                == [2, 5, 2, 6].map { Duration.seconds($0) })
+        #expect(GlobalOptions.defaultEndpoints == ["127.0.0.1:2379"])
+        let names = ["dial-timeout", "command-timeout", "keepalive-time", "keepalive-timeout"]
         let flags = zip(names, 1...).map { "--\($0) \($1)m" }.joined(separator: " ")
-        let options = try GlobalOptions(try parse("get --endpoints a:1 " + flags))
+        let options = try GlobalOptions(parse("get a --endpoints a:1 " + flags, as: GetCommand.self).global)
         #expect(
             [options.dialTimeout, options.commandTimeout, options.keepaliveTime, options.keepaliveTimeout]
                 == [60, 120, 180, 240].map { Duration.seconds($0) })
     }
 
     @Test func theCommandsThatDestroyOrStopAreKnown() {
-        func dangerous(_ command: Command, _ prefix: String) -> [String] {
-            command.subcommands.flatMap { ($0.isDangerous ? [prefix + $0.name] : []) + dangerous($0, $0.name + " ") }
-        }
+        let dangerous = allCommands().filter { ($0.type as? any ClientCommand.Type)?.isDangerous == true }
         #expect(
-            dangerous(Moonctl.root, "").sorted() == [
+            dangerous.map(\.path).sorted() == [
                 "alarm disarm", "auth disable", "auth enable", "compaction", "defrag", "del", "lease revoke",
                 "member add",
                 "member promote", "member remove", "member replace", "member update", "migrate", "move-leader",
@@ -144,10 +138,11 @@ import Wire
     }
 
     @Test func truthHasTheSpellingsOfGo() throws {
-        for word in ["1", "t", "T", "true", "TRUE", "True"] { #expect(try parse("get --hex=" + word).bool("hex")) }
-        for word in ["0", "f", "F", "false", "FALSE", "False"] { #expect(try !parse("get --hex=" + word).bool("hex")) }
-        #expect(try parse("get --limit 0o17").integer("limit") == 15)
-        #expect(throws: CommandError.self) { try parse("get --limit 08") }
+        func get(_ flags: String) throws -> GetCommand { try parse("get a " + flags, as: GetCommand.self) }
+        for word in ["1", "t", "T", "true", "TRUE", "True"] { #expect(try get("--hex=" + word).global.hex == true) }
+        for word in ["0", "f", "F", "false", "FALSE", "False"] { #expect(try get("--hex=" + word).global.hex == false) }
+        #expect(try get("--limit 0o17").limit == 15)
+        #expect(throws: CommandError.self) { try get("--limit 08") }
     }
 
     @Test func aCertificateMustNameTheHostOrTheFileOfASocket() throws {

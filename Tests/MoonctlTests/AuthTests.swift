@@ -51,14 +51,14 @@ struct AuthTests {
         #expect(shown("other") == "Role other\nKV Read:\nKV Write:\n")
     }
 
-    @Test func aWrongFlagIsNamedWithoutItsValue() {
-        for word in ["--passwort=secret", "-password=secret", "---password=secret"] {
-            do throws(CommandError) {
-                _ = try Invocation([Array(word.utf8)], root: Moonctl.root, globals: GlobalOptions.flags)
-                Issue.record("\(word) was taken")
-            } catch {
-                #expect(error.message?.contains("secret") == false)
-            }
-        }
+    @Test(arguments: [
+        "--passwort=secret", "-password=secret", "---password=secret", "--passwort secret get a", "get a -psecret",
+        "get a --passwort secret", "get a '--password secret'", "get a --limit --password=secret",
+        "get a --endpoints --user=root:secret", "user add a secret", "user add a --no-password=secret",
+        "user passwd a secret", "del a b root:secret",
+    ])
+    func anErrorNeverQuotesAPassword(line: String) throws {
+        let error = try #require(parseError(line))
+        #expect(!"\(error)".contains("secret"))
     }
 }

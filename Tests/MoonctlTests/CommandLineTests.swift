@@ -7,64 +7,83 @@ import Wire
 // A command line means the same as for etcdctl: flags are accepted in any position, and requests contain what the
 // flags say. Each case parses a line and checks the result.
 struct CommandLineTests {
-    private func parse(_ line: String) throws(CommandError) -> Invocation {
-        let words = try TxnText.words(Array(line.utf8))
-        return try Invocation(words, root: Moonctl.root, globals: GlobalOptions.flags)
-    }
-
-    private func failure(_ line: String) -> CommandError? {
-        do throws(CommandError) {
-            _ = try parse(line)
-            return nil
-        } catch {
-            return error
-        }
-    }
+    private func get(_ line: String) throws -> GetCommand { try parse(line, as: GetCommand.self) }
 
     @Test func flagsStandAnywhere() throws {
         for line in [
             "-w json get a b --limit 5 --prefix", "get --limit=5 -wjson a --prefix=true b",
             "get a --prefix b -w=json --limit 0x5", "ge --limit=3 a --limit=5 -w json --prefix b",
         ] {
-            let invocation = try parse(line)
-            #expect(invocation.title == "moonctl get")
-            #expect(invocation.arguments == [Array("a".utf8), Array("b".utf8)])
-            #expect(invocation.integer("limit") == 5)
-            #expect(invocation.bool("prefix"))
-            #expect(invocation.text("write-out") == "json")
+            let get = try get(line)
+            #expect(get.key.text == "a" && get.rangeEnd?.text == "b")
+            #expect(get.limit == 5 && get.prefix && get.global.writeOut == "json")
         }
-        let put = try parse("put --endpoints a:1,b:2 --endpoints c:3 -- -k --prev-kv")
-        #expect(put.arguments == [Array("-k".utf8), Array("--prev-kv".utf8)])
-        #expect(put.separator == 0)
-        #expect(put.list("endpoints") == ["a:1", "b:2", "c:3"])
-        #expect(try parse("endpoint --cluster health").bool("cluster"))
-        #expect(try parse("lease keep -h").wantsHelp)
-        #expect(try parse("get -").arguments == [[0x2D]])
+        let put = try parse("put --endpoints a:1,b:2 --endpoints c:3 -- -k --prev-kv", as: PutCommand.self)
+        #expect(put.key.text == "-k" && put.value?.text == "--prev-kv" && !put.prevKv)
+        #expect(put.global.endpoints == ["a:1", "b:2", "c:3"])
+        #expect(try parse("endpoint --cluster=true health", as: EndpointCommands.Health.self).scope.cluster)
+        #expect(try parse("txn -iwjson", as: TxnCommand.self).global.writeOut == "json")
+        #expect(try get("get -").key.bytes == [0x2D])
+    }
+
+    @Test func theLastValueOfABooleanFlagCounts() throws {
+        #expect(try !get("get a --prefix --prefix=false").prefix)
+        #expect(try get("get a --prefix=false --prefix").prefix)
+        #expect(try get("--hex=false get a --hex").global.hex == true)
+        #expect(try get("--hex get a --hex=false").global.hex == false)
+        #expect(try get("get a").global.hex == nil)
+    }
+
+    @Test(arguments: ["-1", "--", "---", "--prefix", "-h", "", "get", "a=b", "\u{301}a"])
+    func anyWordCanBeAValueOrAKey(word: String) throws {
+        for flag in ["--password \(GoText.quote(word))", GoText.quote("--password=" + word)] {
+            let get = try get("\(flag) get -- \(GoText.quote(word))")
+            #expect(get.global.password == word && get.key.text == word)
+        }
+    }
+
+    @Test func keysAndValuesAreBytes() throws {
+        let put = try parse(#"put "\xff\x00a" "\U0010fffdé""#, as: PutCommand.self)
+        #expect(put.key.bytes == [0xFF, 0, 0x61] && put.value?.bytes == Array("\u{10FFFD}é".utf8))
+        let watch = try parse(#"watch "\x80" -- echo "-\xfe" --"#, as: WatchCommand.self)
+        #expect(watch.key?.bytes == [0x80] && watch.rangeEnd == nil)
+        #expect(watch.program.map(\.bytes) == [Array("echo".utf8), [0x2D, 0xFE], [0x2D, 0x2D]])
+    }
+
+    @Test(arguments: [
+        "get a b c", "put a b c", "lease list a", "member list a", "endpoint health a", "defrag a", "version a",
+    ])
+    func extraArgumentsAreIgnoredWhereEtcdctlIgnoresThem(line: String) throws {
+        #expect(try parse(line) is any ClientCommand)
+    }
+
+    @Test func everyGlobalFlagHasAVariable() {
+        let flags = Set(CommandSignature.group.flags.values.map(\.name))
+            .filter { !$0.hasPrefix("--no-") && !CommandSignature.isHelp($0) }
+        #expect(flags == Set(GlobalFlags.fields.map { "--" + $0.name }))
     }
 
     @Test func mistakesAreNamed() {
         for (line, message) in [
-            ("get a --nope", "unknown flag: --nope"), ("get a -z", "unknown shorthand flag: 'z' in -z"),
-            ("get a --limit", "flag needs an argument: --limit"),
-            ("get a -w", "flag needs an argument: 'w' in -w"), ("get ---x", "bad flag syntax: ---x"),
-            ("nope", #"unknown command "nope" for "moonctl""#),
+            ("get a --xyzzy", "Unknown option '--xyzzy'"), ("get a -z", "Unknown option '-z'"),
+            ("get --xyzzy", "Unknown option '--xyzzy'"), ("put a -3h", "Unknown option '-3'"),
+            ("get a --limit", "Missing value for '--limit <limit>'"),
+            ("get a -w", "Missing value for '--write-out <write-out>'"), ("get ---x", "Invalid option: ---x"),
+            ("get a --=x", "Invalid option: --"), ("nope", #"unknown command "nope" for "moonctl""#),
             ("lease nope", #"unknown command "nope" for "moonctl lease""#),
             ("p a", #"unknown command "p" for "moonctl""#),
             (
                 "get a --limit x",
-                #"invalid argument "x" for "--limit" flag: strconv.ParseInt: parsing "x": invalid syntax"#
+                #"The value 'x' is invalid for '--limit <limit>': strconv.ParseInt: parsing "x": invalid syntax"#
             ),
-            (
-                "--hex=2 get a",
-                #"invalid argument "2" for "--hex" flag: strconv.ParseBool: parsing "2": invalid syntax"#
-            ),
+            ("--hex=2 get a", "The value of '--hex' must be true or false"),
             (
                 "--dial-timeout 5 get a",
-                #"invalid argument "5" for "--dial-timeout" flag: time: missing unit in duration "5""#
+                #"The value '5' is invalid for '--dial-timeout <dial-timeout>': time: missing unit in duration "5""#
             ),
         ] {
-            #expect(failure(line)?.message == message)
-            #expect(failure(line)?.code == .error)
+            #expect(parseError(line)?.message == message)
+            #expect(parseError(line)?.code == .error)
         }
     }
 
@@ -115,8 +134,9 @@ struct CommandLineTests {
         #expect(get.keysOnly && get.revision == 4)
         #expect(try TxnCommand.operation(Array("del k --from-key".utf8)).requestDeleteRange.rangeEnd == Data([0]))
         for (line, code) in [
-            ("put k", ExitCode.badArguments), ("get", .invalidInput), ("watch k", .invalidInput),
+            ("put k", ExitStatus.badArguments), ("get", .invalidInput), ("watch k", .invalidInput),
             ("get k -w json", .invalidInput), ("put k v --lease x", .badArguments), ("get k 'open", .invalidInput),
+            ("del a b c", .badArguments), ("del k --help", .invalidInput), ("get k --xyzzy", .invalidInput),
         ] {
             do throws(CommandError) {
                 _ = try TxnCommand.operation(Array(line.utf8))

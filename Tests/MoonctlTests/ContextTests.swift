@@ -11,25 +11,21 @@ struct ContextTests {
             "endpoints": "https://10.0.0.1:2379,10.0.0.2:2379", "user": "root", "password": "s", "cacert": "/ca.pem",
         ])
 
-    private func parse(_ line: String) throws(CommandError) -> Invocation {
-        try Invocation(try TxnText.words(Array(line.utf8)), root: Moonctl.root, globals: GlobalOptions.flags)
-    }
-
-    private func applied(_ line: String) throws(CommandError) -> Invocation {
-        var invocation = try parse(line)
-        try prod.apply(to: &invocation, GlobalOptions.flags)
-        return invocation
+    private func applied(_ line: String) throws -> GlobalFlags {
+        var flags = try parse(line, as: GetCommand.self).global
+        try prod.apply(to: &flags)
+        return flags
     }
 
     @Test func flagsComeFirst() throws {
         let all = try applied("get a")
-        #expect(all.list("endpoints") == prod.endpoints)
-        #expect(all.text("user") == "root" && all.text("password") == "s" && all.text("cacert") == "/ca.pem")
-        #expect(try applied("get a --endpoints=b:1").list("endpoints") == ["b:1"])
+        #expect(all.endpoints == prod.endpoints)
+        #expect(all.user == "root" && all.password == "s" && all.cacert == "/ca.pem")
+        #expect(try applied("get a --endpoints=b:1").endpoints == ["b:1"])
         // Nobody's name gets root's password.
         let alice = try applied("get a --user alice")
-        #expect(alice.text("user") == "alice" && alice.text("password").isEmpty)
-        #expect(try applied("get a --discovery-srv=b").list("endpoints") == ["127.0.0.1:2379"])
+        #expect(alice.user == "alice" && alice.password == nil)
+        #expect(try applied("get a --discovery-srv=b").endpoints == nil)
     }
 
     @Test func aPasswordStaysWithItsCluster() {

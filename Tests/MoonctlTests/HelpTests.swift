@@ -4,38 +4,52 @@ import Testing
 
 // Help that helps: examples that work, suggestions for mistyped words, colours only where they are wanted.
 struct HelpTests {
-    private func parse(_ line: String) throws(CommandError) -> Invocation {
-        try Invocation(try TxnText.words(Array(line.utf8)), root: Moonctl.root, globals: GlobalOptions.flags)
-    }
-
-    /// The paths to all commands.
-    private func paths(_ path: [Command] = [Moonctl.root]) -> [[Command]] {
-        [path] + (path.last?.subcommands ?? []).flatMap { paths(path + [$0]) }
-    }
-
-    @Test func everyCommandHasExamples() throws {
-        let paths = paths()
-        #expect(paths.count > 60)
-        for path in paths {
-            let title = path.map(\.name).joined(separator: " ")
-            #expect(!Examples.of(path).isEmpty, "\(title) has none")
-            let page = HelpText.page(try parse(path.dropFirst().map(\.name).joined(separator: " ") + " --help"))
-            #expect(page.contains("EXAMPLES:\n\t"))
+    private func examples(_ discussion: String) -> [String] {
+        discussion.split(separator: "\n").filter { $0.hasPrefix("  moonctl ") }.map {
+            // Without what a shell would read itself.
+            String($0.dropFirst("  moonctl ".count).split(separator: " < ")[0])
         }
-        let titles = Set(paths.map { $0.dropFirst().map(\.name).joined(separator: " ") })
-        #expect(Set(Examples.all.keys).subtracting(titles).isEmpty)
     }
 
-    @Test func everyExampleIsACommandLine() throws {
-        for (title, examples) in Examples.all {
-            for example in examples {
-                // What a shell would read itself.
-                let line = example.line.split(separator: " < ")[0]
-                let invocation = try parse(String(line.dropFirst("moonctl ".count)))
-                #expect(line.hasPrefix("moonctl "))
-                if !title.isEmpty { #expect(invocation.title == "moonctl " + title) }
-                #expect(invocation.command.run != nil)
-            }
+    @Test func everyCommandAnswersHelp() throws {
+        let console = try Console()
+        #expect(allCommands().count > 60)
+        for (path, _) in allCommands() {
+            let outcome = try console.run(path + " --help")
+            #expect(outcome.code == 0 && outcome.err.isEmpty, "\(path)")
+            #expect(outcome.out.contains("USAGE: moonctl \(path) "), "\(path)")
+        }
+        #expect(console.server.calls().isEmpty)
+    }
+
+    @Test func helpHasSeveralForms() throws {
+        let console = try Console()
+        for (line, usage) in [
+            ("", "moonctl [<options>] <subcommand>"), ("help", "moonctl [<options>] <subcommand>"),
+            ("lease", "moonctl lease <subcommand>"), ("help lease gr", "moonctl lease grant "),
+            ("lease keep -h", "moonctl lease keep-alive "), ("-h del a b c", "moonctl del "),
+        ] {
+            let outcome = try console.run(line)
+            #expect(outcome.code == 0 && outcome.out.contains("USAGE: " + usage), "\(line)")
+        }
+        #expect(try console.run("--help >/dev/full").code == 6)
+    }
+
+    @Test(arguments: [
+        "--generate-completion-script bash", "--generate-completion-script=zsh", "--generate-completion-script fish",
+        "--experimental-dump-help",
+    ])
+    func theProgramDescribesItself(line: String) throws {
+        let outcome = try Console().run(line)
+        #expect(outcome.code == 0 && outcome.out.contains("grant-permission") && outcome.out.contains("write-out"))
+    }
+
+    @Test func everyCommandHasExamplesThatParse() throws {
+        for line in examples(Moonctl.configuration.discussion) { #expect(try parse(line) is any ClientCommand) }
+        for (path, command) in allCommands() where command.configuration.subcommands.isEmpty {
+            let lines = examples(command.configuration.discussion)
+            #expect(command is any ClientCommand.Type && !lines.isEmpty, "\(path)")
+            for line in lines { #expect(try type(of: parse(line)) == command, "\(line)") }
         }
     }
 
@@ -45,23 +59,16 @@ struct HelpTests {
             ("member lst", "'moonctl member list'"), ("ls", "'moonctl get --prefix --keys-only'"),
             ("grant-role a b", "'moonctl user grant-role'"), ("status", "'moonctl endpoint status'"),
             ("snapshot restore f", "'moonraft snapshot restore'"), ("p a", "'moonctl plugin' or 'moonctl put'"),
-            ("get a --prefx", "--prefix"), ("get a -prefix", "--prefix"), ("get a --endpoint=b", "--endpoints"),
+            ("get a -prefix", "--prefix"),
         ] {
-            do throws(CommandError) {
-                _ = try parse(line)
-                Issue.record("\(line) was accepted")
-            } catch {
-                #expect(
-                    error.hint?.hasPrefix("Did you mean \(suggestion)? Run ") == true, "\(line): \(error.hint ?? "")")
-            }
+            #expect(parseError(line)?.hint?.hasPrefix("Did you mean \(suggestion)? Run ") == true, "\(line)")
         }
-        for line in ["xyzzy", "get a --xyzzy", "lease q"] {
-            do throws(CommandError) {
-                _ = try parse(line)
-            } catch {
-                #expect(error.hint?.hasPrefix("Run ") == true)
-            }
+        for (line, flag) in [
+            ("get a --prefx", "--prefix"), ("get --endpoint=b", "--endpoints"), ("--usr get", "--user"),
+        ] {
+            #expect(parseError(line)?.message?.hasSuffix("Did you mean '\(flag)'?") == true, "\(line)")
         }
+        for line in ["xyzzy", "get a --xyzzy", "lease q"] { #expect(parseError(line)?.hint?.hasPrefix("Run ") == true) }
     }
 
     @Test func coloursAreForTerminals() {

@@ -13,9 +13,8 @@ import Testing
     init() throws { server = try ScriptedServer() }
 
     private func session() async throws -> Session {
-        let words = ["migrate", "--endpoints", server.endpoint, "--dial-timeout", "50s"].map { Array($0.utf8) }
-        let session = try Session(
-            try Invocation(words, root: Moonctl.root, globals: GlobalOptions.flags), printing: nil)
+        let command = try parse("migrate --endpoints \(server.endpoint) --dial-timeout 50s", as: MigrateCommand.self)
+        let session = try Session(command, printing: nil)
         _ = try await session.client.connection()
         return session
     }

@@ -1,43 +1,63 @@
+import ArgumentParser
+
 /// The command line client. Its names, flags, output formats and exit codes are etcdctl's.
 @main
-enum Moonctl {
+struct Moonctl: AsyncParsableCommand {
+    // docs/moonctl.md has the same list of exit codes.
+    static let configuration = CommandConfiguration(
+        commandName: Program.name, abstract: "A command line client for Moonraft and etcd.",
+        discussion: """
+            EXAMPLES:
+              # Write, read and list keys
+              moonctl put config/color blue
+              moonctl get config/color
+              moonctl get --prefix config/ -o table
+              # How is the cluster?
+              moonctl endpoint status --cluster -w table
+              moonctl top
+              # Store how to reach a cluster, and use it from then on
+              moonctl context add dev --endpoints=127.0.0.1:2379
+
+            EXIT CODES:
+              0    success
+              1    the server refused the request or did not answer in time; or the command or flag is unknown
+              2    the user could not be authenticated; or lease timetolive, list or keep-alive failed
+              3    the input of txn is invalid
+              4    a flag has an unknown value, or the command does not support the output format
+              5    the server ended a watch, or snapshot save failed
+              6    standard output could not be written
+              128  wrong arguments
+            """,
+        subcommands: [
+            AlarmCommands.self, AuthCommands.self, CompactionCommand.self, ContextCommands.self, DefragCommand.self,
+            DelCommand.self, ElectCommand.self, EndpointCommands.self, GetCommand.self, LeaseCommands.self,
+            LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
+            PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,
+            UserCommands.self, VersionCommand.self, WatchCommand.self,
+        ])
+
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
     static func main() async {
-        do throws(CommandError) {
-            let invocation = try Invocation(Arguments.all, root: root, globals: GlobalOptions.flags)
-            if let run = invocation.command.run, !invocation.wantsHelp {
-                try await run(invocation)
+        var output = Output()
+        do {
+            var command = try CommandLineAdapter.parse(Arguments.all, root: self)
+            if var command = command as? any AsyncParsableCommand {
+                try await command.run()
             } else {
-                var output = Output()
-                output.text(HelpText.page(invocation, .output))
-                output.flush()
+                try command.run()
             }
-        } catch {
-            var output = Output()
+        } catch let error as CommandError {
             if let message = error.message { output.error("Error: \(message)") }
             if let hint = error.hint { output.error(hint) }
             output.flush()
             exitProcess(error.code)
-        }
-    }
-
-    static let root = Command(
-        name: Program.name, usage: "\(Program.name) <command>", summary: "A command line client for Moonraft and etcd.",
-        subcommands: [
-            AlarmCommands.group, AuthCommands.group, CompactionCommand.command, ContextCommands.group,
-            DefragCommand.command, DelCommand.command, ElectCommand.command, EndpointCommands.group, GetCommand.command,
-            helpCommand, LeaseCommands.group, LockCommand.command, MemberCommands.group, MigrateCommand.command,
-            MoveLeaderCommand.command,
-            PluginCommands.group, PutCommand.command, RoleCommands.group, SnapshotCommands.group, TopCommand.command,
-            TxnCommand.command, UserCommands.group, VersionCommand.command, WatchCommand.command,
-        ])
-
-    private static var helpCommand: Command {
-        Command(name: "help", usage: "help [command]", summary: "Help about any command") {
-            invocation throws(CommandError) in
-            let page = try Invocation(invocation.arguments, root: root, globals: GlobalOptions.flags)
-            var output = Output()
-            output.text(HelpText.page(page, .output))
+        } catch  where exitCode(for: error).isSuccess {
+            // The library delivers help and completion scripts as errors.
+            output.line(fullMessage(for: error))
             output.flush()
+        } catch {
+            exit(withError: error)
         }
     }
 }

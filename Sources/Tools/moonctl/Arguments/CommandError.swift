@@ -2,7 +2,7 @@ import Glibc
 import RPC
 
 /// The exit codes. The numbers are etcdctl's (pkg/cobrautl/error.go).
-enum ExitCode: Int32, Sendable {
+enum ExitStatus: Int32, Sendable {
     case error = 1
     case badConnection = 2
     /// The input of `txn` is invalid.
@@ -13,28 +13,16 @@ enum ExitCode: Int32, Sendable {
     case interrupted = 5
     case inputOutput = 6
     case badArguments = 128
-
-    /// What each code means, for the help. docs/moonctl.md has the same list.
-    static let meanings: [(Int32, String)] = [
-        (0, "success"),
-        (1, "the server refused the request or did not answer in time; or the command or flag is unknown"),
-        (2, "the user could not be authenticated; or lease timetolive, list or keep-alive failed"),
-        (3, "the input of txn is invalid"),
-        (4, "a flag has an unknown value, or the command does not support the output format"),
-        (5, "the server ended a watch, or snapshot save failed"),
-        (6, "standard output could not be written"),
-        (128, "wrong arguments"),
-    ]
 }
 
 /// Why a command failed. If there is a message, `Error: message` is printed on standard error.
 struct CommandError: Error, Sendable {
-    let code: ExitCode
+    let code: ExitStatus
     let message: String?
     /// Another line that says what to do.
     var hint: String?
 
-    init(_ code: ExitCode, _ message: String?, hint: String? = nil) {
+    init(_ code: ExitStatus, _ message: String?, hint: String? = nil) {
         self.code = code
         self.message = message
         self.hint = hint
@@ -58,4 +46,4 @@ extension RPCStatus {
     }
 }
 
-func exitProcess(_ code: ExitCode) -> Never { exit(code.rawValue) }
+func exitProcess(_ code: ExitStatus) -> Never { exit(code.rawValue) }

@@ -1,25 +1,38 @@
+import ArgumentParser
 import RPC
 import SwiftProtobuf
 import Wire
 
 /// `auth enable | disable | status`.
-enum AuthCommands {
-    static let group = Command(
-        name: "auth", usage: "auth <enable or disable>", summary: "Enable or disable authentication",
-        subcommands: [disable, enable, status])
+struct AuthCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "auth", abstract: "Enables or disables authentication.",
+        subcommands: [Disable.self, Enable.self, Status.self])
 
-    private static let enable = Command(
-        name: "enable", usage: "enable", summary: "Enables authentication", isDangerous: true
-    ) { invocation throws(CommandError) in
-        let session = try begin(invocation, printing: nil)
-        try await session.authenticate()
-        do throws(RPCStatus) {
-            try await Self.enable(session.client)
-        } catch {
-            session.explain(session.client)
-            throw CommandError(.error, error.clientText)
+    struct Enable: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "enable", abstract: "Enables authentication.",
+            discussion: """
+                EXAMPLES:
+                  # After `moonctl user add root`
+                  moonctl auth enable
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "auth enable command does not accept any arguments"
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: nil)
+            try await session.authenticate()
+            do throws(RPCStatus) {
+                try await enable(session.client)
+            } catch {
+                session.explain(session.client)
+                throw CommandError(.error, error.clientText)
+            }
+            session.line("Authentication Enabled")
         }
-        session.line("Authentication Enabled")
     }
 
     /// Enables authentication. If the user root does not have the role root yet, grants it first.
@@ -45,41 +58,49 @@ enum AuthCommands {
         let _: Etcdserverpb_AuthEnableResponse = try await client.call(.authEnable, request)
     }
 
-    private static let disable = Command(
-        name: "disable", usage: "disable", summary: "Disables authentication", isDangerous: true
-    ) { invocation throws(CommandError) in
-        let session = try begin(invocation, printing: nil)
-        let _: Etcdserverpb_AuthDisableResponse = try await session.call(
-            .authDisable, Etcdserverpb_AuthDisableRequest())
-        session.line("Authentication Disabled")
-    }
+    struct Disable: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "disable", abstract: "Disables authentication.",
+            discussion: """
+                EXAMPLES:
+                  # Let everybody in again
+                  moonctl --user=root auth disable
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "auth disable command does not accept any arguments"
 
-    private static let status = Command(
-        name: "status", usage: "status", summary: "Returns authentication status"
-    ) { invocation throws(CommandError) in
-        let session = try begin(invocation, printing: Etcdserverpb_AuthStatusResponse.self)
-        let reply: Etcdserverpb_AuthStatusResponse = try await session.call(
-            .authStatus, Etcdserverpb_AuthStatusRequest())
-        try session.print(reply)
-    }
+        @OptionGroup(title: "Global options") var global: GlobalFlags
 
-    private static func begin(
-        _ invocation: Invocation, printing report: (any Report.Type)?
-    ) throws(CommandError) -> Session {
-        if !invocation.arguments.isEmpty {
-            throw .badArguments("auth \(invocation.command.name) command does not accept any arguments")
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: nil)
+            let _: Etcdserverpb_AuthDisableResponse = try await session.call(
+                .authDisable, Etcdserverpb_AuthDisableRequest())
+            session.line("Authentication Disabled")
         }
-        return try Session(invocation, printing: report)
+    }
+
+    struct Status: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "status", abstract: "Returns authentication status.",
+            discussion: """
+                EXAMPLES:
+                  # Whether calls need a user
+                  moonctl auth status
+                """)
+        static let argumentCountError: String? = "auth status command does not accept any arguments"
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_AuthStatusResponse.self)
+            let reply: Etcdserverpb_AuthStatusResponse = try await session.call(
+                .authStatus, Etcdserverpb_AuthStatusRequest())
+            try session.print(reply)
+        }
     }
 }
 
-extension Invocation {
-    /// The arguments as names of users and roles, which are texts. `message` says how many there must be.
-    func names(_ count: Int, orFail message: String) throws(CommandError) -> [String] {
-        guard arguments.count == count else { throw .badArguments(message) }
-        return arguments.map { String(decoding: $0, as: UTF8.self) }
-    }
-
+extension ClientCommand {
     /// Changes a user or a role, and prints what was done.
     func change<Reply: AuthChangeReply>(
         _ method: Method, _ request: some SwiftProtobuf.Message, _: Reply.Type, _ done: some Sequence<UInt8>

@@ -1,29 +1,30 @@
+import ArgumentParser
 import Wire
 
 /// `compaction`: deletes the history before a revision.
-enum CompactionCommand {
-    static let command = Command(
-        name: "compaction", usage: "compaction [options] <revision>",
-        summary: "Compacts the event history",
-        flags: [
-            .bool(
-                "physical",
-                "'true' to wait for compaction to physically remove all old revisions")
-        ],
-        isDangerous: true, run: run)
+struct CompactionCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "compaction", abstract: "Compacts the event history.",
+        discussion: """
+            EXAMPLES:
+              # Delete the history before revision 5000, and wait until it is gone
+              moonctl compaction --physical 5000
+            """)
+    static let isDangerous = true
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        let words = invocation.arguments
-        if words.count != 1 { throw .badArguments("compaction command needs 1 argument") }
+    @Argument(help: "The oldest revision to keep.") var revision: String
+    @Flag(help: "Wait for compaction to physically remove all old revisions.") var physical = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
         var request = Etcdserverpb_CompactionRequest()
-        request.physical = invocation.bool("physical")
+        request.physical = physical
         do throws(ValueError) {
-            request.revision = try GoNumber.integer(
-                String(decoding: words[0], as: UTF8.self), base: 10)
+            request.revision = try GoNumber.integer(revision, base: 10)
         } catch {
             throw CommandError(.error, error.reason)
         }
-        let session = try Session(invocation, printing: nil)
+        let session = try Session(self, printing: nil)
         let _: Etcdserverpb_CompactionResponse = try await session.call(.compact, request)
         session.line("compacted revision \(request.revision)")
     }

@@ -1,43 +1,41 @@
+import ArgumentParser
 import Wire
 
 /// `del`: deletes one key or a range.
-enum DelCommand {
-    static let command = Command(
-        name: "del", usage: "del [options] <key> [range_end]",
-        summary: "Removes the specified key or range of keys [key, range_end)",
-        flags: [
-            .bool(
-                "from-key",
-                "delete keys that are greater than or equal to the given key using byte compare"),
-            .bool("prefix", "delete keys with matching prefix"),
-            .bool("prev-kv", "return deleted key-value pairs"),
-            .bool(
-                "range", "accepted because newer etcdctl wait two seconds without it; no effect"),
-        ],
-        isDangerous: true, run: run)
+struct DelCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "del", abstract: "Removes the specified key or range of keys.",
+        discussion: """
+            EXAMPLES:
+              # One key
+              moonctl del config/color
+              # All keys below config/, and show what they were
+              moonctl del --prefix config/ --prev-kv
+            """)
+    static let isDangerous = true
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        let request = try request(invocation)
-        let session = try Session(invocation, printing: Etcdserverpb_DeleteRangeResponse.self)
+    @Argument(help: "The key, or the first key of the range.") var key: RawArgument
+    @Argument(help: "The first key after the range.") var rangeEnd: RawArgument?
+    @Flag(help: "Delete keys with matching prefix.") var prefix = false
+    @Flag(help: "Delete keys that are greater than or equal to the given key using byte compare.") var fromKey = false
+    @Flag(help: "Return deleted key-value pairs.") var prevKv = false
+    @Flag(help: "No effect. Newer versions of etcdctl wait two seconds without it.") var range = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let request = try request()
+        let session = try Session(self, printing: Etcdserverpb_DeleteRangeResponse.self)
         let reply: Etcdserverpb_DeleteRangeResponse = try await session.call(.deleteRange, request)
         try session.print(reply)
     }
 
     /// The request for these arguments.
-    static func request(
-        _ invocation: Invocation
-    ) throws(CommandError) -> Etcdserverpb_DeleteRangeRequest {
-        let words = invocation.arguments
-        if words.isEmpty || words.count > 2 {
-            throw .badArguments(
-                "del command needs one argument as key and an optional argument as range_end")
-        }
-        let span = try KeySpan(
-            words, prefix: invocation.bool("prefix"), fromKey: invocation.bool("from-key"))
+    func request() throws(CommandError) -> Etcdserverpb_DeleteRangeRequest {
+        let span = try KeySpan([key, rangeEnd].compactMap { $0?.bytes }, prefix: prefix, fromKey: fromKey)
         var request = Etcdserverpb_DeleteRangeRequest()
         request.key = span.key
         request.rangeEnd = span.end
-        request.prevKv = invocation.bool("prev-kv")
+        request.prevKv = prevKv
         return request
     }
 }

@@ -1,34 +1,49 @@
+import ArgumentParser
 import RPC
 import Wire
 
 /// `endpoint health | status | hashkv`: asks every endpoint separately.
-enum EndpointCommands {
-    static let clusterFlag = Flag.bool("cluster", "use all endpoints from the cluster member list")
+struct EndpointCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "endpoint", abstract: "Endpoint related commands.",
+        subcommands: [HashKV.self, Health.self, Status.self])
 
-    static let group = Command(
-        name: "endpoint", usage: "endpoint <subcommand>", summary: "Endpoint related commands",
-        flags: [clusterFlag], subcommands: [hashKV, health, status])
+    /// Which endpoints a command asks.
+    struct Scope: ParsableArguments {
+        @Flag(help: "Use all endpoints from the cluster member list.") var cluster = false
+        @Argument(help: .ignored) var extra: [String] = []
+    }
 
     // MARK: health
 
-    private static let health = Command(
-        name: "health", usage: "health",
-        summary: "Checks the healthiness of endpoints specified in `--endpoints` flag"
-    ) { invocation throws(CommandError) in
-        let session = try Session(invocation, printing: EndpointHealthReport.self)
-        let endpoints = try await session.endpoints(cluster: invocation.bool("cluster"))
-        let options = session.options
-        let entries = await withTaskGroup(of: (Int, EndpointHealthReport.Entry).self) { group in
-            for (index, endpoint) in endpoints.enumerated() {
-                group.addTask { (index, await check(endpoint, options)) }
+    struct Health: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "health", abstract: "Checks the health of the endpoints in --endpoints.",
+            discussion: """
+                EXAMPLES:
+                  # Whether every member can commit
+                  moonctl endpoint health --cluster
+                """)
+
+        @OptionGroup var scope: Scope
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: EndpointHealthReport.self)
+            let endpoints = try await session.endpoints(cluster: scope.cluster)
+            let options = session.options
+            let entries = await withTaskGroup(of: (Int, EndpointHealthReport.Entry).self) { group in
+                for (index, endpoint) in endpoints.enumerated() {
+                    group.addTask { (index, await check(endpoint, options)) }
+                }
+                var entries = endpoints.map { EndpointHealthReport.Entry(endpoint: $0.text) }
+                for await (index, entry) in group { entries[index] = entry }
+                return entries
             }
-            var entries = endpoints.map { EndpointHealthReport.Entry(endpoint: $0.text) }
-            for await (index, entry) in group { entries[index] = entry }
-            return entries
-        }
-        try session.print(EndpointHealthReport(entries: entries))
-        if entries.contains(where: { !$0.error.isEmpty }) {
-            throw CommandError(.error, "unhealthy cluster")
+            try session.print(EndpointHealthReport(entries: entries))
+            if entries.contains(where: { !$0.error.isEmpty }) {
+                throw CommandError(.error, "unhealthy cluster")
+            }
         }
     }
 
@@ -76,48 +91,69 @@ enum EndpointCommands {
 
     // MARK: status and hashkv
 
-    private static let status = Command(
-        name: "status", usage: "status",
-        summary: "Prints out the status of endpoints specified in `--endpoints` flag"
-    ) { invocation throws(CommandError) in
-        let session = try Session(invocation, printing: EndpointStatusReport.self)
-        var entries: [(endpoint: String, status: Etcdserverpb_StatusResponse)] = []
-        let failure = try await each(invocation, session, "get the status of endpoint %") {
-            endpoint, client throws(RPCStatus) in
-            entries.append(
-                (endpoint, try await client.call(.status, Etcdserverpb_StatusRequest())))
+    struct Status: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "status", abstract: "Prints the status of the endpoints in --endpoints.",
+            discussion: """
+                EXAMPLES:
+                  # Leader, size and log of every member
+                  moonctl endpoint status --cluster -w table
+                """)
+
+        @OptionGroup var scope: Scope
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: EndpointStatusReport.self)
+            var entries: [(endpoint: String, status: Etcdserverpb_StatusResponse)] = []
+            let failure = try await each(scope, session, "get the status of endpoint %") {
+                endpoint, client throws(RPCStatus) in
+                entries.append(
+                    (endpoint, try await client.call(.status, Etcdserverpb_StatusRequest())))
+            }
+            try session.print(EndpointStatusReport(entries: entries))
+            if failure != nil { throw CommandError(.error, nil) }
         }
-        try session.print(EndpointStatusReport(entries: entries))
-        if failure != nil { throw CommandError(.error, nil) }
     }
 
-    private static let hashKV = Command(
-        name: "hashkv", usage: "hashkv",
-        summary: "Prints the KV history hash for each endpoint in --endpoints",
-        flags: [.integer("rev", "maximum revision to hash (default: all revisions)")]
-    ) { invocation throws(CommandError) in
-        let session = try Session(invocation, printing: EndpointHashReport.self)
-        var request = Etcdserverpb_HashKVRequest()
-        request.revision = invocation.integer("rev")
-        var entries: [(endpoint: String, hash: Etcdserverpb_HashKVResponse)] = []
-        let failure = try await each(invocation, session, "get the hash of endpoint %") {
-            endpoint, client throws(RPCStatus) in
-            entries.append((endpoint, try await client.call(.hashKV, request)))
+    struct HashKV: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "hashkv", abstract: "Prints the KV history hash for each endpoint in --endpoints.",
+            discussion: """
+                EXAMPLES:
+                  # Whether all members have the same data
+                  moonctl endpoint hashkv --cluster
+                """)
+
+        @Option(help: "Maximum revision to hash. (default: all revisions)", transform: GoNumber.integer)
+        var rev: Int64 = 0
+        @OptionGroup var scope: Scope
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: EndpointHashReport.self)
+            var request = Etcdserverpb_HashKVRequest()
+            request.revision = rev
+            var entries: [(endpoint: String, hash: Etcdserverpb_HashKVResponse)] = []
+            let failure = try await each(scope, session, "get the hash of endpoint %") {
+                endpoint, client throws(RPCStatus) in
+                entries.append((endpoint, try await client.call(.hashKV, request)))
+            }
+            try session.print(EndpointHashReport(entries: entries))
+            if let failure { throw CommandError(.error, failure) }
         }
-        try session.print(EndpointHashReport(entries: entries))
-        if let failure { throw CommandError(.error, failure) }
     }
 
     /// Runs `body` with a client for each endpoint in turn and reports the failed ones.
     /// - Parameter purpose: what failed, with `%` in place of the endpoint.
     /// - Returns: the last failure.
     static func each(
-        _ invocation: Invocation, _ session: Session, _ purpose: String,
+        _ scope: Scope, _ session: Session, _ purpose: String,
         _ body: (String, ClusterClient) async throws(RPCStatus) -> Void
     ) async throws(CommandError) -> String? {
         try await session.authenticate()
         var failure: String?
-        for endpoint in try await session.endpoints(cluster: invocation.bool("cluster")) {
+        for endpoint in try await session.endpoints(cluster: scope.cluster) {
             let client = ClusterClient(endpoint, of: session.client)
             client.waitsForServer = false
             do throws(RPCStatus) {

@@ -1,40 +1,52 @@
+import ArgumentParser
 import RPC
 import Wire
 
 /// `get`: reads one key or a range.
-enum GetCommand {
-    static let command = Command(
-        name: "get", usage: "get [options] <key> [range_end]",
-        summary: "Gets the key or a range of keys",
-        flags: [
-            .text("consistency", "l", "Linearizable(l) or Serializable(s)"),
-            .bool("count-only", "Get only the count"),
-            .bool(
-                "from-key",
-                "Get keys that are greater than or equal to the given key using byte compare"),
-            .bool("keys-only", "Get only the keys"),
-            .integer("limit", "Maximum number of results"),
-            .integer("max-create-rev", "Maximum create revision"),
-            .integer("max-mod-rev", "Maximum modification revision"),
-            .integer("min-create-rev", "Minimum create revision"),
-            .integer("min-mod-rev", "Minimum modification revision"),
-            .text("order", "", "Order of results; ASCEND or DESCEND (ASCEND by default)"),
-            .bool("prefix", "Get keys with matching prefix"),
-            .bool(
-                "print-value-only", "Only write values when using the \"simple\" output format"),
-            .integer("rev", "Specify the kv revision"),
-            .text("sort-by", "", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
-            .bool("stream", "Use the RangeStream RPC"),
-        ],
-        run: run)
+struct GetCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "get", abstract: "Gets the key or a range of keys.",
+        discussion: """
+            EXAMPLES:
+              # One key and its value
+              moonctl get config/color
+              # Only the value, for a script
+              moonctl get config/color --print-value-only
+              # All keys below config/, without their values
+              moonctl get --prefix config/ --keys-only
+              # With revisions and leases, as JSON with plain texts
+              moonctl get --prefix config/ -o json
+              # The value as it was at revision 120
+              moonctl get config/color --rev=120
+            """)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        let request = try request(invocation)
-        let session = try Session(invocation, printing: nil)
+    @Argument(help: "The key, or the first key of the range.") var key: RawArgument
+    @Argument(help: "The first key after the range.") var rangeEnd: RawArgument?
+    @Argument(help: .ignored) var extra: [String] = []
+    @Flag(help: "Get keys with matching prefix.") var prefix = false
+    @Flag(help: "Get keys that are greater than or equal to the given key using byte compare.") var fromKey = false
+    @Flag(help: "Get only the count.") var countOnly = false
+    @Flag(help: "Get only the keys.") var keysOnly = false
+    @Flag(help: "Only write values when using the simple output format.") var printValueOnly = false
+    @Flag(help: "Use the RangeStream RPC.") var stream = false
+    @Option(help: "Linearizable (l) or serializable (s).") var consistency = "l"
+    @Option(help: "Order of results: ASCEND (the default) or DESCEND.") var order: String?
+    @Option(help: "Sort target: CREATE, KEY, MODIFY, VALUE or VERSION.") var sortBy: String?
+    @Option(help: "Maximum number of results.", transform: GoNumber.integer) var limit: Int64 = 0
+    @Option(help: "The revision to read.", transform: GoNumber.integer) var rev: Int64 = 0
+    @Option(help: "Minimum create revision.", transform: GoNumber.integer) var minCreateRev: Int64 = 0
+    @Option(help: "Maximum create revision.", transform: GoNumber.integer) var maxCreateRev: Int64 = 0
+    @Option(help: "Minimum modification revision.", transform: GoNumber.integer) var minModRev: Int64 = 0
+    @Option(help: "Maximum modification revision.", transform: GoNumber.integer) var maxModRev: Int64 = 0
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let request = try request()
+        let session = try Session(self, printing: nil)
         if request.countOnly && session.options.format != .fields && !session.options.format.isReadable {
             throw .badArguments("--count-only is only for `--write-out=fields`")
         }
-        if invocation.bool("print-value-only") {
+        if printValueOnly {
             if session.options.format != .simple {
                 throw .badArguments("print-value-only is only for `--write-out=simple`")
             }
@@ -42,8 +54,8 @@ enum GetCommand {
         }
         try session.require(Etcdserverpb_RangeResponse.self)
         let reply: Etcdserverpb_RangeResponse
-        if invocation.bool("stream") {
-            reply = try await readStream(request, session)
+        if stream {
+            reply = try await Self.readStream(request, session)
         } else {
             reply = try await session.call(.range, request)
         }
@@ -51,39 +63,31 @@ enum GetCommand {
     }
 
     /// The request for these arguments.
-    static func request(
-        _ invocation: Invocation
-    ) throws(CommandError) -> Etcdserverpb_RangeRequest {
-        let words = invocation.arguments
-        if words.isEmpty {
-            throw .badArguments(
-                "get command needs one argument as key and an optional argument as range_end")
-        }
-        let span = try KeySpan(
-            words, prefix: invocation.bool("prefix"), fromKey: invocation.bool("from-key"))
+    func request() throws(CommandError) -> Etcdserverpb_RangeRequest {
+        let span = try KeySpan([key, rangeEnd].compactMap { $0?.bytes }, prefix: prefix, fromKey: fromKey)
         var request = Etcdserverpb_RangeRequest()
         request.key = span.key
         request.rangeEnd = span.end
-        request.keysOnly = invocation.bool("keys-only")
-        request.countOnly = invocation.bool("count-only")
+        request.keysOnly = keysOnly
+        request.countOnly = countOnly
         if request.keysOnly && request.countOnly {
             throw .badArguments(
                 "`--keys-only` and `--count-only` cannot be set at the same time, choose one")
         }
-        switch invocation.text("consistency") {
+        switch consistency {
         case "l": break
         case "s": request.serializable = true
         case let other:
             throw CommandError(.badFeature, "unknown consistency flag \(GoText.quote(other))")
         }
-        request.limit = invocation.integer("limit")
-        request.revision = max(0, invocation.integer("rev"))
-        request.minCreateRevision = invocation.integer("min-create-rev")
-        request.maxCreateRevision = invocation.integer("max-create-rev")
-        request.minModRevision = invocation.integer("min-mod-rev")
-        request.maxModRevision = invocation.integer("max-mod-rev")
-        request.sortOrder = try order(invocation.text("order"))
-        request.sortTarget = try target(invocation.text("sort-by"))
+        request.limit = limit
+        request.revision = max(0, rev)
+        request.minCreateRevision = minCreateRev
+        request.maxCreateRevision = maxCreateRev
+        request.minModRevision = minModRev
+        request.maxModRevision = maxModRev
+        request.sortOrder = try Self.order(order ?? "")
+        request.sortTarget = try Self.target(sortBy ?? "")
         // The server returns keys in ascending order anyway. A request to sort would make it read all of them.
         if request.sortTarget == .key, request.sortOrder == .ascend { request.sortOrder = .none }
         return request

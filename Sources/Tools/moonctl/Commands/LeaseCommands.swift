@@ -1,74 +1,111 @@
+import ArgumentParser
 import Wire
 
 /// `lease grant | revoke | timetolive | list`, and `keep-alive` in its own file.
-enum LeaseCommands {
-    static let group = Command(
-        name: "lease", usage: "lease <subcommand>", summary: "Lease related commands",
-        subcommands: [grant, LeaseKeepAlive.command, list, revoke, timeToLive])
+struct LeaseCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "lease", abstract: "Lease related commands.",
+        subcommands: [Grant.self, LeaseKeepAlive.self, List.self, Revoke.self, TimeToLive.self])
 
-    private static let grant = Command(
-        name: "grant", usage: "grant <ttl>", summary: "Creates leases"
-    ) { invocation throws(CommandError) in
-        let words = invocation.arguments
-        if words.count != 1 { throw .badArguments("lease grant command needs TTL argument") }
-        var request = Etcdserverpb_LeaseGrantRequest()
-        do throws(ValueError) {
-            request.ttl = try GoNumber.integer(String(decoding: words[0], as: UTF8.self), base: 10)
-        } catch {
-            throw .badArguments("bad TTL (\(error.reason))")
+    struct Grant: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "grant", abstract: "Creates a lease.",
+            discussion: """
+                EXAMPLES:
+                  # A lease of one minute
+                  moonctl lease grant 60
+                """)
+
+        @Argument(help: "The time to live, in seconds.") var ttl: String
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_LeaseGrantRequest()
+            do throws(ValueError) {
+                request.ttl = try GoNumber.integer(ttl, base: 10)
+            } catch {
+                throw .badArguments("bad TTL (\(error.reason))")
+            }
+            let session = try Session(self, printing: Etcdserverpb_LeaseGrantResponse.self)
+            let reply: Etcdserverpb_LeaseGrantResponse = try await session.call(.leaseGrant, request) {
+                "failed to grant lease (\($0))"
+            }
+            try session.print(reply)
         }
-        let session = try Session(invocation, printing: Etcdserverpb_LeaseGrantResponse.self)
-        let reply: Etcdserverpb_LeaseGrantResponse = try await session.call(.leaseGrant, request) {
-            "failed to grant lease (\($0))"
-        }
-        try session.print(reply)
     }
 
-    private static let revoke = Command(
-        name: "revoke", usage: "revoke <leaseID>", summary: "Revokes leases", isDangerous: true
-    ) { invocation throws(CommandError) in
-        if invocation.arguments.count != 1 {
-            throw .badArguments("lease revoke command needs 1 argument")
+    struct Revoke: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "revoke", abstract: "Revokes a lease.",
+            discussion: """
+                EXAMPLES:
+                  # End a lease and delete its keys
+                  moonctl lease revoke 694d77aa9e38260f
+                """)
+        static let isDangerous = true
+
+        @Argument(help: "The lease, in hexadecimal.") var leaseID: String
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_LeaseRevokeRequest()
+            request.id = try id(leaseID)
+            let session = try Session(self, printing: LeaseRevokeReport.self)
+            let reply: Etcdserverpb_LeaseRevokeResponse = try await session.call(.leaseRevoke, request) {
+                "failed to revoke lease (\($0))"
+            }
+            try session.print(LeaseRevokeReport(id: request.id, reply: reply))
         }
-        var request = Etcdserverpb_LeaseRevokeRequest()
-        request.id = try id(invocation.arguments[0])
-        let session = try Session(invocation, printing: LeaseRevokeReport.self)
-        let reply: Etcdserverpb_LeaseRevokeResponse = try await session.call(
-            .leaseRevoke, request
-        ) { "failed to revoke lease (\($0))" }
-        try session.print(LeaseRevokeReport(id: request.id, reply: reply))
     }
 
-    private static let timeToLive = Command(
-        name: "timetolive", usage: "timetolive <leaseID> [options]",
-        summary: "Get lease information",
-        flags: [.bool("keys", "Get keys attached to this lease")]
-    ) { invocation throws(CommandError) in
-        if invocation.arguments.count != 1 {
-            throw .badArguments("lease timetolive command needs lease ID as argument")
+    struct TimeToLive: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "timetolive", abstract: "Gets lease information.",
+            discussion: """
+                EXAMPLES:
+                  # How long it lasts, and its keys
+                  moonctl lease timetolive 694d77aa9e38260f --keys
+                """)
+
+        @Argument(help: "The lease, in hexadecimal.") var leaseID: String
+        @Flag(help: "Get keys attached to this lease.") var keys = false
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_LeaseTimeToLiveRequest()
+            request.id = try id(leaseID)
+            request.keys = keys
+            let session = try Session(self, printing: LeaseTimeReport.self)
+            let reply: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(
+                .leaseTimeToLive, request, failure: .badConnection)
+            try session.print(LeaseTimeReport(reply: reply, showsKeys: keys))
         }
-        var request = Etcdserverpb_LeaseTimeToLiveRequest()
-        request.id = try id(invocation.arguments[0])
-        request.keys = invocation.bool("keys")
-        let session = try Session(invocation, printing: LeaseTimeReport.self)
-        let reply: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(
-            .leaseTimeToLive, request, failure: .badConnection)
-        try session.print(LeaseTimeReport(reply: reply, showsKeys: request.keys))
     }
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "List all active leases"
-    ) { invocation throws(CommandError) in
-        let session = try Session(invocation, printing: Etcdserverpb_LeaseLeasesResponse.self)
-        let reply: Etcdserverpb_LeaseLeasesResponse = try await session.call(
-            .leaseLeases, Etcdserverpb_LeaseLeasesRequest(), failure: .badConnection)
-        try session.print(reply)
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists all active leases.",
+            discussion: """
+                EXAMPLES:
+                  # All leases
+                  moonctl lease list
+                """)
+
+        @Argument(help: .ignored) var extra: [String] = []
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_LeaseLeasesResponse.self)
+            let reply: Etcdserverpb_LeaseLeasesResponse = try await session.call(
+                .leaseLeases, Etcdserverpb_LeaseLeasesRequest(), failure: .badConnection)
+            try session.print(reply)
+        }
     }
 
     /// Parses a lease id in the format of the outputs.
-    static func id(_ word: [UInt8]) throws(CommandError) -> Int64 {
+    static func id(_ text: String) throws(CommandError) -> Int64 {
         do throws(ValueError) {
-            return try GoNumber.integer(String(decoding: word, as: UTF8.self), base: 16)
+            return try GoNumber.integer(text, base: 16)
         } catch {
             throw .badArguments("bad lease ID arg (\(error.reason)), expecting ID in Hex")
         }

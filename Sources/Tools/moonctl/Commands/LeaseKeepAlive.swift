@@ -1,32 +1,34 @@
+import ArgumentParser
 import RPC
 import Wire
 
 /// `lease keep-alive`: renews a lease after each third of its TTL until it has ended.
-enum LeaseKeepAlive {
-    static let command = Command(
-        name: "keep-alive", usage: "keep-alive [options] <leaseID>",
-        summary: "Keeps leases alive (renew)",
-        flags: [
-            .bool("once", "Resets the keep-alive time to its original value and exits immediately")
-        ],
-        run: run)
+struct LeaseKeepAlive: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "keep-alive", abstract: "Keeps a lease alive (renew).",
+        discussion: """
+            EXAMPLES:
+              # Renew it until Ctrl-C
+              moonctl lease keep-alive 694d77aa9e38260f
+            """)
 
     /// How long to wait before reconnecting.
     private static let reconnectPause = Duration.milliseconds(500)
     /// The largest TTL accepted from a server, in seconds. It is etcd's own limit.
     private static let longestTTL: Int64 = 9_000_000_000
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        if invocation.arguments.count != 1 {
-            throw .badArguments("lease keep-alive command needs lease ID as argument")
-        }
-        let id = try LeaseCommands.id(invocation.arguments[0])
-        let session = try Session(invocation, printing: Etcdserverpb_LeaseKeepAliveResponse.self)
+    @Argument(help: "The lease, in hexadecimal.") var leaseID: String
+    @Flag(help: "Reset the keep-alive time to its original value and exit immediately.") var once = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let id = try LeaseCommands.id(leaseID)
+        let session = try Session(self, printing: Etcdserverpb_LeaseKeepAliveResponse.self)
         try await session.authenticate()
-        if invocation.bool("once") {
-            try await renewOnce(id, session)
+        if once {
+            try await Self.renewOnce(id, session)
         } else {
-            try await keepAlive(id, session)
+            try await Self.keepAlive(id, session)
             if session.options.format == .simple {
                 session.line("lease \(GoText.leaseID(id)) expired or revoked.")
             }

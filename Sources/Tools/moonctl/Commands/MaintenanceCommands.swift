@@ -1,40 +1,55 @@
+import ArgumentParser
 import RPC
 import Wire
 
 /// `alarm list | disarm`.
-enum AlarmCommands {
-    static let group = Command(
-        name: "alarm", usage: "alarm <subcommand>", summary: "Alarm related commands",
-        subcommands: [disarm, list])
+struct AlarmCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "alarm", abstract: "Alarm related commands.", subcommands: [Disarm.self, List.self])
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists all alarms"
-    ) { invocation throws(CommandError) in
-        if !invocation.arguments.isEmpty {
-            throw .badArguments("alarm list command accepts no arguments")
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists all alarms.",
+            discussion: """
+                EXAMPLES:
+                  # The active alarms
+                  moonctl alarm list
+                """)
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_AlarmResponse.self)
+            try session.print(try await alarms(session))
         }
-        let session = try Session(invocation, printing: Etcdserverpb_AlarmResponse.self)
-        try session.print(try await alarms(session))
     }
 
     /// Disarms each active alarm and prints it.
-    private static let disarm = Command(
-        name: "disarm", usage: "disarm", summary: "Disarms all alarms", isDangerous: true
-    ) { invocation throws(CommandError) in
-        if !invocation.arguments.isEmpty {
-            throw .badArguments("alarm disarm command accepts no arguments")
+    struct Disarm: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "disarm", abstract: "Disarms all alarms.",
+            discussion: """
+                EXAMPLES:
+                  # Allow writes again after a full database was cleaned up
+                  moonctl alarm disarm
+                """)
+        static let isDangerous = true
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_AlarmResponse.self)
+            var all = Etcdserverpb_AlarmResponse()
+            for alarm in try await alarms(session).alarms {
+                var request = Etcdserverpb_AlarmRequest()
+                request.action = .deactivate
+                request.memberID = alarm.memberID
+                request.alarm = alarm.alarm
+                let reply: Etcdserverpb_AlarmResponse = try await session.call(.alarm, request)
+                all.alarms.append(contentsOf: reply.alarms)
+            }
+            try session.print(all)
         }
-        let session = try Session(invocation, printing: Etcdserverpb_AlarmResponse.self)
-        var all = Etcdserverpb_AlarmResponse()
-        for alarm in try await alarms(session).alarms {
-            var request = Etcdserverpb_AlarmRequest()
-            request.action = .deactivate
-            request.memberID = alarm.memberID
-            request.alarm = alarm.alarm
-            let reply: Etcdserverpb_AlarmResponse = try await session.call(.alarm, request)
-            all.alarms.append(contentsOf: reply.alarms)
-        }
-        try session.print(all)
     }
 
     private static func alarms(
@@ -45,16 +60,23 @@ enum AlarmCommands {
 }
 
 /// `defrag`: returns unused space of the backend to the file system.
-enum DefragCommand {
-    static let command = Command(
-        name: "defrag", usage: "defrag",
-        summary: "Defragments the storage of the members with given endpoints",
-        flags: [EndpointCommands.clusterFlag], isDangerous: true
-    ) { invocation throws(CommandError) in
-        let session = try Session(invocation, printing: nil)
-        let failure = try await EndpointCommands.each(
-            invocation, session, "defragment etcd member[%]"
-        ) { endpoint, client throws(RPCStatus) in
+struct DefragCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "defrag", abstract: "Defragments the storage of the members with given endpoints.",
+        discussion: """
+            EXAMPLES:
+              # Return free space to the disk, one member after the other
+              moonctl defrag --cluster --command-timeout=30m
+            """)
+    static let isDangerous = true
+
+    @OptionGroup var scope: EndpointCommands.Scope
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let session = try Session(self, printing: nil)
+        let failure = try await EndpointCommands.each(scope, session, "defragment etcd member[%]") {
+            endpoint, client throws(RPCStatus) in
             let progress = DefragProgress(endpoint, session.options)
             do throws(RPCStatus) {
                 let _: Etcdserverpb_DefragmentResponse = try await client.call(

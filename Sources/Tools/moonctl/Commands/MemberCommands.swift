@@ -1,40 +1,52 @@
+import ArgumentParser
 import RPC
 import Wire
 
 /// `member list | add | remove | update | promote`, and `replace` in its own file.
-enum MemberCommands {
-    static let group = Command(
-        name: "member", usage: "member <subcommand>", summary: "Membership related commands",
-        subcommands: [addition, list, promotion, removal, MemberReplace.command, update])
+struct MemberCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "member", abstract: "Membership related commands.",
+        subcommands: [Add.self, List.self, Promote.self, Remove.self, MemberReplace.self, Update.self])
 
-    static let peerURLsFlag = "peer-urls"
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists all members in the cluster.",
+            discussion: """
+                EXAMPLES:
+                  # All members
+                  moonctl member list -w table
+                """)
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists all members in the cluster"
-    ) { invocation throws(CommandError) in
-        let session = try Session(invocation, printing: Etcdserverpb_MemberListResponse.self)
-        try session.print(try await members(session))
+        @Argument(help: .ignored) var extra: [String] = []
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_MemberListResponse.self)
+            try session.print(try await members(session))
+        }
     }
 
-    private static let addition = Command(
-        name: "add", usage: "add <memberName> [options]", summary: "Adds a member into the cluster",
-        flags: [
-            .text(peerURLsFlag, "", "comma separated peer URLs for the new member."),
-            .bool("learner", "indicates if the new member is raft learner"),
-        ], isDangerous: true
-    ) { invocation throws(CommandError) in
-        let words = invocation.arguments
-        if words.isEmpty { throw .badArguments("member name not provided") }
-        if words.count > 1 {
-            let second = String(decoding: words[1], as: UTF8.self)
-            let hint = second.hasPrefix("http://") ? ", did you mean --peer-urls=\(second)" : ""
-            throw .badArguments("too many arguments\(hint)")
+    struct Add: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "add", abstract: "Adds a member into the cluster.",
+            discussion: """
+                EXAMPLES:
+                  # A new member without a vote, until it has caught up
+                  moonctl member add m4 --learner --peer-urls=http://10.0.0.4:2380
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "member add command needs one name, and the URLs in --peer-urls"
+
+        @Argument(help: "The name of the new member.") var name: RawArgument
+        @Option(name: .customLong("peer-urls"), help: "Comma separated peer URLs for the new member.")
+        var urls: String?
+        @Flag(help: "Add the new member as a Raft learner.") var learner = false
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: MemberAddReport.self)
+            try session.print(try await add(session, name: name.text, try peerURLs(urls), asLearner: learner))
         }
-        let session = try Session(invocation, printing: MemberAddReport.self)
-        let urls = try peerURLs(invocation)
-        let name = String(decoding: words[0], as: UTF8.self)
-        try session.print(
-            try await add(session, name: name, urls, asLearner: invocation.bool("learner")))
     }
 
     static func add(
@@ -47,12 +59,24 @@ enum MemberCommands {
         return MemberAddReport(name: name, peerURLs: urls, reply: reply)
     }
 
-    private static let removal = Command(
-        name: "remove", usage: "remove <memberID>", summary: "Removes a member from the cluster", isDangerous: true
-    ) { invocation throws(CommandError) in
-        let id = try onlyID(invocation)
-        let session = try Session(invocation, printing: MemberChangeReport.self)
-        try session.print(try await remove(session, id))
+    struct Remove: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "remove", abstract: "Removes a member from the cluster.",
+            discussion: """
+                EXAMPLES:
+                  # By the id from `member list`
+                  moonctl member remove 8e9e05c52164694d
+                """)
+        static let isDangerous = true
+
+        @Argument(help: "The member, in hexadecimal.") var memberID: String
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let id = try id(memberID)
+            let session = try Session(self, printing: MemberChangeReport.self)
+            try session.print(try await remove(session, id))
+        }
     }
 
     static func remove(
@@ -66,36 +90,55 @@ enum MemberCommands {
             id: id, what: "removed from", header: reply.header, members: reply.members, reply: reply)
     }
 
-    private static let update = Command(
-        name: "update", usage: "update <memberID> [options]",
-        summary: "Updates a member in the cluster",
-        flags: [.text(peerURLsFlag, "", "comma separated peer URLs for the updated member.")], isDangerous: true
-    ) { invocation throws(CommandError) in
-        let id = try onlyID(invocation)
-        let session = try Session(invocation, printing: MemberChangeReport.self)
-        var request = Etcdserverpb_MemberUpdateRequest()
-        request.id = id
-        request.peerUrls = try peerURLs(invocation)
-        let reply: Etcdserverpb_MemberUpdateResponse = try await session.call(
-            .memberUpdate, request)
-        try session.print(
-            MemberChangeReport(
-                id: id, what: "updated in", header: reply.header, members: reply.members,
-                reply: reply))
+    struct Update: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "update", abstract: "Updates a member in the cluster.",
+            discussion: """
+                EXAMPLES:
+                  # Its new address
+                  moonctl member update 8e9e05c52164694d --peer-urls=http://10.0.0.9:2380
+                """)
+        static let isDangerous = true
+
+        @Argument(help: "The member, in hexadecimal.") var memberID: String
+        @Option(name: .customLong("peer-urls"), help: "Comma separated peer URLs for the updated member.")
+        var urls: String?
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let id = try id(memberID)
+            let session = try Session(self, printing: MemberChangeReport.self)
+            var request = Etcdserverpb_MemberUpdateRequest()
+            request.id = id
+            request.peerUrls = try peerURLs(urls)
+            let reply: Etcdserverpb_MemberUpdateResponse = try await session.call(.memberUpdate, request)
+            try session.print(
+                MemberChangeReport(
+                    id: id, what: "updated in", header: reply.header, members: reply.members, reply: reply))
+        }
     }
 
-    private static let promotion = Command(
-        name: "promote", usage: "promote <memberID>",
-        summary: "Promotes a non-voting member in the cluster", isDangerous: true
-    ) { invocation throws(CommandError) in
-        let id = try onlyID(invocation)
-        let session = try Session(invocation, printing: MemberChangeReport.self)
-        let reply: Etcdserverpb_MemberPromoteResponse = try await session.call(
-            .memberPromote, promotionRequest(id))
-        try session.print(
-            MemberChangeReport(
-                id: id, what: "promoted in", header: reply.header, members: reply.members,
-                reply: reply))
+    struct Promote: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "promote", abstract: "Promotes a non-voting member in the cluster.",
+            discussion: """
+                EXAMPLES:
+                  # Give a learner its vote
+                  moonctl member promote 8e9e05c52164694d
+                """)
+        static let isDangerous = true
+
+        @Argument(help: "The member, in hexadecimal.") var memberID: String
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let id = try id(memberID)
+            let session = try Session(self, printing: MemberChangeReport.self)
+            let reply: Etcdserverpb_MemberPromoteResponse = try await session.call(.memberPromote, promotionRequest(id))
+            try session.print(
+                MemberChangeReport(
+                    id: id, what: "promoted in", header: reply.header, members: reply.members, reply: reply))
+        }
     }
 
     static func promotionRequest(_ id: UInt64) -> Etcdserverpb_MemberPromoteRequest {
@@ -115,25 +158,19 @@ enum MemberCommands {
 
     // MARK: Arguments
 
-    private static func onlyID(_ invocation: Invocation) throws(CommandError) -> UInt64 {
-        guard invocation.arguments.count == 1 else { throw .badArguments("member ID is not provided") }
-        return try id(invocation.arguments[0])
-    }
-
     /// Parses a member id in the format of the outputs.
-    static func id(_ word: [UInt8]) throws(CommandError) -> UInt64 {
+    static func id(_ text: String) throws(CommandError) -> UInt64 {
         do throws(ValueError) {
-            return try GoNumber.hexadecimal(String(decoding: word, as: UTF8.self))
+            return try GoNumber.hexadecimal(text)
         } catch {
             throw .badArguments("bad member ID arg (\(error.reason)), expecting ID in Hex")
         }
     }
 
     /// The URLs of `--peer-urls`. Like etcdctl, it checks their format before sending them.
-    static func peerURLs(_ invocation: Invocation) throws(CommandError) -> [String] {
-        let text = invocation.text(peerURLsFlag)
-        if text.isEmpty { throw .badArguments("member peer urls not provided") }
-        let urls = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+    static func peerURLs(_ text: String?) throws(CommandError) -> [String] {
+        let urls = GlobalFlags.list(text ?? "")
+        if urls.isEmpty { throw .badArguments("member peer urls not provided") }
         for url in urls {
             if let problem = problem(ofURL: url) { throw CommandError(.error, problem) }
         }
@@ -160,23 +197,28 @@ enum MemberCommands {
 }
 
 /// `move-leader`: asks the leader to hand over. The leader must be one of the endpoints.
-enum MoveLeaderCommand {
-    static let command = Command(
-        name: "move-leader", usage: "move-leader <transferee-member-id>",
-        summary: "Transfers leadership to another etcd cluster member.", isDangerous: true
-    ) { invocation throws(CommandError) in
-        guard invocation.arguments.count == 1 else {
-            throw .badArguments("move-leader command needs 1 argument")
-        }
+struct MoveLeaderCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "move-leader", abstract: "Transfers leadership to another member of the cluster.",
+        discussion: """
+            EXAMPLES:
+              # Before work on the leader's machine
+              moonctl move-leader 8e9e05c52164694d
+            """)
+    static let isDangerous = true
+
+    @Argument(help: "The new leader, in hexadecimal.") var memberID: String
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
         let target: UInt64
         do throws(ValueError) {
-            target = try GoNumber.hexadecimal(
-                String(decoding: invocation.arguments[0], as: UTF8.self))
+            target = try GoNumber.hexadecimal(memberID)
         } catch {
             throw .badArguments(error.reason)
         }
-        let session = try Session(invocation, printing: MoveLeaderReport.self)
-        guard let (client, leader) = try await findLeader(session) else {
+        let session = try Session(self, printing: MoveLeaderReport.self)
+        guard let (client, leader) = try await Self.findLeader(session) else {
             let endpoints = session.client.endpoints.map(\.text).joined(separator: " ")
             throw .badArguments("no leader endpoint given at [\(endpoints)]")
         }

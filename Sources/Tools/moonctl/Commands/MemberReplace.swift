@@ -6,6 +6,7 @@
 // The command stores no state. Each run derives the progress from the membership, so it can be repeated after any
 // interruption.
 
+import ArgumentParser
 import RPC
 import Wire
 
@@ -93,31 +94,35 @@ struct ReplacePlan: Equatable {
 }
 
 /// The command.
-enum MemberReplace {
-    static let command = Command(
-        name: "replace", usage: "replace <oldMemberID> <newMemberName> [options]",
-        summary: "Replaces a dead member by a new one, step by step",
-        flags: [
-            .text(MemberCommands.peerURLsFlag, "", "comma separated peer URLs for the new member."),
-            .bool("yes", "do it; without this only the steps are printed"),
-            Flag(
-                "wait", .duration(.seconds(600)),
-                "longest time to wait until the new member has started, and again until it is in sync"),
-        ], isDangerous: true
-    ) { invocation throws(CommandError) in
-        guard invocation.arguments.count == 2 else {
-            throw .badArguments("member replace command needs the old member's ID and the new one's name")
-        }
-        let session = try Session(invocation, printing: Etcdserverpb_MemberListResponse.self)
+struct MemberReplace: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "replace", abstract: "Replaces a dead member by a new one, step by step.",
+        discussion: """
+            EXAMPLES:
+              # Show the steps
+              moonctl member replace 8e9e05c52164694d m4 --peer-urls=http://10.0.0.4:2380
+              # Carry them out
+              moonctl member replace 8e9e05c52164694d m4 --peer-urls=http://10.0.0.4:2380 --yes
+            """)
+    static let isDangerous = true
+
+    @Argument(help: "The old member, in hexadecimal.") var oldMemberID: String
+    @Argument(help: "The name of the new member.") var newName: RawArgument
+    @Option(name: .customLong("peer-urls"), help: "Comma separated peer URLs for the new member.") var urls: String?
+    @Flag(help: "Carry out the steps. Without this flag, they are only printed.") var yes = false
+    @Option(
+        help: "How long to wait until the new member has started, and again until it is in sync. (default: 10m)",
+        transform: GoDuration.parse)
+    var wait = Duration.seconds(600)
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let session = try Session(self, printing: Etcdserverpb_MemberListResponse.self)
         let plan = ReplacePlan(
-            old: try MemberCommands.id(invocation.arguments[0]),
-            name: String(decoding: invocation.arguments[1], as: UTF8.self),
-            peerURLs: try MemberCommands.peerURLs(invocation))
+            old: try MemberCommands.id(oldMemberID), name: newName.text, peerURLs: try MemberCommands.peerURLs(urls))
         let members = try await MemberCommands.members(session).members
         if let problem = plan.problem(members) { throw CommandError(.error, problem) }
-        if invocation.bool("yes") {
-            return try await carryOut(plan, session, wait: invocation.duration("wait"))
-        }
+        if yes { return try await Self.carryOut(plan, session, wait: wait) }
         for line in plan.lines(members) { session.line(line) }
         session.line("Nothing was changed. Add --yes to do this.")
     }

@@ -1,3 +1,4 @@
+import ArgumentParser
 import FoundationEssentials
 import RPC
 
@@ -5,42 +6,76 @@ import RPC
 /// cluster. The other commands are in PluginSetCommands.swift.
 ///
 /// A node answers these requests over HTTP, and only to administrators.
-enum PluginCommands {
-    static let group = Command(
-        name: "plugin", usage: "plugin <subcommand>", summary: "Plugin related commands",
-        subcommands: PluginSetCommands.all + [bound, reload, status])
+struct PluginCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "plugin", abstract: "Plugin related commands.",
+        subcommands: PluginSetCommands.all + [Bound.self, Reload.self, Status.self])
 
-    private static let bound = Command(
-        name: "bound", usage: "bound", summary: "Lists the plugins that each node runs, in their order",
-        run: show(PluginListReport.init))
+    struct Bound: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "bound", abstract: "Lists the plugins that each node runs, in their order.",
+            discussion: """
+                EXAMPLES:
+                  # What this node runs
+                  moonctl plugin bound
+                """)
 
-    private static let status = Command(
-        name: "status", usage: "status", summary: "Prints what each plugin was asked and decided",
-        run: show(PluginStatusReport.init))
+        @OptionGroup(title: "Global options") var global: GlobalFlags
 
-    private static let reload = Command(
-        name: "reload", usage: "reload",
-        summary: "Loads the plugins of the nodes' own files anew; keeps the old set when the new one has a fault",
-        isDangerous: true
-    ) { invocation throws(CommandError) in
-        let session = try begin(invocation, printing: nil)
-        var failures = 0
-        for endpoint in session.client.endpoints {
-            do throws(ConnectError) {
-                let answer: ReloadAnswer = try await ask("POST", "/plugins/reload", endpoint, session)
-                if answer.ok {
-                    session.line("Reloaded the plugins of \(endpoint.text)")
-                    continue
-                }
-                failures += 1
-                session.warn(
-                    "Failed to reload the plugins of \(endpoint.text) (\(answer.error ?? "no reason"))")
-            } catch {
-                failures += 1
-                session.warn("Failed to reload the plugins of \(error.reason)")
-            }
+        func run() async throws(CommandError) {
+            try await show(PluginListReport.init, self)
         }
-        if failures > 0 { throw CommandError(.error, nil) }
+    }
+
+    struct Status: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "status", abstract: "Prints what each plugin was asked and decided.",
+            discussion: """
+                EXAMPLES:
+                  # What they have decided
+                  moonctl plugin status -w table
+                """)
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            try await show(PluginStatusReport.init, self)
+        }
+    }
+
+    struct Reload: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "reload",
+            abstract: "Reloads the plugins of the nodes' own files; keeps the old set if the new one has an error.",
+            discussion: """
+                EXAMPLES:
+                  # After a change of the node's files
+                  moonctl plugin reload
+                """)
+        static let isDangerous = true
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: nil)
+            var failures = 0
+            for endpoint in session.client.endpoints {
+                do throws(ConnectError) {
+                    let answer: ReloadAnswer = try await ask("POST", "/plugins/reload", endpoint, session)
+                    if answer.ok {
+                        session.line("Reloaded the plugins of \(endpoint.text)")
+                        continue
+                    }
+                    failures += 1
+                    session.warn(
+                        "Failed to reload the plugins of \(endpoint.text) (\(answer.error ?? "no reason"))")
+                } catch {
+                    failures += 1
+                    session.warn("Failed to reload the plugins of \(error.reason)")
+                }
+            }
+            if failures > 0 { throw CommandError(.error, nil) }
+        }
     }
 
     private struct ReloadAnswer: Decodable {
@@ -48,34 +83,23 @@ enum PluginCommands {
         let error: String?
     }
 
-    private static func begin(
-        _ invocation: Invocation, printing report: (any Report.Type)?
-    ) throws(CommandError) -> Session {
-        if !invocation.arguments.isEmpty {
-            throw .badArguments("\(invocation.title) command accepts no arguments")
-        }
-        return try Session(invocation, printing: report)
-    }
-
-    private static func show<Shown: Report & SendableMetatype>(
-        _ report: @escaping @Sendable ([PluginEntry]) -> Shown
-    ) -> Command.Body {
-        { invocation throws(CommandError) in
-            let session = try begin(invocation, printing: Shown.self)
-            var entries: [PluginEntry] = []
-            var isComplete = true
-            for endpoint in session.client.endpoints {
-                do throws(ConnectError) {
-                    let plugins: [PluginEntry.Plugin] = try await ask("GET", "/plugins", endpoint, session)
-                    entries += plugins.map { PluginEntry(endpoint: endpoint.text, plugin: $0) }
-                } catch {
-                    isComplete = false
-                    session.warn("Failed to get the plugins of \(error.reason)")
-                }
+    private static func show<Shown: Report>(
+        _ report: ([PluginEntry]) -> Shown, _ command: some ClientCommand
+    ) async throws(CommandError) {
+        let session = try Session(command, printing: Shown.self)
+        var entries: [PluginEntry] = []
+        var isComplete = true
+        for endpoint in session.client.endpoints {
+            do throws(ConnectError) {
+                let plugins: [PluginEntry.Plugin] = try await ask("GET", "/plugins", endpoint, session)
+                entries += plugins.map { PluginEntry(endpoint: endpoint.text, plugin: $0) }
+            } catch {
+                isComplete = false
+                session.warn("Failed to get the plugins of \(error.reason)")
             }
-            try session.print(report(entries))
-            if !isComplete { throw CommandError(.error, nil) }
         }
+        try session.print(report(entries))
+        if !isComplete { throw CommandError(.error, nil) }
     }
 
     private static func ask<Answer: Decodable>(

@@ -1,3 +1,4 @@
+import ArgumentParser
 import Configuration
 import FoundationEssentials
 import Plugins
@@ -5,15 +6,15 @@ import SwiftProtobuf
 import Wire
 
 /// `plugin push`: stores packages in the cluster, and a new set that uses them.
-enum PluginPush {
-    static let command = Command(
-        name: "push", usage: "push <folder>...",
-        summary: "Tests plugins and stores them in a new set, which has no effect before it is activated",
-        flags: [
-            .text("bindings", "", "a file with [[plugin]] tables for the set; others keep theirs"),
-            .bool("replace", "leave out everything that the last set had besides"),
-        ],
-        run: run)
+struct PluginPush: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "push",
+        abstract: "Tests plugins and stores them in a new set, which has no effect before it is activated.",
+        discussion: """
+            EXAMPLES:
+              # Test a plugin and store it in the cluster
+              moonctl plugin push plugins/rate-limit
+            """)
 
     /// Pieces stay well below the smallest limit on requests that is in use.
     private static let pieceBytes = 512 << 10
@@ -23,28 +24,34 @@ enum PluginPush {
         let manifest: PluginManifest
     }
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        let file = invocation.text("bindings")
-        guard !invocation.arguments.isEmpty || !file.isEmpty else {
+    @Argument(help: "The directories of the plugins.", completion: .directory) var directories: [RawArgument] = []
+    @Option(help: "A file with [[plugin]] tables for the set. Other plugins keep theirs.", completion: .file())
+    var bindings: String?
+    @Flag(help: "Leave out all other plugins of the last set.") var replace = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let file = self.bindings ?? ""
+        guard !directories.isEmpty || !file.isEmpty else {
             throw .badArguments("plugin push needs at least one folder")
         }
-        let session = try Session(invocation, printing: nil)
+        let session = try Session(self, printing: nil)
         var pushed: [Pushed] = []
-        for folder in invocation.arguments.map({ String(decoding: $0, as: UTF8.self) }) {
-            if invocation.arguments.count > 1, isNoPlugin(folder) {
+        for folder in directories.map(\.text) {
+            if directories.count > 1, isNoPlugin(folder) {
                 session.warn("Left out \(folder): it is not a plugin")
             } else {
                 pushed.append(try checked(folder, session))
             }
         }
-        if pushed.isEmpty, !invocation.arguments.isEmpty { throw CommandError(.error, "no folder holds a plugin") }
+        if pushed.isEmpty, !directories.isEmpty { throw CommandError(.error, "no folder holds a plugin") }
         let changes = try text(file)
         let state = try await PluginSetCommands.sets(session)
-        let base = invocation.bool("replace") ? nil : state.sets.first { $0.number == state.head }
+        let base = replace ? nil : state.sets.first { $0.number == state.head }
         let (set, bindings, unbound) = try self.set(pushed, changes, from: file, base: base)
         try await check(set, pushed, session)
         // Without a file and without --replace, the simplest binding is what the operator asks for.
-        for name in unbound where !file.isEmpty || invocation.bool("replace") {
+        for name in unbound where !file.isEmpty || replace {
             session.warn("Warning: \(name) has no [[plugin]] table, so it gets the simplest one and is enforced")
         }
         warnOfShadows(in: set, bindings, active: state.sets.first { $0.number == state.active }, session)
@@ -62,7 +69,7 @@ enum PluginPush {
 
     /// A pattern such as `plugins/*` also finds other files and folders. A wrong name, or a plugin that has lost its
     /// manifest, stays an error.
-    private static func isNoPlugin(_ path: String) -> Bool {
+    private func isNoPlugin(_ path: String) -> Bool {
         let files = FileManager.default
         return files.fileExists(atPath: path)
             && !["plugin.toml", "init.lua"].contains { files.fileExists(atPath: "\(path)/\($0)") }
@@ -70,7 +77,7 @@ enum PluginPush {
 
     /// Reads a package, checks its code and runs its tests, so that a mistake is found before anything leaves this
     /// machine.
-    private static func checked(_ folder: String, _ session: Session) throws(CommandError) -> Pushed {
+    private func checked(_ folder: String, _ session: Session) throws(CommandError) -> Pushed {
         do throws(PluginError) {
             let package = try PluginPackage(directory: folder)
             let manifest = try PluginManifest(package)
@@ -86,7 +93,7 @@ enum PluginPush {
         }
     }
 
-    private static func text(_ file: String) throws(CommandError) -> String {
+    private func text(_ file: String) throws(CommandError) -> String {
         if file.isEmpty { return "" }
         guard let data = FileManager.default.contents(atPath: file), let text = String(validating: data, as: UTF8.self)
         else { throw CommandError(.error, "cannot read \(file)") }
@@ -96,7 +103,7 @@ enum PluginPush {
     /// The new set: `base` with the new packages, and with the bindings in `text`.
     ///
     /// - Returns: the set, its bindings, and the names of the packages for which neither `base` nor `text` has a table.
-    private static func set(
+    private func set(
         _ pushed: [Pushed], _ text: String, from file: String, base: Moonraftpb_PluginSet?
     ) throws(CommandError) -> (Moonraftpb_PluginSet, [PluginBinding], unbound: [String]) {
         var set = Moonraftpb_PluginSet()
@@ -129,7 +136,7 @@ enum PluginPush {
     }
 
     /// Checks the bindings against their packages, also those that the set inherits.
-    private static func check(
+    private func check(
         _ set: Moonraftpb_PluginSet, _ pushed: [Pushed], _ session: Session
     ) async throws(CommandError) {
         var packages: [String: PluginPackage] = [:]
@@ -151,7 +158,7 @@ enum PluginPush {
     }
 
     /// A shadow that tries another configuration shares its package with the plugin that decides.
-    private static func warnOfShadows(
+    private func warnOfShadows(
         in set: Moonraftpb_PluginSet, _ bindings: [PluginBinding], active: Moonraftpb_PluginSet?, _ session: Session
     ) {
         for shadow in bindings where shadow.mode == .shadow {
@@ -165,11 +172,11 @@ enum PluginPush {
         }
     }
 
-    private static func upload(_ package: PluginPackage, _ session: Session) async throws(CommandError) {
+    private func upload(_ package: PluginPackage, _ session: Session) async throws(CommandError) {
         var pieces = [Moonraftpb_PluginFiles()]
         var size = 0
         for file in package.files {
-            if size > 0, size + file.bytes.count > pieceBytes {
+            if size > 0, size + file.bytes.count > Self.pieceBytes {
                 pieces.append(Moonraftpb_PluginFiles())
                 size = 0
             }

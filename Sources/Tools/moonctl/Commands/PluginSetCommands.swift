@@ -1,3 +1,4 @@
+import ArgumentParser
 import RPC
 import StateMachine
 import SwiftProtobuf
@@ -5,60 +6,122 @@ import Wire
 
 /// `plugin push | activate | rollback | deactivate | list | diff`: the plugins that all members of the cluster share.
 enum PluginSetCommands {
-    static let all = [activate, deactivate, diff, list, PluginPush.command, rollback]
+    static let all: [any ParsableCommand.Type] = [
+        Activate.self, Deactivate.self, Diff.self, List.self, PluginPush.self, Rollback.self,
+    ]
 
-    private static let activate = Command(
-        name: "activate", usage: "activate [set]",
-        summary: "Puts a set in force on all members at once; by default the last one that was pushed or activated",
-        flags: [timeout], isDangerous: true
-    ) { invocation throws(CommandError) in
-        var request = Moonraftpb_PluginActivateRequest()
-        request.set = try invocation.setNumbers(atMost: 1).first ?? 0
-        try await run(request, invocation)
+    struct Activate: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "activate", abstract: "Activates a set on all members at once.",
+            discussion: """
+                EXAMPLES:
+                  # Activate the last set
+                  moonctl plugin activate
+                """)
+        static let isDangerous = true
+
+        @Argument(help: "The number of the set. (default: the last one that was pushed or activated)") var set: String?
+        @OptionGroup var activation: Activation
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Moonraftpb_PluginActivateRequest()
+            request.set = try setNumber(set) ?? 0
+            try await activate(request, self, wait: activation.wait)
+        }
     }
 
-    private static let rollback = Command(
-        name: "rollback", usage: "rollback", summary: "Returns to the set that was in force before the present one",
-        flags: [timeout], isDangerous: true
-    ) { invocation throws(CommandError) in
-        _ = try invocation.setNumbers(atMost: 0)
-        var request = Moonraftpb_PluginActivateRequest()
-        request.target = .previous
-        try await run(request, invocation)
+    struct Rollback: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "rollback", abstract: "Returns to the set that was active before the present one.",
+            discussion: """
+                EXAMPLES:
+                  # Return to the set before
+                  moonctl plugin rollback
+                """)
+        static let isDangerous = true
+
+        @OptionGroup var activation: Activation
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Moonraftpb_PluginActivateRequest()
+            request.target = .previous
+            try await activate(request, self, wait: activation.wait)
+        }
     }
 
-    private static let deactivate = Command(
-        name: "deactivate", usage: "deactivate",
-        summary: "Takes the cluster's plugins out of force; those in the files of members stay", flags: [timeout],
-        isDangerous: true
-    ) { invocation throws(CommandError) in
-        _ = try invocation.setNumbers(atMost: 0)
-        var request = Moonraftpb_PluginActivateRequest()
-        request.target = .none
-        try await run(request, invocation)
+    struct Deactivate: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "deactivate",
+            abstract: "Deactivates the cluster's plugins; those in the files of members stay.",
+            discussion: """
+                EXAMPLES:
+                  # No plugins of the cluster
+                  moonctl plugin deactivate
+                """)
+        static let isDangerous = true
+
+        @OptionGroup var activation: Activation
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Moonraftpb_PluginActivateRequest()
+            request.target = .none
+            try await activate(request, self, wait: activation.wait)
+        }
     }
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists the sets of plugins in the cluster, and which one is in force"
-    ) { invocation throws(CommandError) in
-        _ = try invocation.setNumbers(atMost: 0)
-        let session = try Session(invocation, printing: Moonraftpb_PluginListResponse.self)
-        try session.print(try await sets(session))
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists the sets of plugins in the cluster, and which one is active.",
+            discussion: """
+                EXAMPLES:
+                  # All sets
+                  moonctl plugin list -o table
+                """)
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Moonraftpb_PluginListResponse.self)
+            try session.print(try await sets(session))
+        }
     }
 
-    private static let diff = Command(
-        name: "diff", usage: "diff [from] [to]",
-        summary: "Compares two sets; by default the one in force with the one that `activate` would take"
-    ) { invocation throws(CommandError) in
-        let numbers = try invocation.setNumbers(atMost: 2)
-        let session = try Session(invocation, printing: nil)
-        let state = try await sets(session)
-        let from = numbers.count == 2 ? numbers[0] : state.active
-        let to = numbers.last ?? state.head
-        let old = try await PluginSetFiles(from, state, session)
-        let new = try await PluginSetFiles(to, state, session)
-        let text = old.differences(from: new)
-        session.line(text.isEmpty ? "Set \(from) and set \(to) are the same" : text)
+    struct Diff: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "diff",
+            abstract: "Compares two sets; by default the active one with the one that activate would take.",
+            discussion: """
+                EXAMPLES:
+                  # What `activate` would change
+                  moonctl plugin diff
+                """)
+
+        @Argument(help: "The number of the old set. If it is the only number, that of the new set.") var from: String?
+        @Argument(help: "The number of the new set.") var to: String?
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let numbers = [try setNumber(self.from), try setNumber(self.to)].compactMap { $0 }
+            let session = try Session(self, printing: nil)
+            let state = try await sets(session)
+            let from = numbers.count == 2 ? numbers[0] : state.active
+            let to = numbers.last ?? state.head
+            let old = try await PluginSetFiles(from, state, session)
+            let new = try await PluginSetFiles(to, state, session)
+            let text = old.differences(from: new)
+            session.line(text.isEmpty ? "Set \(from) and set \(to) are the same" : text)
+        }
+    }
+
+    private static func setNumber(_ argument: String?) throws(CommandError) -> UInt64? {
+        guard let argument else { return nil }
+        guard let number = UInt64(argument) else {
+            throw .badArguments("\(GoText.quote(argument)) is not the number of a set")
+        }
+        return number
     }
 
     static func sets(_ session: Session) async throws(CommandError) -> Moonraftpb_PluginListResponse {
@@ -67,19 +130,23 @@ enum PluginSetCommands {
 
     // MARK: Activations
 
-    private static let timeout = Flag(
-        "wait", .duration(.seconds(90)), "how long to wait until all members have checked the set")
+    struct Activation: ParsableArguments {
+        @Option(
+            help: "How long to wait until all members have checked the set. (default: 90s)", transform: GoDuration.parse
+        )
+        var wait = Duration.seconds(90)
+    }
 
-    private static func run(
-        _ request: Moonraftpb_PluginActivateRequest, _ invocation: Invocation
+    private static func activate(
+        _ request: Moonraftpb_PluginActivateRequest, _ command: some ClientCommand, wait: Duration
     ) async throws(CommandError) {
-        let session = try Session(invocation, printing: nil)
+        let session = try Session(command, printing: nil)
         let reply: Moonraftpb_PluginActivateResponse = try await session.call(.pluginActivate, request)
         if reply.activation.revision > 0 {
             let set = reply.activation.set
             return session.line(set == 0 ? "No set is in force" : "Set \(set) is in force already")
         }
-        let deadline = ContinuousClock.now + invocation.duration("wait")
+        let deadline = ContinuousClock.now + wait
         var pause = Duration.milliseconds(100)
         while ContinuousClock.now < deadline {
             // A member that is behind, or has just lost its leader, does not know the outcome yet.
@@ -137,22 +204,5 @@ enum PluginSetCommands {
         for member in members where !ended.agreed.contains(member.id) {
             session.warn("Member \(name(of: member.id)) was away and loads the set before it serves requests again")
         }
-    }
-}
-
-extension Invocation {
-    /// The arguments as numbers of sets.
-    fileprivate func setNumbers(atMost limit: Int) throws(CommandError) -> [UInt64] {
-        if arguments.count > limit {
-            throw .badArguments("\(title) command accepts \(limit == 0 ? "no" : "at most \(limit)") arguments")
-        }
-        var numbers: [UInt64] = []
-        for argument in arguments {
-            guard let number = UInt64(String(decoding: argument, as: UTF8.self)) else {
-                throw .badArguments("\(GoText.quote(argument)) is not the number of a set")
-            }
-            numbers.append(number)
-        }
-        return numbers
     }
 }

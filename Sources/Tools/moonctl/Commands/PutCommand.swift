@@ -1,59 +1,59 @@
+import ArgumentParser
 import FoundationEssentials
 import Wire
 
 /// `put`: writes one key. The value is the second argument or all of standard input.
-enum PutCommand {
-    static let command = Command(
-        name: "put", usage: "put [options] <key> <value> (<value> can also be given from stdin)",
-        summary: "Puts the given key into the store",
-        flags: [
-            .bool("ignore-lease", "updates the key using its current lease"),
-            .bool("ignore-value", "updates the key using its current value"),
-            .text("lease", "0", "lease ID (in hexadecimal) to attach to the key"),
-            .bool("prev-kv", "return the previous key-value pair before modification"),
-        ],
-        run: run)
+struct PutCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "put", abstract: "Puts the given key into the store.",
+        discussion: """
+            EXAMPLES:
+              # A value
+              moonctl put config/color blue
+              # A value from a file
+              moonctl put config/motd < /etc/motd
+              # A key that goes away with a lease
+              moonctl put service/a 10.0.0.1 --lease=694d77aa9e38260f
+              # A value that begins with a dash
+              moonctl put -- offset -3
+            """)
 
-    private static let usageError = CommandError.badArguments(
-        "put command needs 1 argument and input from stdin or 2 arguments")
+    @Argument(help: "The key.") var key: RawArgument
+    @Argument(help: "The value. Without it, all of standard input is the value.") var value: RawArgument?
+    @Argument(help: .ignored) var extra: [String] = []
+    @Option(help: "Lease ID (in hexadecimal) to attach to the key.") var lease = "0"
+    @Flag(help: "Update the key using its current lease.") var ignoreLease = false
+    @Flag(help: "Update the key using its current value.") var ignoreValue = false
+    @Flag(help: "Return the previous key-value pair before modification.") var prevKv = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
+    func run() async throws(CommandError) {
         var input = StandardInput()
-        let request = try request(invocation, input: &input)
-        let session = try Session(invocation, printing: Etcdserverpb_PutResponse.self)
+        let request = try request { input.rest() }
+        let session = try Session(self, printing: Etcdserverpb_PutResponse.self)
         let reply: Etcdserverpb_PutResponse = try await session.call(.put, request)
         try session.print(reply)
     }
 
-    /// The request for these arguments. Without `input`, the value must be an argument.
-    static func request(_ invocation: Invocation) throws(CommandError) -> Etcdserverpb_PutRequest {
-        if invocation.arguments.count < 2, !invocation.bool("ignore-value") { throw usageError }
-        var unused = StandardInput()
-        return try request(invocation, input: &unused)
-    }
-
-    private static func request(
-        _ invocation: Invocation, input: inout StandardInput
-    ) throws(CommandError) -> Etcdserverpb_PutRequest {
-        let words = invocation.arguments
-        guard let key = words.first else { throw usageError }
+    /// - Parameter input: reads the value if it is not an argument.
+    func request(input: () -> [UInt8] = { [] }) throws(CommandError) -> Etcdserverpb_PutRequest {
         var request = Etcdserverpb_PutRequest()
-        request.key = Data(key)
-        request.ignoreValue = invocation.bool("ignore-value")
-        request.ignoreLease = invocation.bool("ignore-lease")
-        request.prevKv = invocation.bool("prev-kv")
-        if request.ignoreValue {
-            if words.count > 1 {
-                throw .badArguments("put command needs only 1 argument when 'ignore-value' is set")
-            }
-        } else if words.count > 1 {
-            request.value = Data(words[1])
+        request.key = Data(key.bytes)
+        request.ignoreValue = ignoreValue
+        request.ignoreLease = ignoreLease
+        request.prevKv = prevKv
+        if ignoreValue {
+            if value != nil { throw .badArguments("put command needs only 1 argument when 'ignore-value' is set") }
+        } else if let value {
+            request.value = Data(value.bytes)
         } else {
-            request.value = Data(input.rest())
-            if request.value.isEmpty { throw usageError }
+            request.value = Data(input())
+            if request.value.isEmpty {
+                throw .badArguments("put command needs 1 argument and input from stdin or 2 arguments")
+            }
         }
         do throws(ValueError) {
-            request.lease = try GoNumber.integer(invocation.text("lease"), base: 16)
+            request.lease = try GoNumber.integer(lease, base: 16)
         } catch {
             throw .badArguments("bad lease ID (\(error.reason)), expecting ID in Hex")
         }

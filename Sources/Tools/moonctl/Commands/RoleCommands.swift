@@ -1,50 +1,92 @@
+import ArgumentParser
 import FoundationEssentials
 import Wire
 
 /// `role add | delete | get | list | grant-permission | revoke-permission`.
-enum RoleCommands {
-    static let group = Command(
-        name: "role", usage: "role <subcommand>", summary: "Role related commands",
-        subcommands: [addition, removal, get, grantPermission, list, revokePermission])
+struct RoleCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "role", abstract: "Role related commands.",
+        subcommands: [Add.self, Delete.self, Get.self, GrantPermission.self, List.self, RevokePermission.self])
 
-    private static let addition = Command(
-        name: "add", usage: "add <role name>", summary: "Adds a new role"
-    ) { invocation throws(CommandError) in
-        var request = Etcdserverpb_AuthRoleAddRequest()
-        request.name = try invocation.names(
-            1, orFail: "role add command requires role name as its argument")[0]
-        try await invocation.change(
-            .roleAdd, request, Etcdserverpb_AuthRoleAddResponse.self,
-            "Role \(request.name) created".utf8)
+    struct Add: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "add", abstract: "Adds a new role.",
+            discussion: """
+                EXAMPLES:
+                  # A role without permissions
+                  moonctl role add config-reader
+                """)
+        static let argumentCountError: String? = "role add command requires role name as its argument"
+
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthRoleAddRequest()
+            request.name = role.text
+            try await change(.roleAdd, request, Etcdserverpb_AuthRoleAddResponse.self, "Role \(role.text) created".utf8)
+        }
     }
 
-    private static let removal = Command(
-        name: "delete", usage: "delete <role name>", summary: "Deletes a role", isDangerous: true
-    ) { invocation throws(CommandError) in
-        var request = Etcdserverpb_AuthRoleDeleteRequest()
-        request.role = try invocation.names(
-            1, orFail: "role delete command requires role name as its argument")[0]
-        try await invocation.change(
-            .roleDelete, request, Etcdserverpb_AuthRoleDeleteResponse.self,
-            "Role \(request.role) deleted".utf8)
+    struct Delete: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "delete", abstract: "Deletes a role.",
+            discussion: """
+                EXAMPLES:
+                  # A role
+                  moonctl role delete config-reader
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "role delete command requires role name as its argument"
+
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthRoleDeleteRequest()
+            request.role = role.text
+            try await change(
+                .roleDelete, request, Etcdserverpb_AuthRoleDeleteResponse.self, "Role \(role.text) deleted".utf8)
+        }
     }
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists all roles"
-    ) { invocation throws(CommandError) in
-        _ = try invocation.names(0, orFail: "role list command requires no arguments")
-        let session = try Session(invocation, printing: Etcdserverpb_AuthRoleListResponse.self)
-        let reply: Etcdserverpb_AuthRoleListResponse = try await session.call(
-            .roleList, Etcdserverpb_AuthRoleListRequest())
-        try session.print(reply)
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists all roles.",
+            discussion: """
+                EXAMPLES:
+                  # All roles
+                  moonctl role list
+                """)
+        static let argumentCountError: String? = "role list command requires no arguments"
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_AuthRoleListResponse.self)
+            let reply: Etcdserverpb_AuthRoleListResponse = try await session.call(
+                .roleList, Etcdserverpb_AuthRoleListRequest())
+            try session.print(reply)
+        }
     }
 
-    private static let get = Command(
-        name: "get", usage: "get <role name>", summary: "Gets detailed information of a role"
-    ) { invocation throws(CommandError) in
-        let name = try invocation.names(1, orFail: "role get command requires role name as its argument")[0]
-        let session = try Session(invocation, printing: RoleReport.self)
-        try session.print(try await role(name, session))
+    struct Get: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "get", abstract: "Gets detailed information of a role.",
+            discussion: """
+                EXAMPLES:
+                  # The permissions of a role
+                  moonctl role get config-reader
+                """)
+        static let argumentCountError: String? = "role get command requires role name as its argument"
+
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: RoleReport.self)
+            try session.print(try await RoleCommands.role(role.text, session))
+        }
     }
 
     static func role(_ name: String, _ session: Session) async throws(CommandError) -> RoleReport {
@@ -56,59 +98,74 @@ enum RoleCommands {
 
     // MARK: Permissions
 
-    private static let grantPermission = Command(
-        name: "grant-permission",
-        usage: "grant-permission [options] <role name> <permission type> <key> [endkey]",
-        summary: "Grants a key to a role", flags: spanFlags("grant")
-    ) { invocation throws(CommandError) in
-        let words = invocation.arguments
-        guard (3...4).contains(words.count) else {
-            throw .badArguments(
-                "role grant command requires role name, permission type, and key [endkey] as its argument")
+    /// The keys of a permission.
+    struct Keys: ParsableArguments {
+        @Argument(help: "The key, the prefix, or the first key of the range.") var key: RawArgument
+        @Argument(help: "The first key after the range.") var endKey: RawArgument?
+        @Flag(help: "All keys with this prefix.") var prefix = false
+        @Flag(help: "All keys that are greater than or equal to the given key using byte compare.") var fromKey = false
+
+        func span() throws(CommandError) -> PermissionSpan {
+            try PermissionSpan([key, endKey].compactMap { $0?.bytes }, prefix: prefix, fromKey: fromKey)
         }
-        var request = Etcdserverpb_AuthRoleGrantPermissionRequest()
-        request.name = String(decoding: words[0], as: UTF8.self)
-        request.perm.permType = try permissionType(String(decoding: words[1], as: UTF8.self))
-        let span = try span(invocation, Array(words[2...]))
-        request.perm.key = span.key
-        request.perm.rangeEnd = span.end
-        try await invocation.change(
-            .roleGrantPermission, request, Etcdserverpb_AuthRoleGrantPermissionResponse.self,
-            "Role \(request.name) updated".utf8)
     }
 
-    private static let revokePermission = Command(
-        name: "revoke-permission", usage: "revoke-permission <role name> <key> [endkey]",
-        summary: "Revokes a key from a role", flags: spanFlags("revoke"), isDangerous: true
-    ) { invocation throws(CommandError) in
-        let words = invocation.arguments
-        guard (2...3).contains(words.count) else {
-            throw .badArguments(
-                "role revoke-permission command requires role name and key [endkey] as its argument")
+    struct GrantPermission: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "grant-permission", abstract: "Grants a key to a role.",
+            discussion: """
+                EXAMPLES:
+                  # May read all keys below config/
+                  moonctl role grant-permission config-reader read --prefix config/
+                """)
+        static let argumentCountError: String? =
+            "role grant command requires role name, permission type, and key [endkey] as its argument"
+
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @Argument(help: "read, write or readwrite.", completion: .list(["read", "write", "readwrite"]))
+        var permission: String
+        @OptionGroup var keys: Keys
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthRoleGrantPermissionRequest()
+            request.name = role.text
+            request.perm.permType = try permissionType(permission)
+            let span = try keys.span()
+            request.perm.key = span.key
+            request.perm.rangeEnd = span.end
+            try await change(
+                .roleGrantPermission, request, Etcdserverpb_AuthRoleGrantPermissionResponse.self,
+                "Role \(role.text) updated".utf8)
         }
-        let span = try span(invocation, Array(words[1...]))
-        var request = Etcdserverpb_AuthRoleRevokePermissionRequest()
-        request.role = String(decoding: words[0], as: UTF8.self)
-        request.key = span.key
-        request.rangeEnd = span.end
-        try await invocation.change(
-            .roleRevokePermission, request, Etcdserverpb_AuthRoleRevokePermissionResponse.self,
-            span.revocation(of: words[1], from: words[0]))
     }
 
-    private static func spanFlags(_ verb: String) -> [Flag] {
-        [
-            .bool("prefix", "\(verb) a prefix permission"),
-            .bool(
-                "from-key",
-                "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"),
-        ]
-    }
+    struct RevokePermission: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "revoke-permission", abstract: "Revokes a key from a role.",
+            discussion: """
+                EXAMPLES:
+                  # The permission for a prefix
+                  moonctl role revoke-permission config-reader --prefix config/
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? =
+            "role revoke-permission command requires role name and key [endkey] as its argument"
 
-    private static func span(
-        _ invocation: Invocation, _ words: [[UInt8]]
-    ) throws(CommandError) -> PermissionSpan {
-        try PermissionSpan(words, prefix: invocation.bool("prefix"), fromKey: invocation.bool("from-key"))
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @OptionGroup var keys: Keys
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let span = try keys.span()
+            var request = Etcdserverpb_AuthRoleRevokePermissionRequest()
+            request.role = role.text
+            request.key = span.key
+            request.rangeEnd = span.end
+            try await change(
+                .roleRevokePermission, request, Etcdserverpb_AuthRoleRevokePermissionResponse.self,
+                span.revocation(of: keys.key.bytes, from: role.bytes))
+        }
     }
 
     static func permissionType(_ text: String) throws(CommandError) -> Authpb_Permission.TypeEnum {

@@ -1,3 +1,4 @@
+import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Progress
@@ -8,45 +9,52 @@ import Wire
 ///
 /// The file appears under its name only when it is complete and durable. Until then it is called FILE.part. By default
 /// it has Moonraft's own format, which is faster to make and to restore. etcd knows no other format than its own.
-enum SnapshotCommands {
-    static let group = Command(
-        name: "snapshot", usage: "snapshot <subcommand>", summary: "Manages etcd node snapshots",
-        subcommands: [save])
+struct SnapshotCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "snapshot", abstract: "Manages snapshots of members.", subcommands: [Save.self])
 
-    private static let save = Command(
-        name: "save", usage: "save <filename>",
-        summary: "Stores an etcd node backend snapshot to a given file",
-        flags: [.text("format", "moonraft", "Format of the file: moonraft, or etcd for etcd and its tools")], run: run)
+    struct Save: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "save", abstract: "Stores a snapshot of a member's backend in a file.",
+            discussion: """
+                EXAMPLES:
+                  # A backup from one member
+                  moonctl snapshot save backup.db --endpoints=10.0.0.1:2379
+                  # For etcd and its tools
+                  moonctl snapshot save backup.db --format=etcd
+                """)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        guard invocation.arguments.count == 1, let path = invocation.arguments.first else {
-            throw .badArguments("snapshot save expects one argument")
-        }
-        let format = invocation.text("format")
-        guard format == "moonraft" || format == "etcd" else {
-            throw .badArguments("--format must be moonraft or etcd, not \(format)")
-        }
-        let session = try Session(invocation, printing: nil)
-        let endpoints = session.options.endpoints
-        guard endpoints.count == 1 else {
-            throw CommandError(
-                .interrupted,
-                "snapshot must be requested to one selected node, not multiple [\(endpoints.joined(separator: " "))]")
-        }
-        try await session.authenticate()
-        // As in etcdctl, there is no time limit by default, because a large backend takes long.
-        let deadline =
-            invocation.isSet("command-timeout")
-            ? ContinuousClock.now + session.options.commandTimeout : nil
-        var file = try PartFile(path)
-        do throws(CommandError) {
-            let version = try await receive(session, format, deadline, &file)
-            try file.finish()
-            session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
-            if !version.isEmpty { session.line("Server version \(version)") }
-        } catch {
-            file.discard()
-            throw error
+        @Argument(help: "The file to write.", completion: .file()) var filename: RawArgument
+        @Option(help: "moonraft, or etcd for etcd and its tools.", completion: .list(["moonraft", "etcd"]))
+        var format = "moonraft"
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let path = filename.bytes
+            guard format == "moonraft" || format == "etcd" else {
+                throw .badArguments("--format must be moonraft or etcd, not \(format)")
+            }
+            let session = try Session(self, printing: nil)
+            let endpoints = session.options.endpoints
+            guard endpoints.count == 1 else {
+                throw CommandError(
+                    .interrupted,
+                    "snapshot must be requested to one selected node, not multiple [\(endpoints.joined(separator: " "))]"
+                )
+            }
+            try await session.authenticate()
+            // As in etcdctl, there is no time limit by default, because a large backend takes long.
+            let deadline = global.commandTimeout.map { ContinuousClock.now + $0 }
+            var file = try PartFile(path)
+            do throws(CommandError) {
+                let version = try await receive(session, format, deadline, &file)
+                try file.finish()
+                session.line("Snapshot saved at \(String(decoding: path, as: UTF8.self))")
+                if !version.isEmpty { session.line("Server version \(version)") }
+            } catch {
+                file.discard()
+                throw error
+            }
         }
     }
 

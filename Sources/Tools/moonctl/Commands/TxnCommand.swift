@@ -1,21 +1,26 @@
+import ArgumentParser
 import Wire
 
 /// `txn`: reads comparisons, requests for success and requests for failure. An empty line ends each list. Sends all
 /// of them as one transaction.
-enum TxnCommand {
-    static let command = Command(
-        name: "txn", usage: "txn [options]",
-        summary: "Txn processes all the requests in one transaction",
-        flags: [.bool("interactive", short: "i", "Input transaction in interactive mode")],
-        run: run)
+struct TxnCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "txn", abstract: "Processes all the requests in one transaction.",
+        discussion: """
+            EXAMPLES:
+              # Only if nobody has changed the value: compares, requests if true, requests if not
+              moonctl txn --interactive
+              # The same from a file
+              moonctl txn < change.txt
+            """)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        if !invocation.arguments.isEmpty {
-            throw .badArguments("txn command does not accept argument")
-        }
-        let session = try Session(invocation, printing: nil)
+    @Flag(name: .shortAndLong, help: "Input transaction in interactive mode.") var interactive = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let session = try Session(self, printing: nil)
         let prompt = { (text: String) in
-            guard invocation.bool("interactive") else { return }
+            guard interactive else { return }
             // A program that reads the answer does not want the questions.
             if session.options.format.isReadable { session.warn(text) } else { session.line(text) }
         }
@@ -24,16 +29,16 @@ enum TxnCommand {
         prompt("compares:")
         request.compare = try read(&input, TxnText.compare)
         prompt("success requests (get, put, del):")
-        request.success = try read(&input, operation)
+        request.success = try read(&input, Self.operation)
         prompt("failure requests (get, put, del):")
-        request.failure = try read(&input, operation)
+        request.failure = try read(&input, Self.operation)
         try session.require(Etcdserverpb_TxnResponse.self)
         let reply: Etcdserverpb_TxnResponse = try await session.call(.txn, request)
         try session.print(reply)
     }
 
     /// Reads lines up to the next empty one, and parses each one at once.
-    private static func read<Item>(
+    private func read<Item>(
         _ input: inout StandardInput, _ parse: ([UInt8]) throws(CommandError) -> Item
     ) throws(CommandError) -> [Item] {
         var items: [Item] = []
@@ -45,9 +50,10 @@ enum TxnCommand {
         }
     }
 
-    private static let operations = Command(
-        name: "txn", usage: "", summary: "",
-        subcommands: [PutCommand.command, GetCommand.command, DelCommand.command])
+    private struct Operations: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "txn", subcommands: [PutCommand.self, GetCommand.self, DelCommand.self])
+    }
 
     /// Parses a line in the form of the commands `get`, `put` or `del` with their flags.
     static func operation(_ line: [UInt8]) throws(CommandError) -> Etcdserverpb_RequestOp {
@@ -56,18 +62,25 @@ enum TxnCommand {
         if words.count < 2 {
             throw CommandError(.invalidInput, "invalid txn compare request: \(text)")
         }
-        let invocation: Invocation
-        do throws(CommandError) {
-            invocation = try Invocation(words, root: operations)
+        var invalid = CommandError(.invalidInput, "invalid txn request: \(text)")
+        let command: any ParsableCommand
+        do {
+            command = try CommandLineAdapter.parse(words, root: Operations.self)
+        } catch let error as CommandError {
+            invalid.hint = error.message
+            throw error.code == .badArguments ? error : invalid
         } catch {
-            throw CommandError(.invalidInput, "invalid txn request: \(text)", hint: error.message)
+            throw invalid
+        }
+        if let flag = (command as? any ClientCommand)?.global.values.keys.min() {
+            throw CommandError(.invalidInput, "invalid txn request: --\(flag) is a global flag")
         }
         var operation = Etcdserverpb_RequestOp()
-        switch invocation.command.name {
-        case "put": operation.requestPut = try PutCommand.request(invocation)
-        case "get": operation.requestRange = try GetCommand.request(invocation)
-        case "del": operation.requestDeleteRange = try DelCommand.request(invocation)
-        default: throw CommandError(.invalidInput, "invalid txn request: \(text)")
+        switch command {
+        case let put as PutCommand: operation.requestPut = try put.request()
+        case let get as GetCommand: operation.requestRange = try get.request()
+        case let del as DelCommand: operation.requestDeleteRange = try del.request()
+        default: throw invalid
         }
         return operation
     }

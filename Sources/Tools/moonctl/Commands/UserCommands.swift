@@ -1,31 +1,53 @@
+import ArgumentParser
 import Wire
 
 /// `user add | delete | get | list | passwd | grant-role | revoke-role`.
 ///
 /// Passwords are read before anything else, so that with `--user` a script can pipe the new password first and then
 /// its own, as to etcdctl.
-enum UserCommands {
-    static let group = Command(
-        name: "user", usage: "user <subcommand>", summary: "User related commands",
-        subcommands: [addition, removal, get, grantRole, list, password, revokeRole])
+struct UserCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "user", abstract: "User related commands.",
+        subcommands: [Add.self, Delete.self, Get.self, GrantRole.self, List.self, Passwd.self, RevokeRole.self])
 
-    private static let interactiveFlag = Flag(
-        "interactive", .bool(true), "Read password from stdin instead of interactive terminal")
+    /// Where a new password comes from.
+    struct PasswordInput: ParsableArguments {
+        @Flag(
+            inversion: .prefixedNo, help: "Ask for the password twice, instead of reading one line of standard input.")
+        var interactive = true
 
-    private static let addition = Command(
-        name: "add", usage: "add <user name or user:password> [options]", summary: "Adds a new user",
-        flags: [
-            interactiveFlag, .text("new-user-password", "", "Supply password from the command line flag"),
-            .bool("no-password", "Create a user without password (CN based auth only)"),
-        ]
-    ) { invocation throws(CommandError) in
-        let name = try invocation.names(1, orFail: "user add command requires user name as its argument")[0]
-        let request = try newUser(
-            name, hasPassword: !invocation.bool("no-password"), password: invocation.text("new-user-password")
-        ) { user throws(CommandError) in try readPassword(invocation, of: user) }
-        try await invocation.change(
-            .userAdd, request, Etcdserverpb_AuthUserAddResponse.self,
-            "User \(request.name) created".utf8)
+        func read(of user: String) throws(CommandError) -> String {
+            if interactive { return try Terminal.askNewPassword(of: user) }
+            let password = GoText.trimmed(Terminal.readLine())
+            if password.isEmpty { throw .badArguments("empty password") }
+            return password
+        }
+    }
+
+    struct Add: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "add", abstract: "Adds a new user.",
+            discussion: """
+                EXAMPLES:
+                  # Asks for the password
+                  moonctl user add alice
+                  # A user who logs in with a certificate
+                  moonctl user add web --no-password
+                """)
+        static let argumentCountError: String? = "user add command requires user name as its argument"
+
+        @Argument(help: "The name of the user, or name:password.") var user: RawArgument
+        @Option(help: "Supply the password from the command line.") var newUserPassword: String?
+        @Flag(help: "Create a user without password (CN based auth only).") var noPassword = false
+        @OptionGroup var input: PasswordInput
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let request = try newUser(
+                user.text, hasPassword: !noPassword, password: newUserPassword ?? "", ask: input.read)
+            try await change(
+                .userAdd, request, Etcdserverpb_AuthUserAddResponse.self, "User \(request.name) created".utf8)
+        }
     }
 
     /// The user that `argument` describes. Without a password in a flag, it may be `name:password`.
@@ -52,94 +74,148 @@ enum UserCommands {
         return request
     }
 
-    /// Asks for a new password twice, or with `--interactive=false` takes one line of standard input.
-    private static func readPassword(
-        _ invocation: Invocation, of user: String
-    ) throws(CommandError) -> String {
-        if invocation.bool("interactive") { return try Terminal.askNewPassword(of: user) }
-        let password = GoText.trimmed(Terminal.readLine())
-        if password.isEmpty { throw .badArguments("empty password") }
-        return password
-    }
+    struct Passwd: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "passwd", abstract: "Changes the password of a user.",
+            discussion: """
+                EXAMPLES:
+                  # Asks for the new password
+                  moonctl user passwd alice
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "user passwd command requires user name as its argument"
 
-    private static let password = Command(
-        name: "passwd", usage: "passwd <user name> [options]", summary: "Changes password of user",
-        flags: [interactiveFlag], isDangerous: true
-    ) { invocation throws(CommandError) in
-        var request = Etcdserverpb_AuthUserChangePasswordRequest()
-        request.name = try invocation.names(
-            1, orFail: "user passwd command requires user name as its argument")[0]
-        request.password = try readPassword(invocation, of: request.name)
-        try await invocation.change(
-            .userChangePassword, request, Etcdserverpb_AuthUserChangePasswordResponse.self,
-            "Password updated".utf8)
-    }
+        @Argument(help: "The name of the user.") var user: RawArgument
+        @OptionGroup var input: PasswordInput
+        @OptionGroup(title: "Global options") var global: GlobalFlags
 
-    private static let removal = Command(
-        name: "delete", usage: "delete <user name>", summary: "Deletes a user", isDangerous: true
-    ) { invocation throws(CommandError) in
-        var request = Etcdserverpb_AuthUserDeleteRequest()
-        request.name = try invocation.names(
-            1, orFail: "user delete command requires user name as its argument")[0]
-        try await invocation.change(
-            .userDelete, request, Etcdserverpb_AuthUserDeleteResponse.self,
-            "User \(request.name) deleted".utf8)
-    }
-
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists all users"
-    ) { invocation throws(CommandError) in
-        _ = try invocation.names(0, orFail: "user list command requires no arguments")
-        let session = try Session(invocation, printing: Etcdserverpb_AuthUserListResponse.self)
-        let reply: Etcdserverpb_AuthUserListResponse = try await session.call(
-            .userList, Etcdserverpb_AuthUserListRequest())
-        try session.print(reply)
-    }
-
-    private static let get = Command(
-        name: "get", usage: "get <user name> [options]", summary: "Gets detailed information of a user",
-        flags: [.bool("detail", "Show permissions of roles granted to the user")]
-    ) { invocation throws(CommandError) in
-        var request = Etcdserverpb_AuthUserGetRequest()
-        request.name = try invocation.names(
-            1, orFail: "user get command requires user name as its argument")[0]
-        let isDetailed = invocation.bool("detail")
-        let session = try Session(invocation, printing: isDetailed ? RoleReport.self : UserReport.self)
-        let user: Etcdserverpb_AuthUserGetResponse = try await session.call(.userGet, request)
-        if !isDetailed { return try session.print(UserReport(name: request.name, reply: user)) }
-        var roles: [RoleReport] = []
-        for name in user.roles { roles.append(try await RoleCommands.role(name, session)) }
-        session.line("User: \(request.name)")
-        for role in roles {
-            session.line("")
-            try session.print(role)
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthUserChangePasswordRequest()
+            request.name = user.text
+            request.password = try input.read(of: user.text)
+            try await change(
+                .userChangePassword, request, Etcdserverpb_AuthUserChangePasswordResponse.self, "Password updated".utf8)
         }
     }
 
-    private static let grantRole = Command(
-        name: "grant-role", usage: "grant-role <user name> <role name>", summary: "Grants a role to a user"
-    ) { invocation throws(CommandError) in
-        let names = try invocation.names(
-            2, orFail: "user grant command requires user name and role name as its argument")
-        var request = Etcdserverpb_AuthUserGrantRoleRequest()
-        request.user = names[0]
-        request.role = names[1]
-        try await invocation.change(
-            .userGrantRole, request, Etcdserverpb_AuthUserGrantRoleResponse.self,
-            "Role \(names[1]) is granted to user \(names[0])".utf8)
+    struct Delete: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "delete", abstract: "Deletes a user.",
+            discussion: """
+                EXAMPLES:
+                  # A user
+                  moonctl user delete alice
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "user delete command requires user name as its argument"
+
+        @Argument(help: "The name of the user.") var user: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthUserDeleteRequest()
+            request.name = user.text
+            try await change(
+                .userDelete, request, Etcdserverpb_AuthUserDeleteResponse.self, "User \(user.text) deleted".utf8)
+        }
     }
 
-    private static let revokeRole = Command(
-        name: "revoke-role", usage: "revoke-role <user name> <role name>",
-        summary: "Revokes a role from a user", isDangerous: true
-    ) { invocation throws(CommandError) in
-        let names = try invocation.names(
-            2, orFail: "user revoke-role requires user name and role name as its argument")
-        var request = Etcdserverpb_AuthUserRevokeRoleRequest()
-        request.name = names[0]
-        request.role = names[1]
-        try await invocation.change(
-            .userRevokeRole, request, Etcdserverpb_AuthUserRevokeRoleResponse.self,
-            "Role \(names[1]) is revoked from user \(names[0])".utf8)
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists all users.",
+            discussion: """
+                EXAMPLES:
+                  # All users
+                  moonctl user list
+                """)
+        static let argumentCountError: String? = "user list command requires no arguments"
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let session = try Session(self, printing: Etcdserverpb_AuthUserListResponse.self)
+            let reply: Etcdserverpb_AuthUserListResponse = try await session.call(
+                .userList, Etcdserverpb_AuthUserListRequest())
+            try session.print(reply)
+        }
+    }
+
+    struct Get: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "get", abstract: "Gets detailed information of a user.",
+            discussion: """
+                EXAMPLES:
+                  # The roles of a user
+                  moonctl user get alice
+                """)
+        static let argumentCountError: String? = "user get command requires user name as its argument"
+
+        @Argument(help: "The name of the user.") var user: RawArgument
+        @Flag(help: "Show permissions of roles granted to the user.") var detail = false
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthUserGetRequest()
+            request.name = user.text
+            let session = try Session(self, printing: detail ? RoleReport.self : UserReport.self)
+            let reply: Etcdserverpb_AuthUserGetResponse = try await session.call(.userGet, request)
+            if !detail { return try session.print(UserReport(name: user.text, reply: reply)) }
+            var roles: [RoleReport] = []
+            for name in reply.roles { roles.append(try await RoleCommands.role(name, session)) }
+            session.line("User: \(user.text)")
+            for role in roles {
+                session.line("")
+                try session.print(role)
+            }
+        }
+    }
+
+    struct GrantRole: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "grant-role", abstract: "Grants a role to a user.",
+            discussion: """
+                EXAMPLES:
+                  # A role for a user
+                  moonctl user grant-role alice config-reader
+                """)
+        static let argumentCountError: String? = "user grant command requires user name and role name as its argument"
+
+        @Argument(help: "The name of the user.") var user: RawArgument
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthUserGrantRoleRequest()
+            request.user = user.text
+            request.role = role.text
+            try await change(
+                .userGrantRole, request, Etcdserverpb_AuthUserGrantRoleResponse.self,
+                "Role \(role.text) is granted to user \(user.text)".utf8)
+        }
+    }
+
+    struct RevokeRole: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "revoke-role", abstract: "Revokes a role from a user.",
+            discussion: """
+                EXAMPLES:
+                  # Revoke a role
+                  moonctl user revoke-role alice config-reader
+                """)
+        static let isDangerous = true
+        static let argumentCountError: String? = "user revoke-role requires user name and role name as its argument"
+
+        @Argument(help: "The name of the user.") var user: RawArgument
+        @Argument(help: "The name of the role.") var role: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            var request = Etcdserverpb_AuthUserRevokeRoleRequest()
+            request.name = user.text
+            request.role = role.text
+            try await change(
+                .userRevokeRole, request, Etcdserverpb_AuthUserRevokeRoleResponse.self,
+                "Role \(role.text) is revoked from user \(user.text)".utf8)
+        }
     }
 }

@@ -1,10 +1,19 @@
+import ArgumentParser
+
 /// `version`.
-enum VersionCommand {
-    static let command = Command(
-        name: "version", usage: "version", summary: "Prints the version of \(Program.name)"
-    ) { invocation throws(CommandError) in
-        var invocation = invocation
-        let format = try GlobalOptions.format(&invocation)
+struct VersionCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "version", abstract: "Prints the version of \(Program.name).",
+        discussion: """
+            EXAMPLES:
+              moonctl version
+            """)
+
+    @Argument(help: .ignored) var extra: [String] = []
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let format = try global.withEnvironment().outputFormat()
         var output = Output()
         // etcdctl prints the same text in all of its formats.
         try VersionReport().write(format.isReadable ? format : .simple, OutputStyle(), &output)

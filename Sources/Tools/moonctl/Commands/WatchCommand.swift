@@ -1,3 +1,4 @@
+import ArgumentParser
 import FoundationEssentials
 import RPC
 import Wire
@@ -5,63 +6,59 @@ import Wire
 /// `watch`: prints events as they arrive, or runs a program for each one, until the server ends the watch.
 ///
 /// After a lost connection it reconnects and continues after the last printed revision.
-enum WatchCommand {
-    static let command = Command(
-        name: "watch",
-        usage: "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-        summary: "Watches events stream on keys or prefixes",
-        flags: [
-            .bool("prefix", "Watch on a prefix if prefix is set"),
-            .bool("prev-kv", "get the previous key-value pair before the event happens"),
-            .bool("progress-notify", "get periodic watch progress notification from server"),
-            .integer("rev", "Revision to start watching"),
-        ],
-        run: run)
+struct WatchCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "watch", abstract: "Watches events on keys or prefixes.",
+        discussion: """
+            EXAMPLES:
+              # Every change below config/
+              moonctl watch --prefix config/
+              # Also those since revision 120
+              moonctl watch --prefix config/ --rev=120
+              # Run a program for each
+              moonctl watch config/color -- systemctl reload nginx
+            """)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        let (words, program) = try split(invocation)
-        if invocation.bool("prefix"), words.count > 1 {
+    @Argument(help: "The key, the prefix, or the first key of the range.") var key: RawArgument?
+    @Argument(help: "The first key after the range.") var rangeEnd: RawArgument?
+    @Argument(parsing: .postTerminator, help: "A program to run for each event.") var program: [RawArgument] = []
+    @Flag(help: "Watch all keys with this prefix.") var prefix = false
+    @Flag(help: "Get the previous key-value pair before the event happens.") var prevKv = false
+    @Flag(help: "Get periodic watch progress notifications from the server.") var progressNotify = false
+    @Option(help: "Revision to start watching.", transform: GoNumber.integer) var rev: Int64 = 0
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let words = try keys()
+        if prefix, words.count > 1 {
             throw .badArguments("`range_end` and `--prefix` are mutually exclusive")
         }
-        let span = try KeySpan(words, prefix: invocation.bool("prefix"), fromKey: false)
+        let span = try KeySpan(words, prefix: prefix, fromKey: false)
         var request = Etcdserverpb_WatchCreateRequest()
         request.key = span.key
         request.rangeEnd = span.end
-        request.startRevision = invocation.integer("rev")
-        request.prevKv = invocation.bool("prev-kv")
-        request.progressNotify = invocation.bool("progress-notify")
-        let session = try Session(invocation, printing: Etcdserverpb_WatchResponse.self)
+        request.startRevision = rev
+        request.prevKv = prevKv
+        request.progressNotify = progressNotify
+        let session = try Session(self, printing: Etcdserverpb_WatchResponse.self)
         try await session.authenticate()
-        var watch = Watch(request: request, program: program, session: session)
+        var watch = Watch(request: request, program: program.map(\.bytes), session: session)
         try await watch.follow()
     }
 
-    /// The key and range end from the arguments or the environment, and the program after `--`.
-    private static func split(
-        _ invocation: Invocation
-    ) throws(CommandError) -> (words: [[UInt8]], program: [[UInt8]]) {
-        let key = variable("WATCH_KEY")
-        let end = variable("WATCH_RANGE_END")
-        if key == nil, let end {
-            throw .badArguments(
-                "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoText.quote(end))")
+    /// The key and the range end, from the arguments or the environment.
+    private func keys() throws(CommandError) -> [[UInt8]] {
+        let start = Self.variable("WATCH_KEY")
+        let end = Self.variable("WATCH_RANGE_END")
+        if let start {
+            if key != nil { throw .badArguments("bad number of arguments (found conflicting environment key)") }
+            return [start, end].compactMap { $0.map { Array($0.utf8) } }
         }
-        let all = invocation.arguments
-        let separator = invocation.separator ?? all.count
-        var words = Array(all[..<separator])
-        let program = Array(all[separator...])
-        if invocation.separator != nil, program.isEmpty {
-            throw .badArguments("bad number of arguments (found separator --, but no commands)")
+        if let end {
+            throw .badArguments("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoText.quote(end))")
         }
-        if let key {
-            if !words.isEmpty {
-                throw .badArguments(
-                    "bad number of arguments (found conflicting environment key)")
-            }
-            words = [key, end].compactMap { $0.map { Array($0.utf8) } }
-        }
-        if words.isEmpty || words.count > 2 { throw .badArguments("bad number of arguments") }
-        return (words, program)
+        if key == nil { throw .badArguments("bad number of arguments") }
+        return [key, rangeEnd].compactMap { $0?.bytes }
     }
 
     private static func variable(_ name: String) -> String? {

@@ -20,23 +20,23 @@ struct ClientSecurity: Sendable {
     private static let threads = HandshakeThreads(count: 1)
 
     /// Reads the files once, to refuse them before anything is sent.
-    init(_ invocation: Invocation) throws(CommandError) {
+    init(_ flags: GlobalFlags) throws(CommandError) {
         var files = TLSFiles()
-        files.certificate = try Self.path("cert", invocation)
-        files.key = try Self.path("key", invocation)
-        files.authorities = try Self.path("cacert", invocation)
+        files.certificate = try Self.path("cert", flags.cert)
+        files.key = try Self.path("key", flags.key)
+        files.authorities = try Self.path("cacert", flags.cacert)
         if files.certificate.isEmpty != files.key.isEmpty {
             throw .badArguments(
                 "KeyFile and CertFile must both be present[key: \(files.key), cert: \(files.certificate)]")
         }
         self.files = files
         var options = TLSContext.Options(.client)
-        options.verifiesPeer = !invocation.bool("insecure-skip-tls-verify")
+        options.verifiesPeer = flags.insecureSkipTlsVerify != true
         self.options = options
         // A forged DNS answer must not choose the name.
-        let domain = invocation.text("discovery-srv")
-        commonHost = domain.isEmpty || invocation.bool("insecure-discovery") ? nil : domain
-        isAsked = files != TLSFiles() || !options.verifiesPeer || !invocation.bool("insecure-transport")
+        let domain = flags.discoverySrv ?? ""
+        commonHost = domain.isEmpty || flags.insecureDiscovery != false ? nil : domain
+        isAsked = files != TLSFiles() || !options.verifiesPeer || flags.insecureTransport == false
         guard isAsked else { return }
         do throws(TLSFiles.Problem) {
             _ = try TLSCredentials(options, files: files)
@@ -45,10 +45,9 @@ struct ClientSecurity: Sendable {
         }
     }
 
-    private static func path(_ flag: String, _ invocation: Invocation) throws(CommandError) -> String {
-        let path = invocation.text(flag)
-        if path.isEmpty, invocation.isSet(flag) { throw .badArguments("empty string is passed to --\(flag) option") }
-        return path
+    private static func path(_ flag: String, _ path: String?) throws(CommandError) -> String {
+        if path == "" { throw .badArguments("empty string is passed to --\(flag) option") }
+        return path ?? ""
     }
 
     /// Prepares TLS for one connection to `endpoint`. Nil if it needs none.

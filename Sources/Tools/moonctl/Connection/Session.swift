@@ -13,15 +13,16 @@ final class Session {
     ///
     /// - Parameter fallback: the user if the options name none.
     init(
-        _ invocation: Invocation, printing report: (any Report.Type)?, user fallback: GlobalOptions.Credentials? = nil
+        _ command: some ClientCommand, printing report: (any Report.Type)?,
+        user fallback: GlobalOptions.Credentials? = nil
     ) throws(CommandError) {
-        var options = try GlobalOptions(invocation)
+        var options = try GlobalOptions(command.global)
         options.credentials = options.credentials ?? fallback
         self.options = options
         style = OutputStyle(isHex: options.isHex)
         client = ClusterClient(try Self.parse(options.endpoints), options)
         try report?.require(options.format)
-        if invocation.command.isDangerous, let context = options.context {
+        if type(of: command).isDangerous, let context = options.context {
             let user = context.user.isEmpty ? "" : ", as \(context.user)"
             warn(Palette.errors.paint("Context \(context.name)", .bold) + ": \(context.place)\(user)")
         }
@@ -40,7 +41,7 @@ final class Session {
 
     /// Makes a call as the user in the options. If it fails, the command ends with `code`.
     func call<Reply: SwiftProtobuf.Message>(
-        _ method: Method, _ request: some SwiftProtobuf.Message, failure code: ExitCode = .error,
+        _ method: Method, _ request: some SwiftProtobuf.Message, failure code: ExitStatus = .error,
         describe: (String) -> String = { $0 }
     ) async throws(CommandError) -> Reply {
         try await authenticate()

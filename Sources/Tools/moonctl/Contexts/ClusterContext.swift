@@ -38,15 +38,15 @@ struct ClusterContext: Equatable, Sendable {
     // MARK: Use
 
     /// Fills in the flags that have no value yet.
-    func apply(to invocation: inout Invocation, _ flags: [Flag]) throws(CommandError) {
-        for group in Self.groups where !group.contains(where: invocation.isSet) {
-            for name in group {
-                guard let text = values[name], let flag = flags.first(where: { $0.name == name }) else { continue }
-                do throws(ValueError) {
-                    invocation.set(name, try flag.parse(Array(text.utf8)))
-                } catch {
-                    throw CommandError(.error, "context \(GoText.quote(self.name)): \(name): \(error.reason)")
-                }
+    func apply(to flags: inout GlobalFlags) throws(CommandError) {
+        let given = Set(flags.values.keys)
+        let open = Self.groups.filter { given.isDisjoint(with: $0) }.joined()
+        for field in GlobalFlags.fields where open.contains(field.name) {
+            guard let text = values[field.name] else { continue }
+            do {
+                try field.set(&flags, text)
+            } catch {
+                throw CommandError(.error, "context \(GoText.quote(name)): \(field.name): \(error)")
             }
         }
     }

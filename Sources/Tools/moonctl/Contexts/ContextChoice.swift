@@ -2,7 +2,6 @@ import Configuration
 
 /// Which context a command uses.
 enum ContextChoice {
-    static let flag = Flag.text("context", "", "name of the cluster in the list of contexts (moonctl context list)")
     static let variable = "MOONCTL_CONTEXT"
 
     /// Applies the chosen context to the flags that have no value yet, neither from the command line nor from the
@@ -11,8 +10,8 @@ enum ContextChoice {
     /// A context that the user names always applies. The one in use does not if the user names endpoints that are not in
     /// it: its password must not go to another server.
     /// - Returns: the context that was applied.
-    static func apply(to invocation: inout Invocation, _ flags: [Flag]) throws(CommandError) -> ClusterContext? {
-        let name = invocation.text("context")
+    static func apply(to flags: inout GlobalFlags) throws(CommandError) -> ClusterContext? {
+        let name = flags.context ?? ""
         guard let path = ContextFile.path else {
             if name.isEmpty { return nil }
             throw CommandError(.error, "without HOME there are no contexts")
@@ -22,14 +21,14 @@ enum ContextChoice {
         if name.isEmpty {
             if file.current.isEmpty { return nil }
             guard let current = file[file.current] else { throw unknown(file.current, file) }
-            if invocation.isSet("discovery-srv") { return nil }
-            if invocation.isSet("endpoints"), !current.covers(invocation.list("endpoints")) { return nil }
+            if flags.discoverySrv != nil { return nil }
+            if let endpoints = flags.endpoints, !current.covers(endpoints) { return nil }
             context = current
         } else {
             guard let named = file[name] else { throw unknown(name, file) }
             context = named
         }
-        try context.apply(to: &invocation, flags)
+        try context.apply(to: &flags)
         return context
     }
 

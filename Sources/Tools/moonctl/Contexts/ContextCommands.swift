@@ -1,87 +1,137 @@
+import ArgumentParser
 import Glibc
 
 /// `context list | use | add | remove | current`.
-enum ContextCommands {
-    static let group = Command(
-        name: "context", usage: "context <subcommand>",
-        summary: "Names for clusters, with their endpoints and certificates",
-        subcommands: [addition, current, list, removal, use])
+struct ContextCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "context", abstract: "Names for clusters, with their endpoints and certificates.",
+        subcommands: [Add.self, Current.self, List.self, Remove.self, Use.self])
 
-    private static let list = Command(
-        name: "list", usage: "list", summary: "Lists all contexts and marks the one in use"
-    ) { invocation throws(CommandError) in
-        _ = try invocation.names(0, orFail: "context list command accepts no arguments")
-        let file = try ContextFile.read(try path())
-        var invocation = invocation
-        let format = try GlobalOptions.format(&invocation)
-        var output = Output()
-        try ContextListReport(file: file).write(format, OutputStyle(), &output)
-        output.flush()
-    }
+    struct List: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists all contexts and marks the one in use.",
+            discussion: """
+                EXAMPLES:
+                  # All contexts
+                  moonctl context list
+                """)
 
-    private static let current = Command(
-        name: "current", usage: "current", summary: "Prints the name of the context in use"
-    ) { invocation throws(CommandError) in
-        _ = try invocation.names(0, orFail: "context current command accepts no arguments")
-        let file = try ContextFile.read(try path())
-        let name = environment(ContextChoice.variable) ?? file.current
-        if name.isEmpty { throw CommandError(.error, "no context is in use") }
-        say(name)
-    }
+        @OptionGroup(title: "Global options") var global: GlobalFlags
 
-    private static let use = Command(
-        name: "use", usage: "use <name>", summary: "Uses a context for all later commands"
-    ) { invocation throws(CommandError) in
-        let name = try invocation.names(1, orFail: "context use command needs the name of a context")[0]
-        let path = try lockedPath()
-        var file = try ContextFile.read(path)
-        guard let context = file[name] else { throw ContextChoice.unknown(name, file) }
-        file.current = name
-        try file.write(path)
-        say("Using \(name): \(context.place)")
-        if let other = environment(ContextChoice.variable), other != name {
+        func run() async throws(CommandError) {
+            let file = try ContextFile.read(try path())
             var output = Output()
-            output.error("Warning: \(ContextChoice.variable)=\(other) is set and comes first")
+            try ContextListReport(file: file).write(global.withEnvironment().outputFormat(), OutputStyle(), &output)
             output.flush()
         }
     }
 
-    private static let addition = Command(
-        name: "add", usage: "add <name> --endpoints=<endpoints> [global options]",
-        summary: "Stores the global options of this command line under a name",
-        flags: [.bool("replace", "replace an existing context with this name")]
-    ) { invocation throws(CommandError) in
-        let name = try invocation.names(1, orFail: "context add command needs a name")[0]
-        let path = try lockedPath()
-        var file = try ContextFile.read(path)
-        guard !name.isEmpty else { throw .badArguments("a context needs a name") }
-        guard invocation.isSet("endpoints") || invocation.isSet("discovery-srv") else {
-            throw .badArguments("context add command needs --endpoints or --discovery-srv")
+    struct Current: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "current", abstract: "Prints the name of the context in use.",
+            discussion: """
+                EXAMPLES:
+                  # For a prompt
+                  moonctl context current
+                """)
+
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let file = try ContextFile.read(try path())
+            let name = environment(ContextChoice.variable) ?? file.current
+            if name.isEmpty { throw CommandError(.error, "no context is in use") }
+            say(name)
         }
-        if file[name] != nil, !invocation.bool("replace") {
-            throw CommandError(.error, "there is a context \(name) already", hint: "Add --replace to replace it.")
-        }
-        let context = ClusterContext(name: name, values: try values(invocation))
-        file.set(context)
-        let isFirst = file.contexts.count == 1
-        if isFirst { file.current = name }
-        try file.write(path)
-        say(
-            "Added \(name): \(context.place)" + (file.current == name ? "" : ". To use it: moonctl context use \(name)")
-        )
     }
 
-    private static let removal = Command(
-        name: "remove", usage: "remove <name>", summary: "Removes a context"
-    ) { invocation throws(CommandError) in
-        let name = try invocation.names(1, orFail: "context remove command needs the name of a context")[0]
-        let path = try lockedPath()
-        var file = try ContextFile.read(path)
-        guard file[name] != nil else { throw ContextChoice.unknown(name, file) }
-        let wasInUse = file.current == name
-        file.remove(name)
-        try file.write(path)
-        say("Removed \(name)" + (wasInUse ? ". No context is in use now" : ""))
+    struct Use: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "use", abstract: "Uses a context for all later commands.",
+            discussion: """
+                EXAMPLES:
+                  # For all later commands
+                  moonctl context use prod
+                """)
+
+        @Argument(help: "The name of the context.") var name: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let name = name.text
+            let path = try lockedPath()
+            var file = try ContextFile.read(path)
+            guard let context = file[name] else { throw ContextChoice.unknown(name, file) }
+            file.current = name
+            try file.write(path)
+            say("Using \(name): \(context.place)")
+            if let other = environment(ContextChoice.variable), other != name {
+                var output = Output()
+                output.error("Warning: \(ContextChoice.variable)=\(other) is set and comes first")
+                output.flush()
+            }
+        }
+    }
+
+    struct Add: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "add", abstract: "Stores the global options of this command line under a name.",
+            discussion: """
+                EXAMPLES:
+                  # A cluster with TLS and a user
+                  moonctl context add prod --endpoints=https://10.0.0.1:2379,https://10.0.0.2:2379 --cacert=ca.pem \
+                --user=root
+                """)
+
+        @Argument(help: "The name of the context.") var name: RawArgument
+        @Flag(help: "Replace an existing context with this name.") var replace = false
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let name = name.text
+            let path = try lockedPath()
+            var file = try ContextFile.read(path)
+            guard !name.isEmpty else { throw .badArguments("a context needs a name") }
+            guard global.endpoints != nil || global.discoverySrv != nil else {
+                throw .badArguments("context add command needs --endpoints or --discovery-srv")
+            }
+            if file[name] != nil, !replace {
+                throw CommandError(.error, "there is a context \(name) already", hint: "Add --replace to replace it.")
+            }
+            let context = ClusterContext(name: name, values: try values(global))
+            file.set(context)
+            let isFirst = file.contexts.count == 1
+            if isFirst { file.current = name }
+            try file.write(path)
+            say(
+                "Added \(name): \(context.place)"
+                    + (file.current == name ? "" : ". To use it: moonctl context use \(name)")
+            )
+        }
+    }
+
+    struct Remove: ClientCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "remove", abstract: "Removes a context.",
+            discussion: """
+                EXAMPLES:
+                  # Forget one
+                  moonctl context remove prod
+                """)
+
+        @Argument(help: "The name of the context.") var name: RawArgument
+        @OptionGroup(title: "Global options") var global: GlobalFlags
+
+        func run() async throws(CommandError) {
+            let name = name.text
+            let path = try lockedPath()
+            var file = try ContextFile.read(path)
+            guard file[name] != nil else { throw ContextChoice.unknown(name, file) }
+            let wasInUse = file.current == name
+            file.remove(name)
+            try file.write(path)
+            say("Removed \(name)" + (wasInUse ? ". No context is in use now" : ""))
+        }
     }
 
     // MARK: Parts
@@ -98,18 +148,17 @@ enum ContextCommands {
     }
 
     /// The flags of the command line that a context can have. The files must be found from every folder.
-    private static func values(_ invocation: Invocation) throws(CommandError) -> [String: String] {
-        var values: [String: String] = [:]
-        for name in ClusterContext.groups.joined() where invocation.isSet(name) {
-            values[name] = invocation.words(name)
-            guard ["cacert", "cert", "key"].contains(name), let file = values[name], !file.isEmpty else { continue }
+    private static func values(_ flags: GlobalFlags) throws(CommandError) -> [String: String] {
+        var values = flags.values.filter { ClusterContext.groups.joined().contains($0.key) }
+        for name in ["cacert", "cert", "key"] {
+            guard let file = values[name], !file.isEmpty else { continue }
             guard let absolute = realpath(file, nil) else {
                 throw CommandError(.error, "--\(name): \(file): \(String(cString: strerror(errno)))")
             }
             values[name] = String(cString: absolute)
             free(absolute)
         }
-        for endpoint in invocation.isSet("endpoints") ? invocation.list("endpoints") : [] { _ = try Endpoint(endpoint) }
+        for endpoint in flags.endpoints ?? [] { _ = try Endpoint(endpoint) }
         return values
     }
 

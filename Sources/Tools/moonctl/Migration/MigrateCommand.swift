@@ -1,38 +1,45 @@
+import ArgumentParser
 import FoundationEssentials
 import RPC
 import StateMachine
 import Wire
 
 /// `migrate`: moves a running etcd into an empty Moonraft cluster.
-enum MigrateCommand {
-    static let command = Command(
-        name: "migrate", usage: "migrate --from <endpoints> [options]",
-        summary: "Moves the data of a running etcd into an empty Moonraft cluster",
-        flags: [
-            Flag("from", .list([]), "endpoints of etcd"),
-            .text("from-user", "", "user of etcd, as in --user"),
-            .text("from-password", "", "password of that user"),
-            .text("from-cacert", "", "CA bundle for the certificates of etcd"),
-            .text("from-cert", "", "certificate with which etcd knows this client"),
-            .text("from-key", "", "key of that certificate"),
-            .bool("cut-over", "switch over as soon as both are level: etcd then refuses writes"),
-            Flag("rate", .integer(16), "how many MiB a second to read from etcd at most; 0 for no limit"),
-            .bool("dry-run", "only show what would move, and what would not"),
-        ],
-        isDangerous: true, run: run)
+struct MigrateCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "migrate", abstract: "Moves the data of a running etcd into an empty Moonraft cluster.",
+        discussion: """
+            EXAMPLES:
+              # Show what would move
+              moonctl migrate --from=10.0.0.1:2379 --dry-run
+              # Follow a running etcd, and take its place
+              moonctl migrate --from=10.0.0.1:2379 --cut-over
+            """)
+    static let isDangerous = true
 
     private static let pause = Duration.seconds(1)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        guard !invocation.list("from").isEmpty else { throw .badArguments("--from must name the endpoints of etcd") }
-        let from = try Session(source(invocation), printing: nil)
-        let rate = invocation.integer("rate")
+    @Argument(help: .ignored) var extra: [String] = []
+    @Option(name: .customLong("from"), help: "Endpoints of etcd, separated by commas.") var endpoints: [String] = []
+    @Option(help: "User of etcd, as in --user.") var fromUser: String?
+    @Option(help: "Password of that user.") var fromPassword: String?
+    @Option(help: "CA bundle for the certificates of etcd.", completion: .file()) var fromCacert: String?
+    @Option(help: "Certificate that identifies this client to etcd.", completion: .file()) var fromCert: String?
+    @Option(help: "Key of that certificate.", completion: .file()) var fromKey: String?
+    @Flag(help: "Switch over as soon as both are level. etcd then rejects writes.") var cutOver = false
+    @Option(help: "MiB a second to read from etcd at most; 0 for no limit. (default: 16)", transform: GoNumber.integer)
+    var rate: Int64 = 16
+    @Flag(help: "Only show what would move, and what would not.") var dryRun = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let from = try Session(source(), printing: nil)
         guard (0...1 << 20).contains(rate) else { throw .badArguments("--rate must be a number of MiB a second") }
         // The new cluster gets the same users.
-        let to = try Session(invocation, printing: nil, user: from.options.credentials)
-        if invocation.bool("dry-run") { return try await describe(from, to) }
+        let to = try Session(self, printing: nil, user: from.options.credentials)
+        if dryRun { return try await describe(from, to) }
         let migration = Migration(
-            from: from, to: to, cutsOver: invocation.bool("cut-over"),
+            from: from, to: to, cutsOver: cutOver,
             bytesPerSecond: rate > 0 ? rate << 20 : nil)
         var told = ""
         while true {
@@ -47,25 +54,29 @@ enum MigrateCommand {
             }
             from.client.moveOn()
             to.client.moveOn()
-            try? await Task.sleep(for: pause)
+            try? await Task.sleep(for: Self.pause)
         }
     }
 
     /// The options for etcd in the place of those for Moonraft.
-    private static func source(_ invocation: Invocation) -> Invocation {
-        var source = invocation
-        source.set("endpoints", .list(invocation.list("from")))
-        source.set("auth-jwt-token", .text([]))
-        source.set("context", .text([]))
-        source.set("discovery-srv", .text([]))
-        for name in ["user", "password"] { source.set(name, .text(Array(invocation.text("from-" + name).utf8))) }
-        for name in ["cacert", "cert", "key"] where invocation.isSet("from-" + name) {
-            source.set(name, .text(Array(invocation.text("from-" + name).utf8)))
-        }
+    private func source() throws(CommandError) -> MigrateCommand {
+        let endpoints = endpoints.flatMap(GlobalFlags.list)
+        if endpoints.isEmpty { throw .badArguments("--from must name the endpoints of etcd") }
+        var source = self
+        source.global.endpoints = endpoints
+        // Empty and not nil, so the environment does not set them.
+        source.global.authJwtToken = ""
+        source.global.context = ""
+        source.global.discoverySrv = ""
+        source.global.user = fromUser ?? ""
+        source.global.password = fromPassword ?? ""
+        source.global.cacert = fromCacert ?? global.cacert
+        source.global.cert = fromCert ?? global.cert
+        source.global.key = fromKey ?? global.key
         return source
     }
 
-    private static func isTemporary(_ error: any Error) -> Bool {
+    private func isTemporary(_ error: any Error) -> Bool {
         switch error {
         case let error as RPCStatus: error.code == .unavailable || error.code == .deadlineExceeded
         case let error as SourceChanges.Ended: error.isTemporary
@@ -73,7 +84,7 @@ enum MigrateCommand {
         }
     }
 
-    private static func text(_ error: any Error) -> String {
+    private func text(_ error: any Error) -> String {
         switch error {
         case let error as RPCStatus: error.clientText
         case let error as SourceChanges.Ended: error.reason
@@ -84,7 +95,7 @@ enum MigrateCommand {
 
     // MARK: Dry run
 
-    private static func describe(_ from: Session, _ to: Session) async throws(CommandError) {
+    private func describe(_ from: Session, _ to: Session) async throws(CommandError) {
         let there: Etcdserverpb_RangeResponse = try await from.call(.range, everything)
         let leases: Etcdserverpb_LeaseLeasesResponse = try await from.call(
             .leaseLeases, Etcdserverpb_LeaseLeasesRequest())
@@ -107,7 +118,7 @@ enum MigrateCommand {
         to.line("new cluster: \(try await describe(to))")
     }
 
-    private static func describe(_ to: Session) async throws(CommandError) -> String {
+    private func describe(_ to: Session) async throws(CommandError) -> String {
         do throws(RPCStatus) {
             _ = try await to.client.connection()
             try await to.client.authenticate()
@@ -121,7 +132,7 @@ enum MigrateCommand {
         return reply.header.revision == 1 && reply.count == 0 ? "empty" : "not empty, so it would be refused"
     }
 
-    private static var everything: Etcdserverpb_RangeRequest {
+    private var everything: Etcdserverpb_RangeRequest {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data([0])
         request.rangeEnd = Data([0])

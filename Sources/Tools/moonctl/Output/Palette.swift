@@ -17,8 +17,6 @@ struct Palette: Sendable {
         case auto, always, never
     }
 
-    static let flag = Flag.text("color", "auto", "use colors: always, never, or auto for a terminal only")
-
     static let plain = Palette(isOn: false)
     static let output = Palette(of: STDOUT_FILENO)
     static let errors = Palette(of: STDERR_FILENO)

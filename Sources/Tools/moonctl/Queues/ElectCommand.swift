@@ -1,32 +1,37 @@
+import ArgumentParser
 import FoundationEssentials
 import Wire
 
 /// `elect`: takes part in an election until a signal arrives, or shows who wins.
-enum ElectCommand {
-    static let command = Command(
-        name: "elect", usage: "elect <election-name> [proposal]",
-        summary: "Observes and participates in leader election",
-        flags: [.bool("listen", short: "l", "observation mode")],
-        run: run)
+struct ElectCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "elect", abstract: "Observes and participates in leader election.",
+        discussion: """
+            EXAMPLES:
+              # Become the leader, and lead until Ctrl-C
+              moonctl elect scheduler node-1
+              # Show each new leader
+              moonctl elect --listen scheduler
+            """)
 
     /// etcdctl's sessions last so long without a sign of life.
     private static let ttl: Int64 = 60
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        let words = invocation.arguments
-        guard let name = words.first, words.count <= 2 else {
-            throw .badArguments("elect takes one election name argument and an optional proposal argument")
-        }
-        let isListening = invocation.bool("listen")
-        if !isListening, words.count != 2 { throw .badArguments("no proposal argument but -l not set") }
-        let session = try Session(invocation, printing: Etcdserverpb_RangeResponse.self)
-        if isListening { return try await session.observe(Data(name)) }
+    @Argument(help: "The name of the election.") var name: RawArgument
+    @Argument(help: "The value that this candidate publishes as the leader.") var proposal: RawArgument?
+    @Flag(name: .shortAndLong, help: "Only observe the election.") var listen = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        if !listen, proposal == nil { throw .badArguments("no proposal argument but -l not set") }
+        let session = try Session(self, printing: Etcdserverpb_RangeResponse.self)
+        guard !listen, let proposal else { return try await session.observe(Data(name.bytes)) }
         Interruption.catchSignals()
-        let lease = try await SessionLease(seconds: ttl, session)
+        let lease = try await SessionLease(seconds: Self.ttl, session)
         var request = V3electionpb_CampaignRequest()
-        request.name = Data(name)
+        request.name = Data(name.bytes)
         request.lease = lease.id
-        request.value = Data(words[1])
+        request.value = Data(proposal.bytes)
         let won: V3electionpb_CampaignResponse
         do throws(CommandError) {
             won = try await WaitingCall(session: session, lease: lease).answer(.campaign, request)

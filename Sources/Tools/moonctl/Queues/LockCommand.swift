@@ -1,24 +1,31 @@
+import ArgumentParser
 import FoundationEssentials
 import Glibc
 import Wire
 
 /// `lock`: holds a named lock until a signal arrives, or while a program runs.
-enum LockCommand {
-    static let command = Command(
-        name: "lock", usage: "lock <lockname> [exec-command arg1 arg2 ...]", summary: "Acquires a named lock",
-        flags: [Flag("ttl", .integer(10), "timeout for session")],
-        run: run)
+struct LockCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "lock", abstract: "Acquires a named lock.",
+        discussion: """
+            EXAMPLES:
+              # Hold a lock until Ctrl-C
+              moonctl lock backup
+              # Only one machine runs this at a time
+              moonctl lock backup -- /usr/local/bin/backup --all
+            """)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        guard let name = invocation.arguments.first else {
-            throw .badArguments("lock takes one lock name argument and an optional command to execute")
-        }
-        let program = Array(invocation.arguments.dropFirst())
-        let session = try Session(invocation, printing: Etcdserverpb_RangeResponse.self)
+    @Argument(help: "The name of the lock.") var name: RawArgument
+    @Argument(help: "A program to run while the lock is held.") var program: [RawArgument] = []
+    @Option(help: "Timeout for the session, in seconds. (default: 10)", transform: GoNumber.integer) var ttl: Int64 = 10
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let session = try Session(self, printing: Etcdserverpb_RangeResponse.self)
         Interruption.catchSignals()
-        let lease = try await SessionLease(seconds: invocation.integer("ttl"), session)
+        let lease = try await SessionLease(seconds: ttl, session)
         var request = V3lockpb_LockRequest()
-        request.name = Data(name)
+        request.name = Data(name.bytes)
         request.lease = lease.id
         let lock: V3lockpb_LockResponse
         do throws(CommandError) {
@@ -35,14 +42,14 @@ enum LockCommand {
             return try await lease.revoke(session)
         }
         let failure = await ChildProcess.runAside(
-            program,
+            program.map(\.bytes),
             adding: [
                 "ETCD_LOCK_KEY=\(String(decoding: lock.key, as: UTF8.self))", "ETCD_LOCK_REV=\(lock.header.revision)",
             ])
         try await lease.revoke(session)
         if let failure {
             session.warn("Error: \(failure.reason)")
-            exit(failure.code)
+            Glibc.exit(failure.code)
         }
     }
 }

@@ -1,28 +1,35 @@
+import ArgumentParser
 import CTerminal
 import Glibc
 
 /// `top`: what the cluster is doing now. A live view on a terminal, one look otherwise.
-enum TopCommand {
-    static let command = Command(
-        name: "top", usage: "top [options]",
-        summary: "Shows members, requests, space, lag and alarms, and keeps the view up to date",
-        flags: [
-            .bool("once", "print one view and exit, as without a terminal"),
-            Flag("interval", .duration(.seconds(2)), "time between two looks at the members"),
-        ],
-        run: run)
+struct TopCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "top", abstract: "Shows members, requests, space, lag and alarms, and keeps the view up to date.",
+        discussion: """
+            EXAMPLES:
+              # Watch the cluster; q ends it
+              moonctl top
+              # One view, for a log or a script
+              moonctl top --once
+              moonctl top --once -o json
+            """)
 
     private static let shortestInterval = Duration.milliseconds(200)
 
-    @Sendable private static func run(_ invocation: Invocation) async throws(CommandError) {
-        if !invocation.arguments.isEmpty { throw .badArguments("top command accepts no arguments") }
-        let session = try Session(invocation, printing: TopReport.self)
-        let interval = max(shortestInterval, invocation.duration("interval"))
+    @Flag(help: "Print one view and exit, as without a terminal.") var once = false
+    @Option(help: "Time between two samples of the members. (default: 2s)", transform: GoDuration.parse)
+    var interval = Duration.seconds(2)
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let session = try Session(self, printing: TopReport.self)
+        let interval = max(Self.shortestInterval, interval)
         // Asks for a password, if there is one to ask for, before the members are asked all at once.
         let probe = ClusterProbe(session.options, interval: interval)
         for endpoint in session.client.endpoints { probe.follow(endpoint) }
-        let isLive = !invocation.bool("once") && session.options.format == .simple && Screen.isPossible
-        if isLive { return await watch(probe, session, interval) }
+        let isLive = !once && session.options.format == .simple && Screen.isPossible
+        if isLive { return await Self.watch(probe, session, interval) }
 
         // Rates need two samples of each member.
         let deadline = ContinuousClock.now + interval * 3 + session.options.commandTimeout
