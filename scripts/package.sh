@@ -4,8 +4,8 @@
 #   package.sh              builds first
 #   package.sh --no-build   packs what was built last
 #
-# Server and client are one program here, whose name decides what it is. They share most of their code and the Swift
-# runtime, so this takes 32 MB instead of 58.
+# Server and client are one program here, whose name decides what it is. They share most of their code, the Swift
+# runtime and Foundation, so this nearly halves the size.
 #
 # The package is made with debhelper, which knows how Debian starts, upgrades and removes services. It packs finished
 # programs, because Debian has no Swift to build them.
@@ -43,7 +43,19 @@ clang -O2 -c deploy/program.c -o "$work/program.o"
 swiftc -static-stdlib -emit-executable -o "$source/bin/moonraft" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
     -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lresolv -lssl -lz 2>"$work/linker.log" || { cat "$work/linker.log"; exit 1; }
 ln -s moonraft "$source/bin/moonctl"
-python3 scripts/manual.py "$source/bin" "$source/manual"
+
+# ---- man pages and completions, by swift-argument-parser ----
+generator=(--package-path .build-release/checkouts/swift-argument-parser --scratch-path "$work/generator")
+mkdir -p "$source"/manual/{man,bash,zsh,fish}
+for program in moonraft moonctl; do
+    swift run "${generator[@]}" generate-manual "bin/$program" --output-directory "$source/manual/man" \
+        --date "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)"
+    # With `-o default`, bash offers file names where the program has no suggestion.
+    "bin/$program" --generate-completion-script bash | sed 's/^complete /&-o default /' >"$source/manual/bash/$program"
+    "bin/$program" --generate-completion-script zsh >"$source/manual/zsh/_$program"
+    "bin/$program" --generate-completion-script fish >"$source/manual/fish/$program.fish"
+done
+
 cat > "$source/debian/changelog" <<END
 moonraft ($version) stable; urgency=medium
 

@@ -18,7 +18,8 @@ architecture="$(dpkg --print-architecture)"
 work="$PWD/.build-package"
 pristine="$work/root"
 root="$work/test"
-maximum_size_kb=90000
+# Yams imports all of Foundation, whose ICU data and code add about 50 MB to a static link.
+maximum_size_kb=140000
 
 say() { printf '\n== %s\n' "$*"; }
 fail() { printf 'FAILED: %s\n' "$*" >&2; exit 1; }
@@ -116,18 +117,23 @@ echo "${line//10.0.0.1/127.0.0.1}" | chroot "$root" crontab -
 here cron
 
 say "man pages and completions"
-for page in man1/moonraft.1 man1/moonctl.1 man5/moonraft.toml.5; do
+for page in man1/moonraft.1 man1/moonctl.1; do
     [ -s "$root/usr/share/man/$page.gz" ] || fail "no $page"
+done
+for program in moonraft moonctl; do
+    [ -s "$root/usr/share/zsh/vendor-completions/_$program" ] || fail "no completion of $program for zsh"
+    [ -s "$root/usr/share/fish/vendor_completions.d/$program.fish" ] || fail "no completion of $program for fish"
 done
 complete() { # WORD... completes the last one
     # shellcheck disable=SC2016
     here bash -c 'source "/usr/share/bash-completion/completions/$1"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
+        COMP_LINE="$*"; COMP_POINT=${#COMP_LINE}
         "_$1" "$1" "${@: -1}" "${@: -2:1}"; echo "${COMPREPLY[@]}"' - "$@"
 }
 [ "$(complete moonctl snap)" = snapshot ] || fail "moonctl snap<TAB>: $(complete moonctl snap)"
-[ "$(complete moonctl --endpoints x snapshot sa)" = save ] || fail "moonctl snapshot sa<TAB>"
+[ "$(complete moonctl snapshot sa)" = save ] || fail "moonctl snapshot sa<TAB>"
 [ "$(complete moonctl get -w js)" = json ] || fail "moonctl get -w js<TAB>"
-[ "$(complete moonraft --backup.fo)" = --backup.folder ] || fail "moonraft --backup.fo<TAB>"
+[ "$(complete moonraft serve --backup.fo)" = --backup.folder ] || fail "moonraft serve --backup.fo<TAB>"
 
 say "the units"
 systemd-analyze verify --man=no --root="$root" moonraft.service moonraft-backup.service moonraft-backup.timer

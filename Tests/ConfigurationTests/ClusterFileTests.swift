@@ -104,7 +104,7 @@ import Testing
             ("[[cluster.member]]\nname = \"a\"", "m.toml:1:11: cluster.member.peer-urls is missing"),
             (
                 good + "[[cluster.member]]\nname = \"b\"\npeer-urls = [\"http://b:1\"]\npeerurl = 1",
-                "m.toml:8:1: unknown key \"cluster.member.peerurl\"; the nearest is \"peer-urls\""
+                "m.toml:8:1: unknown key \"cluster.member.peerurl\"; did you mean \"peer-urls\"?"
             ),
             (
                 good + "[[cluster.member]]\nname = \"b\"\npeer-urls = \"http://b:1\"",

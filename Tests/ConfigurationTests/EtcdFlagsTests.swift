@@ -251,9 +251,13 @@ import Testing
         #expect(problem("name: x\nmax-txn-ops: many").hasPrefix("e.yml:2:1: max-txn-ops: expected an integer"))
         #expect(problem("client-transport-security:\n  auto-tls: x").hasPrefix("e.yml:2:3: auto-tls: expected true or"))
         #expect(problem("peer-transport-security:\n  what: a") == "e.yml:2:3: unknown key \"peer-what\" has no effect")
-        for text in ["name", "- a", "name: |\n  x", "name: &a x", "{\"name\": \"x\"}", "name: x\n  more: y"] {
-            #expect(problem(text).contains("other YAML is not read"), "\(text)")
-        }
+        for text in ["name", "- a"] { #expect(problem(text).hasPrefix("e.yml:1:1: expected keys with values")) }
+        #expect(problem("name: x\n  more: y").hasPrefix("e.yml:2:7: invalid YAML: mapping values are not allowed"))
+        #expect(problem("name: x\ndata-dir: *a") == "e.yml:2:11: invalid YAML: found undefined alias")
+        #expect(problem("name: x\ndata-dir: \u{1}").hasPrefix("e.yml:2:11: invalid YAML: control characters"))
+        #expect(problem("name:\n  a: b") == "e.yml:1:1: name: expected a value or a list of values")
+        #expect(problem("peer-transport-security: on").hasPrefix("e.yml:1:26: expected keys with values"))
+        #expect(problem("other:\n- a: [b]") == "e.yml:1:1: unknown key \"other\" has no effect")
     }
 
     // MARK: - Documentation

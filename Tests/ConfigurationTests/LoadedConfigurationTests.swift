@@ -102,9 +102,9 @@ func failure(
     @Test func mistakesInTheFileAreFound() {
         #expect(
             failure("\n[raft]\nhartbeat-interval = \"1s\"\n")
-                == "m.toml:3:1: unknown key \"raft.hartbeat-interval\"; the nearest is \"raft.heartbeat-interval\"")
-        #expect(failure("[rafft]\n") == "m.toml:1:2: unknown key \"rafft\"; the nearest is \"raft\"")
-        #expect(failure("name = \"x\"") == "m.toml:1:1: unknown key \"name\"; the nearest is \"member.name\"")
+                == "m.toml:3:1: unknown key \"raft.hartbeat-interval\"; did you mean \"raft.heartbeat-interval\"?")
+        #expect(failure("[rafft]\n") == "m.toml:1:2: unknown key \"rafft\"; did you mean \"raft\"?")
+        #expect(failure("name = \"x\"") == "m.toml:1:1: unknown key \"name\"; did you mean \"member.name\"?")
         #expect(
             failure("[storage]\nquota-backend-bytes = 5").hasPrefix("m.toml:2:1: unknown key \"storage.quota-backend"))
         #expect(failure("raft = 3") == "m.toml:1:8: raft: expected a table, found an integer")
@@ -135,7 +135,7 @@ func failure(
     }
 
     @Test func mistakesInFlagsAndVariablesAreFound() {
-        #expect(failure(nil, ["--nmae", "x"]) == "flag provided but not defined: --nmae; the nearest is --name")
+        #expect(failure(nil, ["--nmae", "x"]) == "flag provided but not defined: --nmae; did you mean --name?")
         #expect(failure(nil, ["--name"]) == "flag needs an argument: --name")
         #expect(failure(nil, ["name"]) == "\"name\" is not a valid flag")
         #expect(failure(nil, ["---name=x"]) == "bad flag syntax: ---name=x")

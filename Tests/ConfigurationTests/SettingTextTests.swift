@@ -102,5 +102,8 @@ import Testing
         #expect(EditDistance.between("", "abc") == 3)
         #expect(EditDistance.nearest(to: "listn", among: ["name", "listen", "lists"]) == "listen")
         #expect(EditDistance.nearest(to: "x", among: []) == nil)
+        let flags = ["initial-cluster", "initial-cluster-token"]
+        #expect(suggestion("initial-cluster-tokn", flags) { "--\($0)" } == "; did you mean --initial-cluster-token?")
+        #expect(suggestion("something-else", flags).isEmpty)
     }
 }

@@ -1,6 +1,7 @@
 // Property: the search for mistakes reads all of Lua's syntax, counts lines correctly, and knows what each hook gets.
 // Method: correct code of each kind, followed by one mistake that must still be found.
 
+import Configuration
 import Testing
 
 @testable import Plugins

@@ -184,3 +184,48 @@ def test_version_and_help(binary):
     assert "--listen-client-urls" in run([SERVER_BINARY, "--help"]).stdout
     done = run([SERVER_BINARY, "nonsense"], check=False)
     assert done.returncode != 0 and "nonsense" in done.stderr
+
+
+@pytest.mark.parametrize("command", [
+    "", "serve", "check", "config", "version", "plugin", "plugin test", "plugin check", "plugin digest", "plugin replay",
+    "plugin scan", "plugin types", "audit", "audit verify", "audit query", "snapshot", "snapshot status",
+    "snapshot verify", "snapshot restore", "snapshot save"])
+def test_every_command_has_help(command, binary):
+    done = moonraft(*command.split(), "--help")
+    assert any(line.startswith("USAGE: moonraft " + command) for line in done.stdout.splitlines()[:5])
+    assert done.stderr == ""
+
+
+@pytest.mark.parametrize("arguments, part", [
+    ("snapshot", "missing subcommand"), ("audit nonsense", "nonsense"), ("plugin check", "<directory>"),
+    ("audit query --last 0", "--last"), ("snapshot save f --format zip", "zip"), ("grpc-proxy start", "not in this version"),
+    ("--nmae x", "did you mean --name?"), ("snapshot verify f --skip-hash-check=maybe", "maybe"),
+    # One dash is enough, as in etcd, and the h in the name is not -h.
+    ("-peer-client-cert-auth", "peer-client-cert-auth")])
+def test_usage_errors_exit_with_1(arguments, part, binary):
+    done = moonraft(*arguments.split(), check=False)
+    assert done.returncode == 1 and done.stderr.startswith("moonraft: ") and part in done.stderr, done.stderr
+
+
+def test_settings_pass_through_commands(binary):
+    shown = moonraft("config", "-heartbeat-interval", "50", "--effective", "--name", "check",
+                     "--quota-backend-bytes", "-1", "--pre-vote=false").stdout
+    assert 'name = "check"' in shown and '"50ms"  # -heartbeat-interval' in shown and "pre-vote = false" in shown
+
+
+def test_completion_knows_commands_and_settings(binary, tmp_path):
+    script = write(tmp_path / "completion", moonraft("--generate-completion-script", "bash").stdout)
+
+    def complete(*words):
+        shell = ('source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); COMP_LINE="$*"; COMP_POINT=${#COMP_LINE}; '
+                 '_moonraft "$1" "${@: -1}" "${@: -2:1}"; echo "${COMPREPLY[@]}"')
+        return run(["bash", "-c", shell, script, SERVER_BINARY, *words]).stdout.split()
+
+    assert complete("snapshot", "res") == ["restore"]
+    assert complete("serve", "--backup.fo") == ["--backup.folder"]
+
+
+def test_etcds_file_may_be_json(binary, tmp_path):
+    file = write(tmp_path / "etcd.json", json.dumps({"name": "j", "quota-backend-bytes": 2.0**32, "pre-vote": False}, indent=2))
+    shown = moonraft("config", "--effective", "--config-file", file).stdout
+    assert 'name = "j"  # %s:2:3' % file in shown and 'quota = "4GiB"' in shown and "pre-vote = false" in shown

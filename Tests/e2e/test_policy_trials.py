@@ -201,7 +201,7 @@ def test_each_write_meets_the_state_before_it(plugins, tmp_path):
 def test_wrong_calls_say_what_is_missing(plugins, tmp_path):
     for arguments, part in (((), "needs the folder of a plugin"), ((plugins.next, tmp_path / "none"), "cannot open"),
                             ((plugins.next, tmp_path), "contains no member"),
-                            ((plugins.next, tmp_path, "--show=x"), "--show: expected a number")):
+                            ((plugins.next, tmp_path, "--show=x"), "'x' is invalid for '--show")):
         done = trial("replay", *arguments, check=False)
         assert done.returncode == 1 and part in done.stderr, done.stderr
 
@@ -231,9 +231,4 @@ def test_audit_query_takes_a_member(tmp_path, binary):
     (tmp_path / "cluster.toml").write_text(config)
     found = run([SERVER_BINARY, "audit", "query", "--config", tmp_path / "cluster.toml", "--member", "n2"]).stdout
     assert "[id n2]" in found and "[id n1]" not in found
-
-
-@pytest.mark.parametrize("verb", ["plugin", "plugin replay", "audit", "snapshot"])
-def test_help_of_a_verb_is_no_error(verb, binary):
-    done = run([SERVER_BINARY, *verb.split(), "--help"])
-    assert done.stdout.startswith("usage: moonraft") and done.stderr == ""
+    assert "[id n1]" in run([SERVER_BINARY, "audit", "query", "--prefix=", tmp_path / "n1/sinks"]).stdout

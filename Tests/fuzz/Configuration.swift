@@ -32,7 +32,11 @@ func configurationHarnesses() -> [Harness] {
         },
         Harness("settings", texts: sections) { try? load("--config", $0) },
         Harness(
-            "YAML of etcd", texts: ["name: 'a' # b\nsnapshot-count: 5\nclient-transport-security:\n  auto-tls: false\n"]
+            "YAML of etcd",
+            texts: [
+                "name: 'a' # b\nsnapshot-count: 5\nclient-transport-security:\n  auto-tls: false\n",
+                "a: &a {auto-tls: no}\npeer-transport-security:\n  <<: *a\nname: >-\n  b\nname: c\nmax-txn-ops: 1e3\n",
+            ]
         ) {
             try load("--config-file", $0)
         },

@@ -115,7 +115,7 @@ struct ClusterMember {
             guard let value = table[name] else { continue }
             guard let key = Setting.memberKeys.first(where: { $0.setting.key == "cluster.member.\(name)" }) else {
                 let names = Setting.memberKeys.map { String($0.setting.key.dropFirst("cluster.member.".count)) }
-                let hint = EditDistance.nearest(to: name, among: names).map { "; the nearest is \"\($0)\"" } ?? ""
+                let hint = suggestion(name, names) { "\"\($0)\"" }
                 throw ConfigurationError(
                     location: table.keyLocation(name), message: "unknown key \"cluster.member.\(name)\"" + hint)
             }

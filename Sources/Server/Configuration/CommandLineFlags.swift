@@ -29,10 +29,10 @@ package struct CommandLineFlags: Sendable {
     /// `--force-new-cluster`. A flag and nothing else: in a file or a variable it would be found again
     /// at every start, and drop the members that were added since.
     package private(set) var forcesNewCluster = false
-    /// Arguments that are no flags, for verbs that take some.
+    /// Arguments that are no flags, for commands that take some.
     package private(set) var operands: [String] = []
 
-    /// Reads the arguments that follow the program's name (and its verb).
+    /// Reads the arguments that follow the program's name (and its subcommand).
     ///
     /// - Parameter takesOperands: whether arguments that are no flags are kept; else they are errors.
     /// - Throws: an error without location that names the flag.
@@ -160,33 +160,36 @@ package struct CommandLineFlags: Sendable {
         ConfigurationError(message: "\"\(argument)\" is not a valid flag")
     }
 
+    /// The names of the flags, without dashes.
+    package static var names: [String] {
+        Setting.all.compactMap { $0.flag?.name } + Setting.all.map(\.key) + [
+            "config-file", "force-new-cluster", "version",
+        ]
+    }
+
     private static func unknown(_ name: String, _ spelling: String) -> ConfigurationError {
-        let names =
-            Setting.all.compactMap { $0.flag?.name } + Setting.all.map(\.key)
-            + ["config", "force-new-cluster", "help", "member", "version"]
-        let hint = EditDistance.nearest(to: name, among: names).map { "; the nearest is --\($0)" } ?? ""
+        let hint = suggestion(name, names + ["config", "help", "member"]) { "--\($0)" }
         return ConfigurationError(message: "flag provided but not defined: \(spelling)\(hint)")
     }
 
     /// What `--help` prints about flags: name, default and reason of every setting.
     package static var help: String {
         var lines = [
-            "  --config FILE",
-            "      Settings in TOML; environment variables and flags override it.",
             "  --config-file FILE",
-            "      etcd's own configuration file, in YAML. As in etcd, it replaces etcd's other flags and variables.",
-            "  --member NAME",
-            "      Which [[cluster.member]] of the file this node is.",
+            "      etcd's own configuration file, in YAML. As in etcd, it replaces",
+            "      etcd's other flags and variables.",
             "  --force-new-cluster",
-            "      Make this member the only one of its cluster and drop the others, which are lost for good. Give it",
-            "      once, see docs/disaster-recovery.md.",
+            "      Make this member the only one of its cluster and drop the others,",
+            "      which are lost for good. Give it once; see disaster-recovery.md.",
+            "  --version",
+            "      Print the version, and the line that etcd prints.",
         ]
         for section in Setting.sections {
             lines.append("")
             lines.append("\(section.name): \(section.summary)")
             for setting in section.settings {
                 lines.append("  --\(setting.flagName)  (\(Setting.text(setting.defaultValue)))")
-                lines += TextWrap.lines(setting.reason, width: 92).map { "      " + $0 }
+                lines += TextWrap.lines(setting.reason, width: 64).map { "      " + $0 }
             }
         }
         return lines.joined(separator: "\n") + "\n"

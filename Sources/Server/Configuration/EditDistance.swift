@@ -24,22 +24,7 @@ package enum EditDistance {
     /// The nearest of `candidates`, the first one among equals; nil when there are none or when `name` is
     /// longer than any name could be.
     package static func nearest(to name: String, among candidates: [String]) -> String? {
-        guard name.utf8.count <= 256 else { return candidates.first }
+        guard name.utf8.count <= 256 else { return nil }
         return candidates.map { (name: $0, distance: between(name, $0)) }.min { $0.distance < $1.distance }?.name
-    }
-
-    /// The nearest full key to a full key: what matters is the part after the section, which may also
-    /// have been put into a wrong section.
-    static func nearestKey(to key: String, among keys: [String]) -> String? {
-        guard key.utf8.count <= 256 else { return keys.first }
-        let leaf = lastPart(key)
-        return keys.map { candidate -> (key: String, distance: Int) in
-            let moved = between(leaf, lastPart(candidate)) + 1
-            return (candidate, min(between(key, candidate), moved))
-        }.min { $0.distance < $1.distance }?.key
-    }
-
-    private static func lastPart(_ key: String) -> String {
-        key.split(separator: ".").last.map(String.init) ?? key
     }
 }

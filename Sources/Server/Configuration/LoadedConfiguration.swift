@@ -37,7 +37,7 @@ package struct LoadedConfiguration: Sendable {
     /// Reads all sources and checks the whole.
     ///
     /// - Parameters:
-    ///   - arguments: what follows the program's name and verb.
+    ///   - arguments: what follows the program's name and subcommand.
     ///   - environment: the process's variables.
     ///   - readFile: reads the text of a file; replaced by tests.
     /// - Throws: the first problem, with file, line and column when it is in the file.
@@ -260,17 +260,14 @@ package struct LoadedConfiguration: Sendable {
     }
 
     private static func unknownKey(_ key: String, _ location: TOMLLocation?) -> ConfigurationError {
-        let isSection = !key.contains(".")
-        let sections = Setting.sections.map(\.name) + [NodeConfiguration.pluginTableKey]
-        let keys = Setting.all.map(\.key)
-        var hint = EditDistance.nearestKey(to: key, among: keys)
-        if isSection, let section = EditDistance.nearest(to: key, among: sections),
-            EditDistance.between(key, section) <= 2
-        {
-            hint = section
-        }
-        return ConfigurationError(
-            location: location, message: "unknown key \"\(key)\"" + (hint.map { "; the nearest is \"\($0)\"" } ?? ""))
+        // The name may be right and stand in the wrong section.
+        let name = key.split(separator: ".").last ?? ""
+        let moved = Setting.all.first { $0.name == name }?.key
+        let known =
+            Setting.all.map(\.key)
+            + (key.contains(".") ? [] : Setting.sections.map(\.name) + [NodeConfiguration.pluginTableKey])
+        let hint = suggestion(moved ?? key, known) { "\"\($0)\"" }
+        return ConfigurationError(location: location, message: "unknown key \"\(key)\"\(hint)")
     }
 
     // MARK: - Environment

@@ -3,7 +3,7 @@
 import Node
 
 /// A format of `--write-out`.
-enum SnapshotStatus: String {
+enum SnapshotStatus: String, CaseIterable {
     case simple, fields, json, table
 
     func text(_ report: SnapshotReport) -> String {

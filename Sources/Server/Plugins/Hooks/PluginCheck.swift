@@ -1,3 +1,4 @@
+import Configuration
 import CLua
 
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.

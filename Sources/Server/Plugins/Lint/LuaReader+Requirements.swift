@@ -1,3 +1,5 @@
+import Configuration
+
 /// The table of `req:require`. It is wrong for every request or for none, so its names can be checked here.
 extension LuaReader {
     var isAtRequirement: Bool { isAt("{") || isAt("(") && isAt("{", ahead: 1) }

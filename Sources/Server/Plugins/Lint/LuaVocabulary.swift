@@ -1,3 +1,4 @@
+import Configuration
 import CLua
 
 /// The names that a plugin's code can use, and what is known about them.

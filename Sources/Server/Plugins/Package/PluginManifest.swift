@@ -113,9 +113,9 @@ package struct PluginManifest: Sendable {
         var hooks = HookSet()
         for (name, location) in names {
             guard let hook = PluginHook(name: name) else {
-                let near = EditDistance.nearest(to: name, among: PluginHook.allCases.map(\.name)) ?? ""
+                let hint = suggestion(name, PluginHook.allCases.map(\.name)) { "\"\($0)\"" }
                 throw ConfigurationError(
-                    location: location, message: "hooks: \"\(name)\" is not a hook; did you mean \"\(near)\"?")
+                    location: location, message: "hooks: \"\(name)\" is not a hook\(hint)")
             }
             guard !hooks.contains(hook) else {
                 throw ConfigurationError(location: location, message: "hooks: \"\(name)\" is listed twice")

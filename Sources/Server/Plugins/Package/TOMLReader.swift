@@ -16,10 +16,7 @@ struct TOMLReader {
     /// Refuses keys that are not in `known`, and suggests the nearest one.
     func allow(_ known: [String]) throws(ConfigurationError) {
         for key in table.keys where !known.contains(key) {
-            var message = "unknown key \(name(key))"
-            if let near = EditDistance.nearest(to: key, among: known), EditDistance.between(key, near) <= 3 {
-                message += "; did you mean \(name(near))?"
-            }
+            let message = "unknown key \(name(key))" + suggestion(key, known, name)
             throw ConfigurationError(location: table.keyLocation(key) ?? table.location, message: message)
         }
     }

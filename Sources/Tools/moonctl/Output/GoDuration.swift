@@ -1,38 +1,16 @@
+import Configuration
+
 /// Durations in Go's format: `1m30s`, `1.892706ms`, `250µs`.
 enum GoDuration {
-    private static let units: [(name: String, nanoseconds: Int64)] = [
-        ("ns", 1), ("us", 1000), ("µs", 1000), ("μs", 1000), ("ms", 1_000_000),
-        ("s", 1_000_000_000), ("m", 60_000_000_000), ("h", 3_600_000_000_000),
-    ]
-
+    /// Reads a duration as the server does, but with an optional sign.
     static func parse(_ text: String) throws(ValueError) -> Duration {
-        let invalid = ValueError(reason: "time: invalid duration \(GoText.quote(text))")
-        var rest = Substring(text)
-        let isNegative = rest.first == "-"
-        if isNegative || rest.first == "+" { rest.removeFirst() }
-        if rest == "0" { return .zero }
-        if rest.isEmpty { throw invalid }
-        var total = 0.0
-        while !rest.isEmpty {
-            let number = rest.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
-            guard let value = Double(number.hasPrefix(".") ? "0" + number : number) else {
-                throw invalid
-            }
-            rest = rest.dropFirst(number.count)
-            let name = rest.prefix { !($0.isASCII && ($0.isNumber || $0 == ".")) }
-            if name.isEmpty {
-                throw ValueError(reason: "time: missing unit in duration \(GoText.quote(text))")
-            }
-            guard let unit = units.first(where: { $0.name == name }) else {
-                throw ValueError(
-                    reason: "time: unknown unit \(GoText.quote(String(name))) in duration "
-                        + GoText.quote(text))
-            }
-            rest = rest.dropFirst(name.count)
-            total += value * Double(unit.nanoseconds)
+        let magnitude = text.hasPrefix("-") || text.hasPrefix("+") ? String(text.dropFirst()) : text
+        do {
+            return try SettingText.duration(magnitude) * (text.hasPrefix("-") ? -1 : 1)
+        } catch {
+            let problem = Int(text) == nil ? "invalid duration" : "missing unit in duration"
+            throw ValueError(reason: "time: \(problem) \(GoText.quote(text))")
         }
-        guard let nanoseconds = Int64(exactly: total.rounded()) else { throw invalid }
-        return .nanoseconds(isNegative ? -nanoseconds : nanoseconds)
     }
 
     static func text(_ duration: Duration) -> String {

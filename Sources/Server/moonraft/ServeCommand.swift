@@ -1,6 +1,7 @@
 // Runs a node until it receives a signal to stop.
 
 import API
+import ArgumentParser
 import Configuration
 import CSupport
 import FoundationEssentials
@@ -13,18 +14,38 @@ import Storage
     import Glibc
 #endif
 
-/// `serve`, the default verb.
-enum ServeVerb {
-    static func run(_ arguments: [String]) throws {
-        let flags = try CommandLineFlags(arguments)
-        if flags.wantsHelp { return print(Usage.text + "\n\n" + CommandLineFlags.help) }
+struct ServeCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(commandName: "serve", abstract: "Run a member.")
+
+    @OptionGroup var file: ConfigurationOptions
+
+    @Argument(
+        parsing: .allUnrecognized,
+        help: ArgumentHelp(
+            "Settings as flags, with their defaults:", discussion: CommandLineFlags.help, valueName: "settings"),
+        completion: .settings)
+    var arguments: [String] = []
+
+    /// This is the default command, so it also receives the names of commands that do not exist.
+    private func rejectUnknownCommand() throws {
+        guard let name = arguments.first, !name.hasPrefix("-") else { return }
+        guard name == "gateway" || name == "grpc-proxy" else {
+            throw ConfigurationError(message: "unknown command \"\(name)\"; see 'moonraft --help'")
+        }
+        throw ConfigurationError(
+            message: "\"\(name)\" is not in this version; etcd's own \"etcd \(name)\" works with Moonraft")
+    }
+
+    func run() throws {
+        try rejectUnknownCommand()
+        let flags = try file.flags(arguments)
+        if flags.wantsHelp { throw CleanExit.helpRequest(self) }
         if flags.wantsVersion {
             // Scripts look for the line that etcd prints.
-            print(VersionVerb.line)
+            print(VersionCommand.line)
             return print("etcd Version: \(ProductVersion.server)")
         }
-        let loaded = try LoadedConfiguration(
-            flags: flags, environment: ProcessInfo.processInfo.environment)
+        let loaded = try LoadedConfiguration(flags)
         let settings = loaded.configuration
         // Block the signals before any thread starts. A thread that does not block them would end the process.
         let signals = SignalWaiter([SIGTERM, SIGINT, SIGHUP])
@@ -79,7 +100,7 @@ enum ServeVerb {
     }
 
     /// Container platforms often mount volumes with mode 0755. As in etcd, this is only a warning.
-    private static func warnOfReaders(_ dataDirectory: String, _ logger: Logger) {
+    private func warnOfReaders(_ dataDirectory: String, _ logger: Logger) {
         guard let mode = PosixDisk().openPermissions(dataDirectory) else { return }
         logger.warning(
             "other users have access to the data folder, which contains keys and credentials; set its mode to 0700",
@@ -87,7 +108,7 @@ enum ServeVerb {
     }
 
     /// Separates the member from its cluster before its data directory is opened.
-    private static func forceNewCluster(
+    private func forceNewCluster(
         _ settings: NodeConfiguration, _ logger: Logger
     ) throws {
         guard let done = try ForceNewCluster.run(NodeOptions(settings)) else {

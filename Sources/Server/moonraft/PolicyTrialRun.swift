@@ -1,8 +1,8 @@
 // `moonraft plugin replay|scan`: asks a policy about past requests, or about the keys as they are, without a node.
 
 import API
+import ArgumentParser
 import Configuration
-import FoundationEssentials
 import Node
 import Plugins
 
@@ -10,55 +10,55 @@ import Plugins
     import Glibc
 #endif
 
-/// The commands that show what a policy would do.
-struct PolicyTrialVerb {
-    static let names = ["replay", "scan"]
-    /// The exit status with `--exit-code`, if the policy would do anything.
-    private static let foundStatus: Int32 = 2
+struct PolicyTrialOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Evaluate stored writes and keys as this user.", valueName: "name"))
+    var asUser: String?
 
-    private let options: Options
-    private let loaded: LoadedConfiguration
-    /// Writes a line to standard error.
-    private let warn: (String) -> Void
+    @Option(help: ArgumentHelp("The roles of that user, separated by commas.", valueName: "roles"))
+    var asRoles: String?
 
-    /// The flags of these commands. All others are settings of the node.
-    private struct Options {
-        var user: String?
-        var roles: [String] = []
-        /// The number of findings to print; 0 for all.
-        var shown = 20
-        var printsJSON = false
-        var tellsStatus = false
+    @Option(help: ArgumentHelp("The number of findings to print; 0 prints all.", valueName: "count"))
+    var show = 20
 
-        init(_ own: inout OwnFlags) throws {
-            user = try own.text("as-user")
-            roles = try own.text("as-roles")?.split(separator: ",").map(String.init) ?? []
-            printsJSON = try own.truth("json") ?? false
-            tellsStatus = try own.truth("exit-code") ?? false
-            guard let text = try own.text("show") else { return }
-            guard let number = Int(text), number >= 0 else {
-                throw ConfigurationError(message: "--show: expected a number, found \"\(text)\"")
-            }
-            shown = number
-        }
+    @Flag(inversion: .prefixedNo, help: "Print JSON lines.")
+    var json = false
 
-        var identity: PluginIdentity {
-            PluginIdentity(user: user ?? "", roles: roles, source: user == nil ? .none : .core)
-        }
+    @Flag(inversion: .prefixedNo, help: "Exit with 2 if there are findings.")
+    var exitCode = false
+
+    @OptionGroup var file: ConfigurationOptions
+
+    @Argument(
+        parsing: .allUnrecognized,
+        help: .settings(
+            after: "The plugin's directory, then a data directory or a backup; for replay also audit files."),
+        completion: .settings)
+    var arguments: [String] = []
+
+    func validate() throws {
+        guard show >= 0 else { throw ValidationError("--show must not be negative") }
     }
 
-    /// - Parameters:
-    ///   - warn: writes a line to standard error.
-    ///   - fail: the same, and ends the process.
-    static func run(_ arguments: [String], warn: @escaping (String) -> Void, fail: @escaping FatalHandler) throws {
-        let verb = arguments.first ?? ""
-        var own = OwnFlags(Array(arguments.dropFirst()))
-        let options = try Options(&own)
-        let (loaded, operands) = try own.configurationAndOperands()
-        guard let package = operands.first else {
-            throw ConfigurationError(message: "plugin \(verb) needs the folder of a plugin")
+    var identity: PluginIdentity {
+        let roles = asRoles?.split(separator: ",").map(String.init) ?? []
+        return PluginIdentity(user: asUser ?? "", roles: roles, source: asUser == nil ? .none : .core)
+    }
+}
+
+/// Shows what a policy would do.
+struct PolicyTrialRun {
+    enum Mode { case replay, scan }
+
+    private let options: PolicyTrialOptions
+    private let loaded: LoadedConfiguration
+
+    static func run(_ mode: Mode, _ options: PolicyTrialOptions) throws {
+        let flags = try options.file.flags(options.arguments, takesOperands: true)
+        let loaded = try LoadedConfiguration(flags)
+        guard let package = flags.operands.first else {
+            throw ConfigurationError(message: "plugin \(mode) needs the folder of a plugin")
         }
-        var sources = Array(operands.dropFirst())
+        var sources = Array(flags.operands.dropFirst())
         if sources.isEmpty { sources = [loaded.configuration.member.dataDirectory] }
         let audits = try sources.filter(isAudit)
         let others = sources.filter { !audits.contains($0) }
@@ -67,16 +67,16 @@ struct PolicyTrialVerb {
         }
         let history = try others.first.map {
             try StoredHistory(
-                $0, NodeOptions(loaded.configuration), at: verb == "scan" ? .newest : .oldest, fatal: fail)
+                $0, NodeOptions(loaded.configuration), at: mode == .scan ? .newest : .oldest, fatal: fail)
         }
         if let missing = history?.missingEntries, missing > 0 {
             warn("warning: the node was not stopped cleanly; the last \(missing) entries of its log are missing here")
         }
-        let command = PolicyTrialVerb(options: options, loaded: loaded, warn: warn)
-        if verb == "replay" && !audits.isEmpty {
+        let command = PolicyTrialRun(options: options, loaded: loaded)
+        if mode == .replay && !audits.isEmpty {
             try command.replay(package, audits, history)
         } else if let history, audits.isEmpty {
-            try command.judge(package, history, isScan: verb == "scan")
+            try command.judge(package, history, isScan: mode == .scan)
         } else {
             throw ConfigurationError(message: "plugin scan reads a data folder or a backup, not an audit file")
         }
@@ -118,14 +118,14 @@ struct PolicyTrialVerb {
         if history == nil && trial.usesStore {
             warn("note: the policy depends on the store, which is empty here; also name a data folder or a backup")
         }
-        end(trial)
+        try end(trial)
     }
 
     /// Asks about the writes of the stored history, or about the keys as they are.
     private func judge(_ package: String, _ history: StoredHistory, isScan: Bool) throws {
         let view = try history.view()
-        let trial = try trial(package, asksAuthz: options.user != nil, view)
-        if options.user == nil && trial.asksForCallers {
+        let trial = try trial(package, asksAuthz: options.asUser != nil, view)
+        if options.asUser == nil && trial.asksForCallers {
             warn("note: the policy only applies to some callers; name one with --as-user and --as-roles")
         }
         if isScan {
@@ -133,28 +133,28 @@ struct PolicyTrialVerb {
         } else {
             history.forEachRequest(by: options.identity) { ask(trial, $0) }
         }
-        end(trial)
+        try end(trial)
     }
 
     // MARK: Output
 
     private func ask(_ trial: PolicyTrial, _ record: RecordedRequest) {
-        guard let finding = trial.ask(record), options.shown == 0 || trial.totals.findings <= options.shown else {
+        guard let finding = trial.ask(record), options.show == 0 || trial.totals.findings <= options.show else {
             return
         }
-        let text = options.printsJSON ? TrialText.json(finding, about: record) : TrialText.line(finding, about: record)
+        let text = options.json ? TrialText.json(finding, about: record) : TrialText.line(finding, about: record)
         print(text, terminator: "")
     }
 
-    private func end(_ trial: PolicyTrial) {
+    private func end(_ trial: PolicyTrial) throws {
         let totals = trial.totals
-        if options.printsJSON {
+        if options.json {
             print(totals.json, terminator: "")
         } else {
-            let hidden = options.shown == 0 ? 0 : totals.findings - options.shown
+            let hidden = options.show == 0 ? 0 : totals.findings - options.show
             if hidden > 0 { print("(\(hidden) more; --show=0 prints all)") }
             print(totals.text, terminator: "")
         }
-        if options.tellsStatus && totals.findings > 0 { exit(Self.foundStatus) }
+        if options.exitCode && totals.findings > 0 { throw ExitCode(2) }
     }
 }

@@ -1,16 +1,22 @@
 // `moonraft version`: the version, and the formats that decide which releases can read and understand each other.
 
+import ArgumentParser
 import CBuild
 import Node
 import Peering
 import StateMachine
 import Storage
 
-enum VersionVerb {
+struct VersionCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "version", abstract: "Print the version, the commit and the formats.")
+
+    func run() { print(Self.text) }
+
     /// etcd's clients decide by the second version. Scripts read this line too.
     static var line: String { "moonraft \(ProductVersion.moonraft), etcd API \(ProductVersion.server)" }
 
-    static var text: String {
+    private static var text: String {
         """
         \(line)
         commit            \(String(cString: moonraft_commit()))

@@ -1,0 +1,51 @@
+// `moonraft audit`: works on the files of audit sinks, also those of a running member.
+
+import ArgumentParser
+import Configuration
+import FoundationEssentials
+import Plugins
+
+struct AuditCommand: CommandGroup {
+    static let configuration = CommandConfiguration(
+        commandName: "audit",
+        abstract: "Verify and search audit files.",
+        subcommands: [AuditVerifyCommand.self, AuditQueryCommand.self])
+}
+
+struct AuditVerifyCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "verify", abstract: "Check the hash chain and the signatures of audit files.")
+
+    @Option(help: ArgumentHelp("The secret key of the hash chain.", valueName: "file"), completion: .file())
+    var keyFile: String?
+
+    @Option(
+        name: .customLong("public-key"),
+        help: ArgumentHelp("A public key or certificate that signs checkpoints. May be repeated.", valueName: "file"),
+        completion: .file())
+    var publicKeys: [String] = []
+
+    @Argument(help: "Audit files. Their rotated files are checked too.", completion: .file())
+    var files: [String]
+
+    func run() throws {
+        var key = try keyFile.map(contents)
+        while key?.last == 0x0A || key?.last == 0x0D { key?.removeLast() }
+        let signers = try publicKeys.map { path in
+            guard let signer = CheckpointKey(pem: try contents(path)) else {
+                throw ConfigurationError(message: "\(path): expected a public key or a certificate in PEM form")
+            }
+            return signer
+        }
+        for chain in AuditFiles.chains(files) {
+            print(try PluginReports.verifyChain(chain, key: key, signers: signers), terminator: "")
+        }
+    }
+
+    private func contents(_ path: String) throws -> [UInt8] {
+        guard let data = FileManager.default.contents(atPath: path) else {
+            throw ConfigurationError(message: "cannot read \(path)")
+        }
+        return Array(data)
+    }
+}

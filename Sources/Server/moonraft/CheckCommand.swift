@@ -1,0 +1,31 @@
+import ArgumentParser
+import Configuration
+
+struct CheckCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "check",
+        abstract: "Check settings and plugins without starting.",
+        discussion: "If the file lists several members and none is selected, checks them all.")
+
+    @OptionGroup var file: ConfigurationOptions
+
+    @Argument(parsing: .allUnrecognized, help: .settings, completion: .settings)
+    var settings: [String] = []
+
+    func run() throws {
+        let configurations = try file.loadMembers(settings)
+        for loaded in configurations {
+            for warning in loaded.warnings { print("warning: \(warning)") }
+            for note in loaded.notes { print("note: \(note)") }
+            let plugins = try LoadedPlugins(loaded) { line in
+                guard line.level == .warning || line.level == .error else { return }
+                let fields = line.fields.map { " \($0.name)=\($0.value)" }.joined()
+                warn("plugin \(line.plugin): \(line.message)\(fields)")
+            }
+            try ClientTLS.check(loaded)
+            _ = try PeerTLS(loaded, logger: nil)
+            let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
+            print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")
+        }
+    }
+}

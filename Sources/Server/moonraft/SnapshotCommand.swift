@@ -1,0 +1,163 @@
+// `moonraft snapshot status|verify|restore|save`: works on backups without a running node. Names, flags and texts
+// are those of etcdutl.
+
+import ArgumentParser
+import Configuration
+import Node
+import Progress
+
+struct SnapshotCommand: CommandGroup {
+    static let configuration = CommandConfiguration(
+        commandName: "snapshot",
+        abstract: "Work on backups without a running member.",
+        subcommands: [
+            SnapshotStatusCommand.self, SnapshotVerifyCommand.self, SnapshotRestoreCommand.self,
+            SnapshotSaveCommand.self,
+        ])
+}
+
+struct SnapshotStatusCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(commandName: "status", abstract: "Show the contents of a backup.")
+
+    @Option(
+        name: .shortAndLong,
+        help: ArgumentHelp("The output format: simple, fields, json or table.", valueName: "format"),
+        completion: .list(SnapshotStatus.allCases.map(\.rawValue)))
+    var writeOut = "simple"
+
+    @Argument(help: "A backup, a snapshot of etcd or a data directory of etcd.", completion: .file())
+    var file: String
+
+    func run() throws {
+        guard let report = SnapshotStatus(rawValue: writeOut) else {
+            warn("unsupported output format")
+            throw ExitCode(4)
+        }
+        let snapshot = try BackupFile(EtcdDataFolder(file)?.database ?? file)
+        try snapshot.checkDigest(isRequired: false)
+        print(report.text(try snapshot.inspect()), terminator: "")
+    }
+}
+
+struct SnapshotVerifyCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "verify", abstract: "Check the checksum and every page of a backup.")
+
+    @Flag(inversion: .prefixedNo, help: "Do not check the checksum.")
+    var skipHashCheck = false
+
+    @Argument(help: "A backup, a snapshot of etcd or a data directory of etcd.", completion: .file())
+    var file: String
+
+    func run() throws {
+        let steps = ProgressSteps()
+        let snapshot = try BackupFile(EtcdDataFolder(file)?.database ?? file, progress: steps.move)
+        let found = try steps.run {
+            if !skipHashCheck { try snapshot.checkDigest() }
+            return try snapshot.inspect()
+        }
+        let digest = skipHashCheck ? "sha256 not checked" : "sha256 matches"
+        print(
+            "\(file): ok, \(digest), \(found.pages) pages, \(found.records) records, \(found.totalKeys) keys, "
+                + "revision \(found.revision)")
+    }
+}
+
+struct SnapshotRestoreCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "restore",
+        abstract: "Create the data directory for a new cluster from a backup.",
+        usage: "moonraft snapshot restore [<options>] <file> [<settings> ...]")
+
+    @Option(help: ArgumentHelp("Increase the revision by this amount; 0 keeps it.", valueName: "amount"))
+    var bumpRevision: UInt64?
+
+    @Flag(inversion: .prefixedNo, help: "Mark the history as compacted. Follows --bump-revision by default.")
+    var markCompacted: Bool?
+
+    @Flag(inversion: .prefixedNo, help: "Do not check the checksum, which a copied database file lacks.")
+    var skipHashCheck = false
+
+    @OptionGroup var file: ConfigurationOptions
+
+    @Argument(
+        parsing: .allUnrecognized, help: .settings(after: "A backup, a snapshot of etcd or a data directory of etcd."),
+        completion: .settings)
+    var arguments: [String] = []
+
+    func run() throws {
+        let flags = try file.flags(arguments, takesOperands: true)
+        let settings = try LoadedConfiguration(flags).configuration
+        guard let path = flags.operands.first, flags.operands.count == 1 else {
+            throw ConfigurationError(message: "snapshot restore requires exactly one argument")
+        }
+        var bump = bumpRevision
+        guard markCompacted ?? (bump != 0) == (bump != 0) else {
+            // With only one of the two, a watcher could miss events without an error.
+            throw ConfigurationError(message: "--mark-compacted required if --bump-revision > 0")
+        }
+        if markCompacted == true, bump == nil { bump = SnapshotRestore.defaultRevisionBump }
+        let options = NodeOptions(settings)
+        var restore = SnapshotRestore(
+            snapshot: path, dataDirectory: options.dataDirectory, name: options.name,
+            members: options.initialMembers, clusterToken: options.clusterToken)
+        restore.revisionBump = bump
+        restore.skipsDigest = skipHashCheck
+        restore.wal = options.wal
+        restore.backend = options.backend
+        let steps = ProgressSteps()
+        restore.progress = steps.move
+        let outcome = try steps.run(restore.run)
+        let revision = outcome.revisionBump > 0 ? "\(outcome.revision), compacted" : "\(outcome.revision)"
+        print(
+            """
+            restored \(path) to \(options.dataDirectory)
+            member   \(String(outcome.memberID, radix: 16)) \(options.name)
+            cluster  \(String(outcome.clusterID, radix: 16)), \(options.initialMembers.count) members
+            revision \(revision), \(outcome.totalKeys) keys
+            """)
+        if outcome.laterEntries > 0 {
+            print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
+        } else if outcome.isFromEtcd, bump == nil, EtcdDataFolder(path) == nil {
+            print(
+                """
+                Revisions continue as in etcd. If it accepted writes after the snapshot, clients may know revisions that \
+                are not in the file: restore with --bump-revision \(SnapshotRestore.defaultRevisionBump) then
+                """)
+        }
+    }
+}
+
+extension BackendCopyFormat: ExpressibleByArgument {}
+
+struct SnapshotSaveCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "save",
+        abstract: "Back up the data directory of a stopped member.",
+        usage: "moonraft snapshot save [<options>] <file> [<settings> ...]")
+
+    @Option(help: "The format of the file: moonraft or etcd.", completion: .list(["moonraft", "etcd"]))
+    var format = BackendCopyFormat.moonraft
+
+    @OptionGroup var file: ConfigurationOptions
+
+    @Argument(parsing: .allUnrecognized, help: .settings(after: "The file to write."), completion: .settings)
+    var arguments: [String] = []
+
+    func run() throws {
+        let flags = try file.flags(arguments, takesOperands: true)
+        let loaded = try LoadedConfiguration(flags)
+        guard let path = flags.operands.first, flags.operands.count == 1 else {
+            throw ConfigurationError(message: "snapshot save expects one argument")
+        }
+        let outcome = try SnapshotSave.run(NodeOptions(loaded.configuration), to: path, format: format)
+        print("Snapshot saved at \(path)")
+        if outcome.missingEntries > 0 {
+            warn(
+                """
+                warning: the node was not stopped cleanly; the last \(outcome.missingEntries) entries of its log are \
+                not in the backup. Start and stop it once, then save again
+                """)
+        }
+    }
+}

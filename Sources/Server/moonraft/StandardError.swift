@@ -1,0 +1,15 @@
+#if canImport(Glibc)
+    import Glibc
+#endif
+
+/// Writes a message to standard error.
+func warn(_ message: String) {
+    let line = Array("moonraft: \(message)\n".utf8)
+    _ = write(STDERR_FILENO, line, line.count)
+}
+
+/// Ends the process with a message on standard error.
+func fail(_ message: String) -> Never {
+    warn(message)
+    exit(1)
+}
