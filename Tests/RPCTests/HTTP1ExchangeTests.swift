@@ -1,15 +1,17 @@
-// The exact bytes and limits of HTTP/1.1 and of WebSockets. Requests below `/v3` go around the general parser.
+// The exact bytes and limits of HTTP/1.1 and of WebSockets.
 import NIOCore
 import Testing
 
 @testable import RPC
 
 @Suite struct HTTP1ExchangeTests {
+    private let path = "/v3/x"
+
     private func post(_ path: String, _ body: String = "{}", _ headers: String = "") -> String {
         "POST \(path) HTTP/1.1\r\n\(headers)Content-Length: \(body.count)\r\n\r\n\(body)"
     }
 
-    @Test(arguments: ["/v3/x", "/x"]) func bothParsersGiveTheSameRequestAndTheSameAnswer(path: String) throws {
+    @Test func aRequestAndItsResponse() throws {
         let server = try EmbeddedServer()
         for (status, line) in [(200, "200 OK"), (404, "404 Not Found")] {
             try server.send(post(path + "?a=b?c", "{}", "X-Token: t\r\ngrpc-timeout: 3u\r\n"))
@@ -27,7 +29,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["/v3/x", "/x"]) func anAnswerInPartsHasChunksWithHexadecimalLengths(path: String) throws {
+    @Test func anAnswerInPartsHasChunksWithHexadecimalLengths() throws {
         let server = try EmbeddedServer()
         try server.send(post(path))
         let responder = try server.responder()
@@ -41,8 +43,7 @@ import Testing
         #expect(server.service.requests.count == 2)
     }
 
-    @Test(arguments: ["/v3/x", "/x"]) func aDrainTellsTheHandlerAndEndsTheConnectionAfterTheAnswer(path: String) throws
-    {
+    @Test func aDrainTellsTheHandlerAndEndsTheConnectionAfterTheAnswer() throws {
         let server = try EmbeddedServer()
         try server.send(post(path))
         let responder = try server.responder()
@@ -53,7 +54,7 @@ import Testing
         #expect(try server.text().hasPrefix("HTTP/1.1 200") && !server.isOpen)
     }
 
-    @Test(arguments: ["/v3/x", "/x"]) func anAnswerDuringADrainSaysThatItIsTheLast(path: String) throws {
+    @Test func anAnswerDuringADrainSaysThatItIsTheLast() throws {
         let server = try EmbeddedServer()
         try server.send(String(post(path).prefix(20)))
         server.loop.beginDrain()

@@ -39,8 +39,8 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let get = "GET /v3/late HTTP/1.1\r\nHost: h\r\n\r\n"
-        let simple = "POST /v3/late HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n{}"
-        for requests in [[get], [simple], [get, simple], [simple, simple], [simple, get]] {
+        let withBody = "POST /v3/late HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n{}"
+        for requests in [[get], [withBody], [get, withBody], [withBody, withBody], [withBody, get]] {
             let peer = try RawPeer(port: server.port)
             peer.write(Array(requests.joined().utf8))
             peer.closeOutput()
@@ -50,7 +50,7 @@ import Testing
             #expect(peer.isClosedByPeer)
         }
         // Nobody answers half a request, and an answer that may never come is not waited for.
-        for request in [String(simple.dropLast()), "GET /watch HTTP/1.1\r\nHost: h\r\n\r\n"] {
+        for request in [String(withBody.dropLast()), "GET /watch HTTP/1.1\r\nHost: h\r\n\r\n"] {
             let peer = try RawPeer(port: server.port)
             peer.write(Array(request.utf8))
             peer.closeOutput()
@@ -119,24 +119,22 @@ import Testing
         return count
     }
 
-    @Test(arguments: ["/long", "/v3/long"])
-    func aClientThatDoesNotReadGetsNoFurtherAnswers(_ path: String) throws {
+    @Test func aClientThatDoesNotReadGetsNoFurtherAnswers() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
-        peer.write(post(path))
+        peer.write(post("/long"))
         #expect(server.journal.waitFor("long answer"))
-        peer.write(post(path))
+        peer.write(post("/long"))
         #expect(!server.journal.waitFor("long answer", times: 2, seconds: 0.3))
         #expect(countBytes(peer, upTo: 16 << 20) >= 16 << 20)
     }
 
-    @Test(arguments: ["/watch", "/v3/watch"])
-    func aWatchEndsWithItsClientEvenIfAnotherRequestFollows(_ path: String) throws {
+    @Test func aWatchEndsWithItsClientEvenIfAnotherRequestFollows() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.write(post(path))
+        peer.write(post("/watch"))
         #expect(server.journal.waitFor("http open"))
         peer.write(post("/v3/late"))
         peer.closeOutput()
@@ -147,7 +145,7 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
-        peer.write(post("/v3/long"))
+        peer.write(post("/long"))
         #expect(server.journal.waitFor("long answer"))
         server.server.beginDrain()
         usleep(100_000)

@@ -26,19 +26,6 @@ extension UnsafeRawBufferPointer {
         return count == literal.utf8CodeUnitCount && memcmp(base, literal.utf8Start, count) == 0
     }
 
-    @inline(__always)
-    func equals(_ other: UnsafeRawBufferPointer) -> Bool {
-        guard let base = baseAddress, let otherBase = other.baseAddress else { return count == other.count }
-        return count == other.count && memcmp(base, otherBase, count) == 0
-    }
-
-    /// The first position of `byte` at or after `start`.
-    @inline(__always)
-    func position(of byte: UInt8, from start: Int) -> Int? {
-        guard let base = baseAddress, start < count else { return nil }
-        return memchr(base + start, Int32(byte), count - start).map { UnsafeRawPointer($0) - base }
-    }
-
     /// Whether the bytes begin with those of a literal.
     @inline(__always)
     func hasPrefix(_ literal: StaticString) -> Bool {

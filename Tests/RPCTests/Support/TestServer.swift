@@ -192,7 +192,7 @@ final class TestServer {
                     responder.write(Array("two".utf8))
                     responder.end()
                 }
-            case "/never", "/watch", "/v3/watch":
+            case "/never", "/watch":
                 journal.note("http open")
                 responder.endsWithInput = request.path != "/never"
                 responder.onClose = { journal.note("http closed") }
@@ -200,7 +200,7 @@ final class TestServer {
                 loop.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(20)) {
                     responder.respond(200, body: Array("late answer".utf8))
                 }
-            case "/long", "/v3/long":
+            case "/long":
                 journal.note("long answer")
                 responder.respond(200, body: [UInt8](repeating: 0x61, count: 8 << 20) + Array("the end".utf8))
             default:

@@ -1,6 +1,5 @@
 import NIOCore
 import NIOHTTP1
-import Text
 
 /// One HTTP/1.1 connection. It collects a whole request, passes it to the handler, and then waits for the next request.
 ///
@@ -39,11 +38,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     private var hasAnswered = false
     private var chargedBytes = 0
     private var unwritableSince: NIODeadline?
-    /// The output for a simple request, which goes around NIO's encoder as the request went around its parser.
-    private var simpleOutput: ByteBuffer?
-
-    /// Memory that is kept for the next answer.
-    private static let keptTextBytes = 64 << 10
 
     private init(
         loop: ServerLoop, peer: PeerAddress, share: ClientShare, isSecure: Bool, acceptedAt: NIODeadline,
@@ -69,6 +63,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         let input = HTTP1InputGuard(
             limit: loop.configuration.maxHTTPHeadBytes, acceptedAt: acceptedAt)
         try operations.addHandler(input, position: .after(sniffer))
+        try operations.configureHTTPServerPipeline(position: .after(input))
         try operations.addHandler(
             HTTP1Connection(
                 loop: loop, peer: peer, share: share, isSecure: isSecure, acceptedAt: acceptedAt, handler: handler,
@@ -79,7 +74,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         self.context = context
         loop.add(self)
         if loop.isDraining { isDraining = true }
-        input.takeSimple = { [unowned self] in answer($0) }
         input.inputEnded = { [unowned self] in closeIfAbandoned() }
     }
 
@@ -177,19 +171,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         serve(request)
     }
 
-    private func answer(_ simple: HTTP1SimpleRequest) {
-        loop.now = .now()
-        phase = .answering
-        simpleOutput = ByteBuffer()
-        let responder = HTTPResponder(
-            self, loop: loop, isHead: false, keepsAlive: !isDraining, version: .http1_1)
-        self.responder = responder
-        let request = HTTPRequest(
-            method: "POST", uri: simple.target, headers: simple.headers, body: simple.body, peer: peer,
-            isSecure: isSecure, share: share)
-        serve(request)
-    }
-
     /// Passes a request to the handler once the client has read earlier answers. Otherwise they would pile up.
     private func serve(_ request: HTTPRequest) {
         guard let responder else { return }
@@ -244,61 +225,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     /// The connection has one response at a time, and reads no further request of a stranger before that has been sent.
     func reserve(_ bytes: Int) -> Bool { true }
 
-    func respond(
-        _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
-    ) -> Bool {
-        guard simpleOutput != nil else { return false }
-        let text = loop.answerText
-        text.clear(keeping: Self.keptTextBytes)
-        if status == 200 {
-            text.add("HTTP/1.1 200 OK\r\n")
-        } else {
-            let status = HTTPResponseStatus(statusCode: status)
-            text.add("HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n" as String)
-        }
-        for list in [headers, more] {
-            for (name, value) in list {
-                text.add(name)
-                text.add(": ")
-                text.add(value)
-                text.add("\r\n")
-            }
-        }
-        if !keepsAlive { text.add("connection: close\r\n") }
-        text.add("content-length: ")
-        text.add(decimal: Int64(body.count))
-        text.add("\r\n\r\n")
-        text.add(body)
-        simpleOutput = ByteBuffer(bytes: text.bytes())
-        finishSimple(keepsAlive: keepsAlive)
-        return true
-    }
-
-    private static func writeHead(_ status: Int, to out: inout ByteBuffer) {
-        if status == 200 { return _ = out.writeStaticString("HTTP/1.1 200 OK\r\n") }
-        let status = HTTPResponseStatus(statusCode: status)
-        out.writeString("HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n")
-    }
-
-    private static func write(_ name: String, _ value: String, to out: inout ByteBuffer) {
-        out.writeString(name)
-        out.writeStaticString(": ")
-        out.writeString(value)
-        out.writeStaticString("\r\n")
-    }
-
-    private func finishSimple(keepsAlive: Bool) {
-        responder = nil
-        guard let out = simpleOutput else { return }
-        simpleOutput = nil
-        hasAnswered = true
-        let stays = keepsAlive && !isDraining && !isInputClosed
-        phase = .head(since: loop.now)
-        loop.statistics.bytesOut &+= UInt64(out.readableBytes)
-        input.write(out)
-        if stays { input.answered() } else { endOutput() }
-    }
-
     /// Closes this side once everything has been sent.
     private func endOutput() {
         phase = .finishing(since: .now())
@@ -310,39 +236,17 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     }
 
     func send(_ head: HTTPResponseHead) {
-        if var out = simpleOutput {
-            Self.writeHead(Int(head.status.code), to: &out)
-            for (name, value) in head.headers { Self.write(name, value, to: &out) }
-            out.writeStaticString("transfer-encoding: chunked\r\n\r\n")
-            simpleOutput = out
-            return
-        }
         context?.write(wrapOutboundOut(.head(head)), promise: nil)
     }
 
     func send(_ bytes: ByteBuffer) {
-        if simpleOutput != nil {
-            simpleOutput?.writeString(String(bytes.readableBytes, radix: 16) + "\r\n")
-            simpleOutput?.writeImmutableBuffer(bytes)
-            simpleOutput?.writeStaticString("\r\n")
-            return
-        }
         loop.statistics.bytesOut &+= UInt64(bytes.readableBytes)
         context?.write(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: nil)
     }
 
-    func flush() {
-        guard let out = simpleOutput else { return _ = context?.flush() }
-        simpleOutput = ByteBuffer()
-        loop.statistics.bytesOut &+= UInt64(out.readableBytes)
-        input.write(out)
-    }
+    func flush() { context?.flush() }
 
     func finish(keepsAlive: Bool) {
-        if simpleOutput != nil {
-            simpleOutput?.writeStaticString("0\r\n\r\n")
-            return finishSimple(keepsAlive: keepsAlive)
-        }
         responder = nil
         strangerCall = nil
         guard let context else { return }
@@ -382,8 +286,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         case .ending(let since):
             isLate = since + limits.lingerTimeout <= now
         }
-        // A simple request whose body takes long has more time as an ordinary one.
-        if isLate, case .head = phase, input.forwardHeld() { return }
         if isLate { context.close(promise: nil) }
     }
 
@@ -401,7 +303,6 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
 
     private func closed() {
         loop.remove(self)
-        input.takeSimple = nil
         input.inputEnded = nil
         waiting = nil
         strangerCall = nil

@@ -80,9 +80,5 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
 
     func finish(keepsAlive: Bool) { call?.finish(.ok) }
 
-    func respond(
-        _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
-    ) -> Bool { false }
-
     func upgrade(_ headers: [(String, String)]) -> WebSocket? { nil }
 }

@@ -31,15 +31,9 @@ package struct HTTPRequest {
     package var path: Substring { uri[..<(uri.utf8.firstIndex(of: UInt8(ascii: "?")) ?? uri.endIndex)] }
 
     /// The rest of the path after `prefix`; nil if the path does not begin with it.
-    package func path(after prefix: StaticString) -> String? {
-        var uri = uri
-        return uri.withUTF8 { text in
-            let bytes = UnsafeRawBufferPointer(text)
-            guard bytes.hasPrefix(prefix) else { return nil }
-            let start = prefix.utf8CodeUnitCount
-            let end = bytes.position(of: UInt8(ascii: "?"), from: start) ?? bytes.count
-            return String(decoding: UnsafeRawBufferPointer(rebasing: bytes[start..<end]), as: UTF8.self)
-        }
+    package func path(after prefix: String) -> String? {
+        guard path.utf8.starts(with: prefix.utf8) else { return nil }
+        return String(decoding: path.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)
     }
 
     /// The part after `?`. Empty if there is none.

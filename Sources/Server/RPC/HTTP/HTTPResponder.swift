@@ -10,10 +10,6 @@ protocol HTTPAnswer: AnyObject {
     func send(_ bytes: ByteBuffer)
     func flush()
     func finish(keepsAlive: Bool)
-    /// Sends a whole answer. Returns false if it must be sent by the methods above.
-    func respond(
-        _ status: Int, _ headers: [(String, String)], _ more: [(String, String)], _ body: [UInt8], keepsAlive: Bool
-    ) -> Bool
     /// Makes the connection a WebSocket. Nil if it cannot become one.
     func upgrade(_ headers: [(String, String)]) -> WebSocket?
 }
@@ -71,7 +67,6 @@ package final class HTTPResponder: @unchecked Sendable {
         guard state == .waiting, let connection else { return }
         if !body.isEmpty, !connection.reserve(body.count) { return respond(429) }
         finishState()
-        if connection.respond(status, headers, commonHeaders, body, keepsAlive: keepsAlive) { return }
         var head = makeHead(status, headers)
         head.headers.replaceOrAdd(name: "content-length", value: String(body.count))
         connection.send(head)

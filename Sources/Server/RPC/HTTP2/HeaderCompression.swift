@@ -7,7 +7,6 @@ import NIOCore
 /// Decodes the header blocks that a client sends.
 final class HeaderDecoder {
     private let inflater: OpaquePointer
-    private var repeated = RepeatedHeaders()
 
     init() {
         var inflater: OpaquePointer?
@@ -25,8 +24,6 @@ final class HeaderDecoder {
         _ block: UnsafeRawBufferPointer,
         _ field: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Violation) -> Void
     ) throws(Violation) {
-        let sighting = repeated.see(block)
-        if sighting == .known { return try repeated.forEach(field) }
         var rest = block
         while true {
             var found = nghttp2_nv()
@@ -38,7 +35,6 @@ final class HeaderDecoder {
             guard UInt32(flags) & NGHTTP2_HD_INFLATE_EMIT.rawValue != 0 else { break }
             let name = UnsafeRawBufferPointer(start: found.name, count: found.namelen)
             let value = UnsafeRawBufferPointer(start: found.value, count: found.valuelen)
-            if sighting == .repeated { repeated.add(name, value) }
             try field(name, value)
         }
         nghttp2_hd_inflate_end_headers(inflater)

@@ -1,5 +1,4 @@
 import NIOCore
-import Text
 
 /// What everything on one event loop shares: the time, counters, deadlines, limits on buffered bytes, and the end of
 /// each turn, when connections write their output.
@@ -40,8 +39,6 @@ package final class ServerLoop: @unchecked Sendable {
     private var hasGathered = false
     private var connections: [ObjectIdentifier: any SweptConnection] = [:]
     private var scratch: ByteBuffer?
-    /// Where answers over HTTP/1.1 are put together.
-    let answerText = TextBuffer()
 
     init(
         eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration,
