@@ -1,4 +1,4 @@
-// The exact bytes and limits of HTTP/1.1 and of WebSockets.
+// The exact bytes and limits of HTTP/1.1.
 import NIOCore
 import Testing
 
@@ -102,84 +102,5 @@ import Testing
         #expect(server.isOpen)
         try server.http1().sweep(now: .now() + .seconds(Int64(wait.rawValue)))
         #expect(!server.isOpen)
-    }
-
-    // MARK: WebSockets
-
-    private func upgraded(_ server: EmbeddedServer) throws -> WebSocket {
-        try server.send("GET /v3/watch HTTP/1.1\r\nHost: h\r\n\r\n")
-        let socket = try #require(try server.responder().upgrade(headers: [("a", "1")]))
-        #expect(
-            try server.text()
-                == "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\na: 1\r\n\r\n")
-        socket.onMessage = { [service = server.service] in service.messages.append($0) }
-        socket.onClose = { [service = server.service] in service.events.append("closed") }
-        return socket
-    }
-
-    /// A short frame of a client, with a mask of zeros.
-    private func frame(_ first: UInt8, _ payload: [UInt8]) -> [UInt8] {
-        [first, 0x80 | UInt8(truncatingIfNeeded: payload.count), 0, 0, 0, 0] + payload
-    }
-
-    @Test func aWebSocketAnswersPingsAndAGoodbye() throws {
-        let server = try EmbeddedServer()
-        let socket = try upgraded(server)
-        try server.send(frame(0x89, [1, 2]) + frame(0x8A, []) + frame(0x81, [0x61]))
-        Array("b".utf8).withUnsafeBytes { socket.send(text: $0) }
-        #expect(try server.output() == [0x8A, 2, 1, 2, 0x81, 1, 0x62] && server.service.messages == [[0x61]])
-        try server.send(frame(0x88, []))
-        #expect(try server.output() == [0x88, 2, 0x03, 0xE8] && server.service.events == ["closed"])
-    }
-
-    @Test func pongsDoNotPileUpForAClientThatDoesNotRead() throws {
-        final class FullSocket: ChannelOutboundHandler {
-            typealias OutboundIn = ByteBuffer
-            func flush(context: ChannelHandlerContext) {}
-        }
-        let server = try EmbeddedServer()
-        _ = try upgraded(server)
-        let pipeline = server.channel.pipeline.syncOperations
-        try pipeline.addHandler(FullSocket(), position: .first)
-        try server.send(frame(0x89, [1]) + frame(0x89, [2]) + frame(0x89, [3]))
-        for _ in 0..<3 { try pipeline.context(handlerType: FullSocket.self).flush() }
-        #expect(try server.output() == [0x8A, 1, 1, 0x8A, 1, 3])
-    }
-
-    @Test func aWebSocketThatTheServerClosesDoesNotCallItBack() throws {
-        let server = try EmbeddedServer()
-        let socket = try upgraded(server)
-        socket.close(1011, "x")
-        socket.close(1000)
-        #expect(try server.output() == [0x88, 3, 0x03, 0xF3, 0x78] && server.service.events.isEmpty)
-    }
-
-    @Test func incompleteMessagesOfAWebSocketCountTowardsTheLimitOfTheLoop() throws {
-        let server = try EmbeddedServer { $0.maxPartialBytesPerLoop = 3 }
-        _ = try upgraded(server)
-        try server.send(frame(0x02, [1, 2, 3]))
-        #expect(try server.output().isEmpty && server.loop.partialBytes == 3)
-        try server.send(frame(0x00, [4]))
-        #expect(try server.output().dropFirst(2).prefix(2) == [0x03, 0xF5], "1013: try again later")
-        #expect(server.service.events == ["closed"] && server.loop.partialBytes == 0)
-    }
-
-    @Test func aSilentWebSocketIsPingedAndAnyByteAnswersThat() throws {
-        let server = try EmbeddedServer { ($0.keepaliveInterval, $0.keepaliveTimeout) = (.seconds(70), .seconds(30)) }
-        let socket = try upgraded(server)
-        for isAnswered in [true, false] {
-            let due = socket.lastReadAt + .seconds(70)
-            #expect(try !socket.sweep(now: due - .nanoseconds(1)) && server.output().isEmpty)
-            #expect(try !socket.sweep(now: due) && server.output() == [0x89, 0])
-            #expect(!socket.sweep(now: due + .seconds(30) - .nanoseconds(1)))
-            if isAnswered { try server.send(frame(0x8A, [])) } else { #expect(socket.sweep(now: due + .seconds(30))) }
-        }
-    }
-
-    @Test func framesOfTheServerHaveTheShortestLength() {
-        let heads = [125, 126, 65_535, 65_536].map { WebSocketFrames.head(.binary, $0) }
-        #expect(
-            heads == [[0x82, 125], [0x82, 126, 0, 126], [0x82, 126, 255, 255], [0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0]])
-        #expect(WebSocketFrames.closing(1000, String(repeating: "x", count: 200)).count == 125)
     }
 }

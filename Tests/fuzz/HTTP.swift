@@ -87,7 +87,7 @@ private func echo(_ request: HTTPRequest, _ responder: HTTPResponder) {
     guard request.path == "/socket", let socket = responder.upgrade(headers: []) else {
         return responder.respond(200, body: request.body)
     }
-    socket.onMessage = { [weak socket] in $0.withUnsafeBytes { socket?.send(text: $0) } }
+    socket.onMessage = { [weak socket] in socket?.send(text: $0) }
 }
 
 private func serve(_ reads: [[UInt8]]) throws {

@@ -56,7 +56,7 @@ final class GatewayCall: CallCarrier {
         webSocket.onClose = { [self] in cancel() }
         webSocket.onDrain = { [self] in
             // Without a call nothing would end the connection.
-            if let call { call.drain() } else { webSocket.close(1001) }
+            if let call { call.drain() } else { webSocket.close(.goingAway) }
         }
         webSocket.onWritable = { [self] in call?.carrierIsWritable() }
     }
@@ -163,7 +163,7 @@ final class GatewayCall: CallCarrier {
             if !hasSent { responder.begin(200, headers: Self.jsonHeaders) }
             text.add(byte: UInt8(ascii: "\n"))
             responder.write(text.copy)
-        case .webSocket(let webSocket): webSocket.send(text: text.bytes())
+        case .webSocket(let webSocket): webSocket.send(text: text.copy)
         }
         hasSent = true
     }
@@ -195,7 +195,7 @@ final class GatewayCall: CallCarrier {
             if status.code != .ok {
                 sendLine()
             } else if !route.isStream {
-                reply.withUnsafeBytes { webSocket.send(text: $0) }
+                webSocket.send(text: reply)
             }
             webSocket.close()
         }

@@ -205,17 +205,18 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
 
     // MARK: Called by the responder
 
+    /// The WebSocket's handlers go in front of the HTTP handlers and take all input. The response goes around the HTTP
+    /// handlers, so NIO's pipeline handler keeps holding whatever followed the request, and they never write again.
     func upgrade(_ headers: [(String, String)]) -> WebSocket? {
-        guard case .answering = phase, context != nil else { return nil }
+        guard case .answering = phase, let context else { return nil }
+        let webSocket = WebSocket(loop, strangerCall: strangerCall.take())
+        do { try webSocket.install(after: input, in: context.pipeline) } catch { return nil }
         responder = nil
-        let webSocket = WebSocket(input, loop, reserve: strangerCall.take().map { call in { call.reserve($0) } })
         phase = .upgraded(webSocket)
-        let lines = headers.map { "\($0): \($1)\r\n" }.joined()
-        input.write(
-            ByteBuffer(
-                string: "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\(lines)\r\n")
-        )
         input.webSocket = webSocket
+        let lines = headers.map { "\($0): \($1)\r\n" }.joined()
+        let response = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\(lines)\r\n"
+        input.write(ByteBuffer(string: response))
         input.readOn()
         return webSocket
     }

@@ -9,8 +9,7 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     typealias OutboundOut = ByteBuffer
 
     private var context: ChannelHandlerContext?
-    /// After an upgrade it gets all bytes. This handler stands between the socket and the parser, so the parser sees none
-    /// of them.
+    /// Set after an upgrade. It counts the bytes from then on.
     var webSocket: WebSocket?
     /// Whether the client has closed its side. The handlers behind this one learn it only after all earlier requests.
     private(set) var hasInputEnded = false
@@ -41,35 +40,25 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
-    var isWritable: Bool { context?.channel.isWritable ?? false }
-
+    /// Sends bytes without passing them through an encoder.
     func write(_ bytes: ByteBuffer) { context?.writeAndFlush(wrapOutboundOut(bytes), promise: nil) }
 
-    /// Calls `body` once the socket has taken `bytes`.
-    func write(_ bytes: ByteBuffer, then body: @escaping () -> Void) {
-        context?.writeAndFlush(wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in body() }
-    }
-
     /// Calls `body` once everything has been sent.
-    func whenSent(_ body: @escaping () -> Void) { write(ByteBuffer(), then: body) }
-
-    /// Ends the server's side once everything has been sent.
-    func closeOutput() { whenSent { [weak self] in self?.context?.close(mode: .output, promise: nil) } }
+    func whenSent(_ body: @escaping () -> Void) {
+        context?.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in body() }
+    }
 
     /// NIO's pipeline handler stops reading while a request waits for its answer. A WebSocket reads on.
     func readOn() { context?.read() }
 
-    func channelReadComplete(context: ChannelHandlerContext) {
-        context.fireChannelReadComplete()
-        if webSocket != nil { context.read() }
-    }
-
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if let webSocket { return webSocket.receive(unwrapInboundIn(data)) }
-        if !isInBody {
+        let byteCount = unwrapInboundIn(data).readableBytes
+        if let webSocket {
+            guard webSocket.admit(byteCount) else { return }
+        } else if !isInBody {
             guard headBytes <= limit else { return context.close(promise: nil) }
             if headBegunAt == nil { headBegunAt = .now() }
-            headBytes += unwrapInboundIn(data).readableBytes
+            headBytes += byteCount
         }
         context.fireChannelRead(data)
     }

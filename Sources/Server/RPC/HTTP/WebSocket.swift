@@ -1,7 +1,17 @@
 import NIOCore
+import NIOWebSocket
 
-/// A WebSocket on the connection of an HTTP/1.1 request that asked for one. Only its loop may use it.
-package final class WebSocket {
+/// A WebSocket (RFC 6455) on the connection of an HTTP/1.1 request that asked for one. Only its loop may use it.
+///
+/// It stands behind NIO's frame decoder and encoder. It joins fragments itself, because NIO's aggregator keeps the read
+/// buffer of each fragment and does not report how much memory it holds.
+package final class WebSocket: ChannelInboundHandler {
+    package typealias InboundIn = WebSocketFrame
+    package typealias OutboundOut = WebSocketFrame
+
+    /// A control frame has room for 125 bytes, and the code takes two.
+    private static let maxReasonBytes = 123
+
     /// Gets each message of the client.
     package var onMessage: (([UInt8]) -> Void)?
     package var onWritable: (() -> Void)?
@@ -11,109 +21,154 @@ package final class WebSocket {
     package var onClose: (() -> Void)?
 
     private let loop: ServerLoop
-    private weak var input: HTTP1InputGuard?
-    private var frames: WebSocketFrames
-    private var charged = 0
-    /// Charges input to the stranger that has opened the WebSocket. Returns false if it has no room.
-    private var reserve: ((_ bytes: Int) -> Bool)?
+    private let maxMessageBytes: Int
+    private var context: ChannelHandlerContext?
+    /// Holds the memory of the stranger that has opened the WebSocket.
+    private var strangerCall: ServerCall?
+    /// The fragments of a message so far; nil between messages.
+    private var message: (opcode: WebSocketOpcode, bytes: [UInt8])?
+    /// Bytes read since the last whole frame. The decoder holds these, and at most the rest of one earlier read.
+    private var undecodedBytes = 0
+    private var chargedBytes = 0
     private var isPongUnsent = false
     /// The payload of the newest ping that arrived while a pong was unsent.
-    private var unansweredPing: [UInt8]?
-    private(set) var isClosing = false
+    private var unansweredPing: ByteBuffer?
+    private var isClosing = false
     private(set) var lastReadAt: NIODeadline
     private var pingSentAt: NIODeadline?
     private var closingSince: NIODeadline?
 
-    init(_ input: HTTP1InputGuard, _ loop: ServerLoop, reserve: ((Int) -> Bool)?) {
-        self.reserve = reserve
-        self.input = input
+    init(_ loop: ServerLoop, strangerCall: ServerCall?) {
         self.loop = loop
-        frames = WebSocketFrames(maximumMessageBytes: loop.configuration.maxHTTPBodyBytes)
+        self.strangerCall = strangerCall
+        maxMessageBytes = min(loop.configuration.maxHTTPBodyBytes, Int(UInt32.max))
         lastReadAt = loop.now
     }
 
-    package var isWritable: Bool { input?.isWritable ?? false }
+    func install(after handler: any ChannelHandler, in pipeline: ChannelPipeline) throws {
+        let decoder = ByteToMessageHandler(WebSocketFrameDecoder(maxFrameSize: maxMessageBytes))
+        try pipeline.syncOperations.addHandlers([WebSocketFrameEncoder(), decoder, self], position: .after(handler))
+    }
 
-    package func send(text: UnsafeRawBufferPointer) { send(.text, text) }
+    package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    package func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
-    /// Ends the exchange. The client's answer is not waited for longer than `lingerTimeout`.
-    package func close(_ code: UInt16 = 1000, _ text: String = "") {
-        if isClosing { return }
-        WebSocketFrames.closing(code, text).withUnsafeBytes { send(.close, $0) }
+    // MARK: Output
+
+    package var isWritable: Bool { context?.channel.isWritable ?? false }
+
+    package func send(text: [UInt8]) { send(.text, ByteBuffer(bytes: text)) }
+
+    /// Ends the exchange. The client's response is not waited for longer than `lingerTimeout`.
+    package func close(_ code: WebSocketErrorCode = .normalClosure, _ reason: String = "") {
+        var payload = ByteBuffer()
+        payload.write(webSocketErrorCode: code)
+        payload.writeBytes(reason.utf8.prefix(Self.maxReasonBytes))
+        guard let sent = send(.connectionClose, payload) else { return }
         isClosing = true
         closingSince = .now()
         onClose = nil
-        input?.closeOutput()
+        sent.assumeIsolated().whenComplete { [self] _ in context?.close(mode: .output, promise: nil) }
     }
 
-    private func send(_ opcode: WebSocketFrames.Opcode, _ payload: UnsafeRawBufferPointer) {
-        if !isClosing { input?.write(frame(opcode, payload)) }
+    /// - Returns: a future that completes once the socket has taken the frame; nil if the exchange has ended.
+    @discardableResult
+    private func send(_ opcode: WebSocketOpcode, _ payload: ByteBuffer) -> EventLoopFuture<Void>? {
+        if isClosing { return nil }
+        loop.statistics.bytesOut &+= UInt64(payload.readableBytes)
+        return context?.writeAndFlush(wrapOutboundOut(WebSocketFrame(fin: true, opcode: opcode, data: payload)))
     }
 
     /// Only one pong waits for the socket. Of the pings that arrive meanwhile, the newest is answered (RFC 6455, section
     /// 5.5.3).
-    private func answer(ping payload: [UInt8]) {
-        if isClosing { return }
+    private func answer(ping payload: ByteBuffer) {
         if isPongUnsent { return unansweredPing = payload }
         isPongUnsent = true
-        input?.write(payload.withUnsafeBytes { frame(.pong, $0) }) { [self] in
+        send(.pong, payload)?.assumeIsolated().whenComplete { [self] _ in
             isPongUnsent = false
             if let next = unansweredPing.take() { answer(ping: next) }
         }
     }
 
-    private func frame(_ opcode: WebSocketFrames.Opcode, _ payload: UnsafeRawBufferPointer) -> ByteBuffer {
-        let head = WebSocketFrames.head(opcode, payload.count)
-        var bytes = ByteBuffer()
-        bytes.reserveCapacity(head.count + payload.count)
-        bytes.writeBytes(head)
-        bytes.writeBytes(payload)
-        loop.statistics.bytesOut &+= UInt64(bytes.readableBytes)
-        return bytes
-    }
+    // MARK: Input
 
-    func receive(_ bytes: ByteBuffer) {
+    /// Counts bytes before they reach the decoder. Returns false if they must be dropped.
+    func admit(_ byteCount: Int) -> Bool {
         loop.now = .now()
         lastReadAt = loop.now
         pingSentAt = nil
+        if isClosing { return false }
+        loop.statistics.bytesIn &+= UInt64(byteCount)
+        undecodedBytes += byteCount
+        if strangerCall?.reserve(byteCount) == false { end(.tryAgainLater, RPCStatus.strangerLimit.message) }
+        return !isClosing
+    }
+
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isClosing { return }
-        loop.statistics.bytesIn &+= UInt64(bytes.readableBytes)
-        do throws(WebSocketFrames.Problem) {
-            if reserve?(bytes.readableBytes) == false {
-                throw .init(code: 1013, text: RPCStatus.strangerLimit.message)
-            }
-            try frames.receive(bytes.readableBytesView) { event in
-                switch event {
-                case .message(let message): onMessage?(message)
-                case .ping(let payload): answer(ping: payload)
-                case .pong: break
-                case .close: end()
-                }
-            }
-            charge(frames.heldBytes)
-            if loop.exceedsPartialBytes(own: charged) {
-                throw .init(code: 1013, text: "too many bytes of incomplete messages")
-            }
-        } catch {
-            end(error.code, error.text)
+        undecodedBytes = 0
+        let frame = unwrapInboundIn(data)
+        guard frame.maskKey != nil else { return end(.protocolError, "a frame is not masked") }
+        guard !frame.rsv1, !frame.rsv2, !frame.rsv3 else { return end(.protocolError, "a reserved bit is set") }
+        switch frame.opcode {
+        case .text, .binary:
+            guard message == nil else { return end(.protocolError, "a message begins inside another") }
+            message = (frame.opcode, [])
+            append(frame)
+        case .continuation: append(frame)
+        case .ping: answer(ping: frame.unmaskedData)
+        case .pong: break
+        case .connectionClose: end(.normalClosure)
+        default: end(.protocolError, "unknown opcode")
         }
     }
 
-    private func end(_ code: UInt16 = 1000, _ text: String = "") {
-        let onClose = onClose
-        close(code, text)
-        onClose?()
+    private func append(_ fragment: WebSocketFrame) {
+        guard let heldBytes = message?.bytes.count else { return end(.protocolError, "no message has begun") }
+        guard heldBytes + fragment.length <= maxMessageBytes else { return rejectLongMessage() }
+        message?.bytes.append(contentsOf: fragment.unmaskedData.readableBytesView)
+        guard fragment.fin, let whole = message.take() else { return }
+        guard whole.opcode == .binary || String(validating: whole.bytes, as: UTF8.self) != nil else {
+            return end(.dataInconsistentWithMessage, "the text is not UTF-8")
+        }
+        onMessage?(whole.bytes)
     }
 
+    package func channelReadComplete(context: ChannelHandlerContext) {
+        charge(undecodedBytes + (message?.bytes.count ?? 0))
+        if loop.exceedsPartialBytes(own: chargedBytes) { end(.tryAgainLater, "too many bytes of incomplete messages") }
+        // The HTTP handlers behind this one ask for no more input, because their request never gets its response.
+        context.read()
+    }
+
+    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        switch error as? NIOWebSocketError {
+        case .invalidFrameLength: rejectLongMessage()
+        case .fragmentedControlFrame, .multiByteControlFrameLength: end(.protocolError, "a control frame is too long")
+        case nil: context.fireErrorCaught(error)
+        }
+    }
+
+    /// Counts the bytes of an incomplete message towards the limit of the loop.
     private func charge(_ bytes: Int) {
-        loop.partialBytes += bytes - charged
-        charged = bytes
+        loop.partialBytes += bytes - chargedBytes
+        chargedBytes = bytes
+    }
+
+    // MARK: Time and end
+
+    private func rejectLongMessage() { end(.messageTooLarge, "a message has at most \(maxMessageBytes) bytes") }
+
+    private func end(_ code: WebSocketErrorCode, _ reason: String = "") {
+        let onClose = self.onClose.take()
+        close(code, reason)
+        onClose?()
     }
 
     /// The connection has ended.
     func closed() {
+        (message, undecodedBytes, strangerCall) = (nil, 0, nil)
         charge(0)
-        reserve = nil
         isClosing = true
         let onClose = onClose
         (self.onClose, onMessage, onWritable, onDrain) = (nil, nil, nil, nil)
@@ -129,7 +184,7 @@ package final class WebSocket {
         if let pingSentAt { return pingSentAt + limits.keepaliveTimeout <= now }
         if lastReadAt + limits.keepaliveInterval <= now {
             pingSentAt = now
-            send(.ping, UnsafeRawBufferPointer(start: nil, count: 0))
+            send(.ping, ByteBuffer())
         }
         return false
     }
@@ -143,4 +198,8 @@ extension WebSocket {
         let names = protocols.split(separator: ",").map { $0.filter { $0 != " " } }
         return names.count == 2 && names[0] == "Bearer" ? "Bearer \(names[1])" : nil
     }
+}
+
+extension WebSocketErrorCode {
+    fileprivate static let tryAgainLater = WebSocketErrorCode(codeNumber: 1013)
 }
