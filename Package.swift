@@ -49,7 +49,6 @@ let targets = inOrder([
             .target(name: "Limits"),
             .target(name: "Configuration", dependencies: ["Limits", "Text", logging, yams]),
             .target(name: "Wire", dependencies: [protobuf]),
-            .target(name: "ProtoJSON", dependencies: ["KVCodec", "Text"]),
             .target(name: "TLS", dependencies: ["CTLS", "CSupport", nio, nioPosix, nioLocks]),
             .target(
                 name: "RPC",
@@ -82,7 +81,7 @@ let targets = inOrder([
                 name: "API",
                 dependencies: [
                     "Node", "Peering", "Replica", "StateMachine", "MVCC", "Storage", "RPC", "Wire", "Plugins", "Events",
-                    "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "ProtoJSON", "Cryptography",
+                    "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "Cryptography",
                     logging, nio, nioPosix, protobuf,
                 ]),
             .executableTarget(
@@ -145,7 +144,6 @@ let tests: [Target] = [
     .testTarget(name: "StorageTests", dependencies: ["Storage", "CSupport", "CLMDB"]),
     .testTarget(name: "ConfigurationTests", dependencies: ["Configuration", "Limits", logging]),
     .testTarget(name: "WireTests", dependencies: ["Wire", protobuf]),
-    .testTarget(name: "ProtoJSONTests", dependencies: ["ProtoJSON", "KVCodec", "Text"]),
     .testTarget(
         name: "PeeringTests",
         dependencies: ["Peering", "TLS", "Replica", "RaftCore", "StateMachine", "CSupport", nio, nioPosix, nioLocks]),

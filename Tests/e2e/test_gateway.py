@@ -226,7 +226,7 @@ def test_frames_of_every_form(dial, server, prefix):
     assert result(connection)["watch_id"] == "3"
     connection.send("no json")
     error = json.loads(connection.recv())["error"]
-    assert error["code"] == 3 and "invalid character 'o' in literal null" in error["message"]
+    assert error["code"] == 3 and "must be a JSON object" in error["message"]
     assert connection.recv_data(True)[0] == frame.OPCODE_CLOSE
 
     connection = dial("/v3/watch")

@@ -2,10 +2,8 @@
 
 import KVCodec
 import NIOCore
-import ProtoJSON
 import RaftCore
 import StateMachine
-import Text
 
 @testable import API
 @testable import Peering
@@ -24,8 +22,7 @@ var sampleWatch: [UInt8] { message { $0.message(1, [10, 1, 0x61, 18, 1, 0x7A, 24
 
 func messageHarnesses() throws -> [Harness] {
     let routes = GatewayRoute.all.sorted { $0.key < $1.key }.map(\.value)
-    let types = routes.flatMap { [$0.request, $0.reply] }
-    let txn = UInt8(2 * (try accepted(routes.firstIndex { $0.method == .txn })))
+    let txn = UInt8(try accepted(routes.firstIndex { $0.method == .txn }))
     let identity = PeerIdentity(
         clusterID: 1, memberID: 2, name: "a", peerURLs: ["http://a:1"], productVersion: "1.2.3", lowestVersion: "1.0.0",
         pluginDigest: "d", plugins: ["p"])
@@ -49,22 +46,20 @@ func messageHarnesses() throws -> [Harness] {
         raw("compaction", [[8, 2]]) { _ = try CompactionRequestView($0) },
         raw("record", [[10, 1, 0x61, 16, 1, 24, 1, 32, 1]]) { _ = try KeyValueView($0) },
         raw("watch request", [sampleWatch]) { _ = try WatchRequestView($0) },
-        raw("protobuf to JSON", [[txn] + sampleTxn]) { input in
-            let type = types[Int(try accepted(input.first)) % types.count]
-            let out = TextBuffer()
-            try MessageWriter().write(UnsafeRawBufferPointer(rebasing: input.dropFirst()), type, to: out)
-            var reader = MessageReader(out.bytes())
-            _ = try reader.next(type)
+        raw("protobuf to JSON", [[txn, 10, 2, 24, 5, 16, 1, 26, 2, 18, 0]]) { input in
+            let route = routes[Int(try accepted(input.first)) % routes.count]
+            try route.json(ofResponse: UnsafeRawBufferPointer(rebasing: input.dropFirst())).withUnsafeBytes { json in
+                var reader = JSONRequestReader(json, route.response)
+                _ = try reader.next()
+            }
         },
         raw(
             "JSON to protobuf",
             [[txn] + bytes(#"{"compare":[{"key":"YQ==","result":1,"version":"1e2"}],"x":[null,"\n"]}"#)]
         ) {
-            let type = types[Int(try accepted($0.first)) % types.count]
-            var reader = MessageReader(UnsafeRawBufferPointer(rebasing: $0.dropFirst()))
-            while let message = try reader.next(type) {
-                try message.withUnsafeBytes { try MessageWriter().write($0, type, to: TextBuffer()) }
-            }
+            let route = routes[Int(try accepted($0.first)) % routes.count]
+            var reader = JSONRequestReader(UnsafeRawBufferPointer(rebasing: $0.dropFirst()), route.request)
+            while try reader.next() != nil {}
         },
         raw("peer frames", [Array(frames.readableBytesView)]) { input in
             var offset = 0

@@ -2,7 +2,6 @@
 // users, limits, plugins and metrics are the same.
 
 import Cryptography
-import ProtoJSON
 import RPC
 import Text
 
@@ -10,7 +9,6 @@ import Text
 final class Gateway {
     private let path: RequestPath
     private let routes: RouteTable
-    private let text = TextBuffer()
 
     init(_ path: RequestPath, _ routes: RouteTable) {
         self.path = path
@@ -60,7 +58,7 @@ final class Gateway {
         // A browser shows its certificate for any web page that makes it send a request, so the certificate does not say
         // who wants the call. It does for the console's own calls, which need it only while there are no users.
         let peer = route.method.isForOwnPages && !path.access.isOn ? request.peer : request.peer.anonymous
-        return GatewayCall(transport, route, text, path) { [routes] carrier in
+        return GatewayCall(transport, route, path) { [routes] carrier in
             ServerCall.begin(
                 route.method.id, routes, on: loop, carrier: carrier, metadata: metadata, timeoutNanoseconds: timeout,
                 peer: peer, share: share)
@@ -68,9 +66,7 @@ final class Gateway {
     }
 
     private func refuse(_ status: RPCStatus, _ responder: HTTPResponder) {
-        text.clear()
-        status.writeJSON(to: text)
-        responder.respond(status.httpStatus, headers: GatewayCall.jsonHeaders, body: text.copy)
+        responder.respond(status.httpStatus, headers: GatewayCall.jsonHeaders, body: status.json)
     }
 
     /// As in etcd, the name in a certificate makes nobody a user here. Who expects it should learn why.

@@ -1,9 +1,6 @@
 // One call of a client that speaks JSON.
 
-import KVCodec
-import ProtoJSON
 import RPC
-import Text
 
 /// Translates between a client's JSON and the messages of its call. Confined to its event loop.
 final class GatewayCall: CallCarrier {
@@ -19,8 +16,7 @@ final class GatewayCall: CallCarrier {
     private let route: GatewayRoute
     private let path: RequestPath
     private let begin: (GatewayCall) -> ServerCall?
-    /// The text of the answer so far. For a stream it is shared by all calls of the loop, and holds one line.
-    private let text: TextBuffer
+    /// The response of a unary call, until the call ends.
     private var reply: [UInt8] = []
     private var call: ServerCall?
     private var hasBegun = false
@@ -29,12 +25,11 @@ final class GatewayCall: CallCarrier {
 
     /// - Parameter begin: begins the call. It may return nil.
     init(
-        _ transport: Transport, _ route: GatewayRoute, _ text: TextBuffer, _ path: RequestPath,
+        _ transport: Transport, _ route: GatewayRoute, _ path: RequestPath,
         begin: @escaping (GatewayCall) -> ServerCall?
     ) {
         self.transport = transport
         self.route = route
-        self.text = text
         self.path = path
         self.begin = begin
     }
@@ -84,7 +79,7 @@ final class GatewayCall: CallCarrier {
             try read(body, isWhole: isWhole)
         } catch {
             let call = call
-            end(RPCStatus(.invalidArgument, error.text), [])
+            end(error, [])
             call?.cancel()
         }
     }
@@ -92,14 +87,14 @@ final class GatewayCall: CallCarrier {
     /// All messages of a body are served in one turn, so a stranger may send only a few.
     private static let maxStrangerMessages = 32
 
-    private func read(_ body: UnsafeRawBufferPointer, isWhole: Bool) throws(JSONProblem) {
-        var reader = MessageReader(body)
+    private func read(_ body: UnsafeRawBufferPointer, isWhole: Bool) throws(RPCStatus) {
+        var reader = JSONRequestReader(body, route.request)
         guard route.method.flow == .bidirectional else {
             // As in etcd, an empty body is an empty message, and only the first message counts.
-            return take(try reader.next(route.request, prefix: 5) ?? [0, 0, 0, 0, 0], ends: true)
+            return take(try reader.next() ?? [], ends: true)
         }
         var count = 0
-        while let message = try reader.next(route.request, prefix: 5) {
+        while let message = try reader.next() {
             take(message, ends: false)
             guard let call, call.isOpen else { return }
             count += 1
@@ -116,9 +111,9 @@ final class GatewayCall: CallCarrier {
         call = begin(self)
     }
 
-    private func take(_ message: consuming [UInt8], ends: Bool) {
+    private func take(_ message: [UInt8], ends: Bool) {
         start()
-        call?.receive(framed: message, ends: ends)
+        call?.receive(framed: [0, 0, 0, 0, 0] + message, ends: ends)
     }
 
     private func cancel() {
@@ -139,31 +134,20 @@ final class GatewayCall: CallCarrier {
 
     func send(_ message: UnsafeRawBufferPointer) {
         if hasEnded { return }
-        text.clear(keeping: Self.keptTextBytes)
-        if route.isStream { text.add("{\"result\":") }
-        do throws(DecodeError) {
-            try MessageWriter().write(message, route.reply, to: text)
+        do {
+            let json = try route.json(ofResponse: message)
+            if route.isStream { send(line: Array(#"{"result":"#.utf8) + json + "}".utf8) } else { reply = json }
         } catch {
-            return end(RPCStatus(.internal, "moonraft: a reply cannot be decoded: \(error.text)"), [])
+            end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
         }
-        guard route.isStream else {
-            reply = text.copy
-            return
-        }
-        text.add(byte: UInt8(ascii: "}"))
-        sendLine()
     }
 
-    /// Memory that is kept for the next text.
-    private static let keptTextBytes = 256 << 10
-
-    private func sendLine() {
+    private func send(line: [UInt8]) {
         switch transport {
         case .http(let responder):
             if !hasSent { responder.begin(200, headers: Self.jsonHeaders) }
-            text.add(byte: UInt8(ascii: "\n"))
-            responder.write(text.copy)
-        case .webSocket(let webSocket): webSocket.send(text: text.copy)
+            responder.write(line + "\n".utf8)
+        case .webSocket(let webSocket): webSocket.send(text: line)
         }
         hasSent = true
     }
@@ -177,23 +161,20 @@ final class GatewayCall: CallCarrier {
         if hasEnded { return }
         hasEnded = true
         call = nil
-        if status.code != .ok {
-            text.clear(keeping: Self.keptTextBytes)
-            if route.isStream { status.writeStreamJSON(to: text) } else { status.writeJSON(to: text) }
-        }
+        let error = status.code == .ok ? nil : route.isStream ? status.streamJSON : status.json
         switch transport {
         case .http(let responder):
             (responder.onClose, responder.onDrain, responder.onWritable) = (nil, nil, nil)
             if hasSent {
-                if status.code != .ok { sendLine() }
+                if let error { send(line: error) }
                 return responder.end()
             }
             var headers = status.code == .ok && !route.isStream ? Self.replyHeaders : Self.jsonHeaders
             if !trailers.isEmpty { headers += trailers.map { ("Grpc-Trailer-\($0)", $1) } }
-            responder.respond(status.httpStatus, headers: headers, body: status.code == .ok ? reply : text.copy)
+            responder.respond(status.httpStatus, headers: headers, body: error ?? reply)
         case .webSocket(let webSocket):
-            if status.code != .ok {
-                sendLine()
+            if let error {
+                send(line: error)
             } else if !route.isStream {
                 webSocket.send(text: reply)
             }

@@ -23,26 +23,14 @@ extension RPCStatus {
     }
 
     /// Clients of etcd 3.5 read `error`, later ones `message`.
-    func writeJSON(to out: TextBuffer) {
-        out.add("{\"error\":")
-        out.add(json: message)
-        out.add(",\"code\":")
-        out.add(decimal: UInt64(code.rawValue))
-        out.add(",\"message\":")
-        out.add(json: message)
-        out.add(byte: UInt8(ascii: "}"))
+    var json: [UInt8] {
+        let text = message.quotedForJSON
+        return Array(#"{"error":\#(text),"code":\#(code.rawValue),"message":\#(text)}"#.utf8)
     }
 
     /// The error that ends a stream: the fields of 3.5 and of later versions in one object.
-    func writeStreamJSON(to out: TextBuffer) {
-        out.add("{\"error\":{\"grpc_code\":")
-        out.add(decimal: UInt64(code.rawValue))
-        out.add(",\"http_code\":")
-        out.add(decimal: UInt64(httpStatus))
-        out.add(",\"code\":")
-        out.add(decimal: UInt64(code.rawValue))
-        out.add(",\"message\":")
-        out.add(json: message)
-        out.add("}}")
+    var streamJSON: [UInt8] {
+        let codes = #""grpc_code":\#(code.rawValue),"http_code":\#(httpStatus),"code":\#(code.rawValue)"#
+        return Array(#"{"error":{\#(codes),"message":\#(message.quotedForJSON)}}"#.utf8)
     }
 }
