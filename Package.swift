@@ -29,12 +29,12 @@ let targets = inOrder([
         "Core",
         [
             .target(name: "KVCodec"),
-            .target(name: "RaftCore"),
-            .target(name: "MVCC", dependencies: ["KVCodec", "CSupport"]),
-            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec"]),
-            .target(name: "Storage", dependencies: ["CLMDB", "CSupport"]),
+            .target(name: "RaftCore", dependencies: [deque]),
+            .target(name: "MVCC", dependencies: ["KVCodec", "CSupport", deque]),
+            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec", deque, heap]),
+            .target(name: "Storage", dependencies: ["CLMDB", "CSupport", deque]),
             .target(name: "Bolt", dependencies: ["Storage"]),
-            .target(name: "Replica", dependencies: ["RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec"]),
+            .target(name: "Replica", dependencies: ["RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec", deque]),
         ]),
 
     // Threads, sockets, plugins and the API around the core.
@@ -43,7 +43,7 @@ let targets = inOrder([
         [
             .target(name: "Cryptography", dependencies: ["CCrypto"]),
             .target(name: "Text"),
-            .target(name: "Progress", dependencies: ["CTerminal"]),
+            .target(name: "Progress", dependencies: ["CTerminal", deque]),
             .target(name: "Metrics"),
             .target(name: "Events", dependencies: ["MVCC", "KVCodec"]),
             .target(name: "Limits"),
@@ -53,24 +53,27 @@ let targets = inOrder([
             .target(name: "TLS", dependencies: ["CTLS", "CSupport", nio, nioPosix, nioLocks]),
             .target(
                 name: "RPC",
-                dependencies: ["Limits", "Text", "CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioWebSocket, nioLocks]),
+                dependencies: [
+                    "Limits", "Text", "CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioWebSocket, nioLocks, deque,
+                ]),
             .target(name: "JWT", dependencies: ["Cryptography", "Text", "Configuration"]),
             .target(
                 name: "Plugins",
                 dependencies: [
                     "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
-                    "Configuration", "Metrics", "RPC",
+                    "Configuration", "Metrics", "RPC", "Storage", deque,
                 ]),
             .target(
                 name: "Outbound",
                 dependencies: [
-                    "Plugins", "TLS", "Cryptography", "Text", "CSupport", nio, nioPosix, nioHTTP1,
+                    "Plugins", "RPC", "TLS", "Storage", "Cryptography", "Text", "CSupport", nio, nioPosix, nioHTTP1,
+                    deque,
                 ]),
             .target(
                 name: "Peering",
                 dependencies: [
-                    "Replica", "RaftCore", "StateMachine", "Storage", "KVCodec", "CSupport", "Metrics", nio, nioPosix,
-                    nioLocks,
+                    "Replica", "RaftCore", "StateMachine", "Storage", "KVCodec", "CSupport", "Metrics", "Text", nio,
+                    nioPosix, nioLocks,
                 ]),
             .target(
                 name: "Node",
@@ -83,7 +86,7 @@ let targets = inOrder([
                 dependencies: [
                     "Node", "Peering", "Replica", "StateMachine", "MVCC", "Storage", "RPC", "Wire", "Plugins", "Events",
                     "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "ProtoJSON", "Cryptography",
-                    logging, nio, nioPosix, protobuf,
+                    logging, nio, nioPosix, protobuf, deque,
                 ]),
             .executableTarget(
                 name: "moonraft",
@@ -102,10 +105,11 @@ let targets = inOrder([
                 dependencies: [
                     "RPC", "TLS", "Text", "Wire", "CSupport", "Plugins", "Configuration", "Progress", "CTerminal",
                     "Bolt", "StateMachine", "KVCodec", "Cryptography", argumentParser, nio, nioPosix, protobuf,
+                    "Storage", nioHTTP1, deque,
                 ]),
             .target(
                 name: "Simulation",
-                dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec", heap]),
+                dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec", deque, heap]),
             .executableTarget(name: "moonraft-sim", dependencies: ["Simulation", argumentParser]),
         ]),
 ])

@@ -166,16 +166,4 @@ struct CommandLineTests {
             Discovery.urls("http", from: answer) == ["http://b.test:2381", "http://a.test:2379", "http://c.test:2379"])
         for length in answer.indices { #expect(Discovery.urls("http", from: Array(answer[..<length])).isEmpty) }
     }
-
-    @Test func httpReplies() {
-        func reply(_ text: String) -> HTTPExchange.Reply? { HTTPExchange.parse(Array(text.utf8)) }
-        let good = reply("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX: y\r\n\r\nokmore")
-        #expect(good?.status == 200 && good?.body == Array("ok".utf8))
-        #expect(reply("HTTP/1.1 404 Not Found\r\n\r\ngone")?.body == Array("gone".utf8))
-        for text in [
-            "", "HTTP/1.1 200 OK\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok", "SSH-2.0\r\n\r\n",
-            "HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "HTTP/1.1 x\r\n\r\n",
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-        ] { #expect(reply(text) == nil) }
-    }
 }

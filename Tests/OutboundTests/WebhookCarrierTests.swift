@@ -85,7 +85,7 @@ import Testing
 
     @Test func aNewConnectionWithoutAnAnswerIsAFailure() async throws {
         let (outcomes, requests) = try await send(1, [nil, 200])
-        #expect(outcomes == [.failed("the connection was closed without an answer", after: nil)])
+        #expect(outcomes == [.failed("the connection was closed without a response", after: nil)])
         #expect(requests == ["1 /in"])
     }
 

@@ -88,6 +88,13 @@ import Text
         #expect(try find(files) { ($0.since, $0.until) = (times[0], times[1]) } == [2, 3, 4])
     }
 
+    @Test func aRecordIsFoundWhateverAPluginAddedToIt() {
+        var query = AuditQuery()
+        (query.user, query.since) = ("bob", "2023")
+        let line = #"{"time":"2023-11-14T22:13:20.000000Z","user":"bob","notes":{"time":"1","time":"\ud800"}}"#
+        #expect(Array(line.utf8).withUnsafeBytes { AuditMatcher(query).fits($0) })
+    }
+
     @Test func rotatedFilesAreSearchedToo() throws {
         let files = try write((0..<40).map { Made(request: put("/k/\($0)")) }, fileBytes: 2048)
         #expect(files.count > 5 && files.last == fixture.root + "/sinks/audit/audit.jsonl")

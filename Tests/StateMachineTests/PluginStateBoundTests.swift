@@ -153,7 +153,7 @@ import Testing
         machine.commit()
         for _ in 0..<29 { push() }
         let restarted = try machine.restarted().state.plugins
-        #expect(restarted.history == Array(2...9) && restarted.outcomes.map(\.id) == Array(3...10))
+        #expect(Array(restarted.history) == Array(2...9) && restarted.outcomes.map(\.id) == Array(3...10))
         let kept: [UInt64] = Array(2...11) + Array(31...40)
         #expect(restarted.sortedSets.map(\.number) == kept)
     }

@@ -1,41 +1,21 @@
-// Property: each encoding knows exactly the characters of its alphabet. Method: all 256 bytes, and Foundation's Base64.
+// Property: each encoding knows exactly the characters of its alphabet. Method: all 256 bytes.
 
 import Foundation
 import Testing
 import Text
 
 @Suite struct AlphabetTests {
-    private func appended(_ text: [UInt8]) -> [UInt8]? {
-        text.withUnsafeBytes { text in
-            guard let count = Base64.decodedCount(text) else { return nil }
-            var bytes: [UInt8] = [7]
-            guard Base64.decode(text, count: count, appendingTo: &bytes), bytes.first == 7 else { return nil }
-            return Array(bytes.dropFirst())
-        }
-    }
-
-    @Test func base64BetweenBuffersIsThatOfFoundation() {
-        for length in Array(0...9) + [256] {
-            let bytes = (0..<length).map { UInt8(truncatingIfNeeded: 255 - $0 * 5) }
-            let text = Data(bytes).base64EncodedString()
-            let out = TextBuffer(capacity: 1)
-            bytes.withUnsafeBytes { out.add(base64: $0) }
-            #expect(String(decoding: out.copy, as: UTF8.self) == "\"\(text)\"")
-            for form in [text, Base64.encode(bytes, isPadded: false), Base64URL.encode(bytes)] {
-                #expect(appended(Array(form.utf8)) == bytes, "\(form)")
-            }
-        }
-    }
+    private func decoded(_ text: [UInt8]) -> [UInt8]? { text.withUnsafeBytes { Base64.decode($0) } }
 
     @Test func aForeignCharacterIsFoundInEveryPlace() {
         for length in [2, 3, 4, 7] {
             for place in 0..<length {
                 var text = [UInt8](repeating: UInt8(ascii: "A"), count: length)
                 text[place] = UInt8(ascii: "*")
-                #expect(appended(text) == nil, "\(place) of \(length)")
+                #expect(decoded(text) == nil, "\(place) of \(length)")
             }
         }
-        for text in ["A", "AAAAA", "A===", "AA=", "+-AA", "/AAA_A"] { #expect(appended(Array(text.utf8)) == nil) }
+        for text in ["A", "AAAAA", "A===", "=AAA", "+-AA", "/AAA_A"] { #expect(decoded(Array(text.utf8)) == nil) }
     }
 
     @Test func digitsAreThoseOfTheAlphabets() {
@@ -46,7 +26,6 @@ import Text
             let url = Array((common + "-_").utf8).firstIndex(of: byte).map { [0, 0, UInt8($0), 0, 0, 0] }
             #expect(text.withUnsafeBytes { Base64.decode($0) } == standard)
             #expect(Base64URL.decode(text[...]) == url)
-            #expect(appended(text) == standard ?? url)
             #expect(Hex.value(byte) == UInt8(String(Unicode.Scalar(byte)), radix: 16))
         }
     }

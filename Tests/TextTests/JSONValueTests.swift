@@ -21,7 +21,7 @@ import Text
         do { return shown(try JSONValue.parse(Array(text.utf8))) } catch { return "\(error.message) @\(error.offset)" }
     }
 
-    private func isValue(_ text: String) -> Bool { Array(text.utf8).withUnsafeBytes { JSONText.isValue($0) } }
+    private func isValue(_ text: String) -> Bool { Array(text.utf8).withUnsafeBytes { JSONValue.isValid($0) } }
 
     private static let values: [(String, String)] = [
         ("null", "null"), ("true", "true"), ("false", "false"), ("0", "integer 0"), ("-19", "integer -19"),
@@ -65,6 +65,14 @@ import Text
         }
         let error = #expect(throws: JSONValue.Problem.self) { try JSONValue.parse([0x22, 0xFF, 0x22]) }
         #expect(error?.message == "text that is not UTF-8")
+    }
+
+    @Test func linesOfPluginsMayUseAllOfJSON() throws {
+        for text in [#"{"a":1,"a":2}"#, "1e999", String(repeating: "1", count: 70)] {
+            #expect(isValue(text), "\(text)")
+        }
+        let lone = try JSONValue.parse(Array(#""\ud800\u0041\udc00\ud800\n""#.utf8), .lenient)
+        #expect(lone.string == "\u{FFFD}A\u{FFFD}\u{FFFD}\n")
     }
 
     @Test(arguments: [("[", "]"), ("{\"a\":", "}")])

@@ -1,8 +1,13 @@
 // JSON, tokens, audit files, times, and what moonctl reads.
 
+import NIOCore
+import NIOEmbedded
+import NIOHTTP1
+
 @testable import JWT
 @testable import Node
 @testable import Plugins
+@testable import RPC
 @testable import Text
 @testable import moonctl
 
@@ -15,6 +20,7 @@ func textHarnesses() throws -> [Harness] {
     let times: [Int64] = [-1 << 40, 0, 1_700_000_000, 1 << 40]
     return [
         Harness("JSON", seeds: [bytes(#"{"a":[1,-2.5e3,"\u00e9\n",true,null],"b":{}}"#)]) {
+            _ = try Text.JSONValue.parse($0, .lenient)
             _ = try Text.JSONValue.parse($0)
         },
         Harness("key set", seeds: [bytes(keySet)]) { _ = try JWTKeySet(file: $0, algorithms: nil) },
@@ -45,15 +51,19 @@ func textHarnesses() throws -> [Harness] {
         },
         raw("Base64 and percent", [bytes("YWI="), bytes("a%20+")]) { input in
             _ = (Base64.decode(input), Base64URL.decode(input), Percent.decode(Array(input), plusIsSpace: true))
-            var decoded: [UInt8] = []
-            if let count = Base64.decodedCount(input) { _ = Base64.decode(input, count: count, appendingTo: &decoded) }
         },
         Harness("transaction text", seeds: [bytes(#"mod("a\x00") > "1""#)]) { input in
             _ = try? TxnText.words(input)
             _ = try TxnText.compare(input)
         },
-        Harness("HTTP response", seeds: [bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")]) {
-            try accepted(HTTPExchange.parse($0))
+        Harness("HTTP response", seeds: [bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")]) { input in
+            let connection = HTTPClientConnection(maximumResponseBytes: 4096, collectsBody: true)
+            let channel = EmbeddedChannel(handlers: connection.makeHandlers())
+            var result: Result<HTTPClientConnection.Response, any Error>?
+            connection.send(HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")) { result = $0 }
+            _ = try? channel.writeInbound(ByteBuffer(bytes: input))
+            _ = try? channel.finish()
+            _ = try accepted(result).get()
         },
         Harness("metrics page", seeds: [bytes("# a\na 1\nb_bucket{le=\"0.5\"} 2\nb_bucket{le=\"+Inf\"} 3\n")]) {
             input in

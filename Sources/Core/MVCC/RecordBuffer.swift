@@ -1,3 +1,5 @@
+import DequeModule
+
 /// All records in memory: released ones that are kept for a while, frozen ones that the backend is committing, and
 /// the active run to which `put` and `delete` append. Guarded by the store's lock.
 ///
@@ -6,9 +8,9 @@ final class RecordBuffer {
     private let configuration: MVCCConfiguration
     private(set) var active: PendingRecords
     /// Frozen runs that have not been released, oldest first.
-    private var frozen: [PendingRecords] = []
+    private var frozen: Deque<PendingRecords> = []
     /// Released runs, oldest first.
-    private var recent: [PendingRecords] = []
+    private var recent: Deque<PendingRecords> = []
     private var recentBytes = 0
     /// All runs in ascending order without reference counting, for lookups.
     private var row: UnsafeMutablePointer<Unmanaged<PendingRecords>>

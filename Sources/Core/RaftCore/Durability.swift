@@ -7,6 +7,8 @@
 // that to i - 1 for all of them. In the example, the first two batches no longer count for that index, and only the
 // completion of the third one does.
 
+import DequeModule
+
 /// The batches under way and the messages that wait for them.
 struct Durability: Sendable {
     private struct Batch: Sendable {
@@ -31,8 +33,8 @@ struct Durability: Sendable {
 
     private var handedOut: UInt64 = 0
     private var acknowledged: UInt64 = 0
-    private var batches: [Batch] = []
-    private var held: [Held] = []
+    private var batches: Deque<Batch> = []
+    private var held: Deque<Held> = []
 
     /// Returns `hardState` if it differs from the last written one, and records it as written.
     mutating func noteWritten(_ hardState: HardState) -> HardState? {
@@ -74,7 +76,7 @@ struct Durability: Sendable {
         acknowledged = sequence
         let open = batches.firstIndex { $0.sequence > sequence } ?? batches.endIndex
         let index = batches[..<open].reduce(0) { max($0, $1.vouchesThrough) }
-        batches.removeSubrange(..<open)
+        batches.removeFirst(open)
         return index
     }
 
@@ -96,7 +98,7 @@ struct Durability: Sendable {
         guard let first = held.first, first.sequence <= acknowledged else { return [] }
         let open = held.firstIndex { $0.sequence > acknowledged } ?? held.endIndex
         let messages = held[..<open].map(\.message)
-        held.removeSubrange(..<open)
+        held.removeFirst(open)
         return messages
     }
 }

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// What the leader knows about a member's log, and what it may send next (etcd raft, tracker package).
 ///
 /// Invariant: `match < next`. All state transitions are in this type.
@@ -199,8 +201,6 @@ package struct Progress: Sendable {
 }
 
 /// The appends under way to one member, oldest first, each with the index of its last entry and its payload size.
-///
-/// A ring buffer that grows up to `capacity` when needed.
 struct Inflights: Sendable {
     private struct Sent: Sendable {
         var lastIndex: LogIndex
@@ -209,9 +209,7 @@ struct Inflights: Sendable {
 
     let capacity: Int
     let maxBytes: Int
-    private var ring: [Sent] = []
-    private var start = 0
-    private(set) var count = 0
+    private var sent: Deque<Sent> = []
     /// Payload bytes under way. The message that reaches `maxBytes` is still sent; otherwise a large entry could
     /// never be sent.
     private(set) var bytes = 0
@@ -221,39 +219,22 @@ struct Inflights: Sendable {
         self.maxBytes = maxBytes
     }
 
+    var count: Int { sent.count }
     var isFull: Bool { count >= capacity || bytes >= maxBytes }
 
     mutating func add(_ lastIndex: LogIndex, bytes size: Int) {
         precondition(!isFull, "\(count) appends of \(bytes) bytes are under way")
-        if count == ring.count { grow() }
-        ring[(start + count) % ring.count] = Sent(lastIndex: lastIndex, bytes: size)
-        count += 1
+        sent.append(Sent(lastIndex: lastIndex, bytes: size))
         bytes += size
     }
 
     /// Removes the appends whose entries are all at or below `index`.
     mutating func free(through index: LogIndex) {
-        while count > 0, ring[start].lastIndex <= index {
-            bytes -= ring[start].bytes
-            start = (start + 1) % ring.count
-            count -= 1
-        }
+        while let first = sent.first, first.lastIndex <= index { bytes -= sent.removeFirst().bytes }
     }
 
     mutating func removeAll() {
-        start = 0
-        count = 0
+        sent.removeAll(keepingCapacity: true)
         bytes = 0
-    }
-
-    private mutating func grow() {
-        var larger: [Sent] = []
-        let size = min(capacity, max(8, ring.count * 2))
-        larger.reserveCapacity(size)
-        for offset in 0..<count { larger.append(ring[(start + offset) % ring.count]) }
-        larger.append(
-            contentsOf: repeatElement(Sent(lastIndex: 0, bytes: 0), count: size - count))
-        ring = larger
-        start = 0
     }
 }

@@ -95,7 +95,7 @@ extension RaftCore {
                 outbox.readStates.append(ReadState(context: read.context, index: read.index))
             }
         }
-        reads.pending.removeSubrange(..<end)
+        reads.pending.removeFirst(end)
     }
 
     /// Resumes the reads that waited for the first commit of the term. Only now does the leader know how far its

@@ -43,6 +43,8 @@
 // 12. If the leader changes, a proposal may or may not be committed. Never propose it again unless the state
 //     machine recognises duplicates.
 
+import DequeModule
+
 /// One member's part in the consensus on a log. The host's duties are listed at the top of this file.
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
@@ -66,7 +68,7 @@ package struct RaftCore: Sendable {
     /// The membership at the applied index.
     package internal(set) var confState: ConfState
     /// Membership changes in the log after the applied index, ascending. Usually empty.
-    var unappliedConfigChanges: [LogIndex] = []
+    var unappliedConfigChanges: Deque<LogIndex> = []
     /// A snapshot that has replaced the log but is not in the state machine yet.
     var pendingInstall: SnapshotMetadata?
 

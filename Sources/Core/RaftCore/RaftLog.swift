@@ -7,19 +7,19 @@
 // They only move forward, with one exception: overwriting a suffix moves `stableIndex` and `handedOutIndex` back to the
 // entry before it, because the entries that were durable or being written are no longer part of the log.
 
+import DequeModule
+
 /// The entries after the compaction point, and which of them are durable.
 ///
-/// Appending and deleting from the front take amortised constant time per entry; lookups take constant time. The
-/// entries are in one array after `head`, the number of deleted slots. A deleted slot releases its payload at once.
-/// The array shrinks when half of it is deleted.
+/// Appending and deleting from the front take amortised constant time per entry; lookups take constant time.
 package struct RaftLog: Sendable {
     /// The largest term. No election can start a higher one, so terms cannot overflow.
     static let maxTerm: Term = 1 << 62
     /// The largest index, for the same reason.
     static let maxIndex: LogIndex = 1 << 62
 
-    private static let minSlotsBeforeShift = 1_024
-    private static let vacant = Entry(index: 0, term: 0, data: [])
+    /// A log that never had more entries than this keeps its storage.
+    private static let minPeakBeforeShrink = 1_024
 
     /// The last compacted index. Its entry is gone, but its term is still known.
     package private(set) var snapshotIndex: LogIndex
@@ -32,8 +32,9 @@ package struct RaftLog: Sendable {
     /// Payload bytes of all entries.
     package private(set) var payloadBytes: Int
 
-    private var slots: [Entry]
-    private var head: Int
+    private var slots: Deque<Entry> = []
+    /// The most entries that a compaction has found in the present storage of `slots`.
+    private var peakCount = 0
 
     /// Makes a log from the data read back after a restart. All of it counts as durable.
     ///
@@ -46,8 +47,7 @@ package struct RaftLog: Sendable {
         }
         self.snapshotIndex = snapshotIndex
         self.snapshotTerm = snapshotTerm
-        slots = entries
-        head = 0
+        slots = Deque(entries)
         payloadBytes = entries.reduce(0) { $0 + $1.data.count }
         guard Self.continues(entries, index: snapshotIndex, term: snapshotTerm) else {
             throw .brokenLog
@@ -68,8 +68,6 @@ package struct RaftLog: Sendable {
         snapshotTerm = term
         stableIndex = foundingIndex
         handedOutIndex = foundingIndex
-        slots = []
-        head = 0
         payloadBytes = 0
     }
 
@@ -91,8 +89,8 @@ package struct RaftLog: Sendable {
     }
 
     package var firstIndex: LogIndex { snapshotIndex + 1 }
-    package var lastIndex: LogIndex { snapshotIndex + UInt64(slots.count - head) }
-    package var lastTerm: Term { slots.count > head ? slots[slots.count - 1].term : snapshotTerm }
+    package var lastIndex: LogIndex { snapshotIndex + UInt64(slots.count) }
+    package var lastTerm: Term { slots.last?.term ?? snapshotTerm }
 
     /// Whether there are entries that are not part of a batch yet.
     var hasNewEntries: Bool { handedOutIndex < lastIndex }
@@ -169,21 +167,15 @@ package struct RaftLog: Sendable {
     mutating func compact(through index: LogIndex) {
         guard index > snapshotIndex, let term = term(at: index) else { return }
         let end = slot(index) + 1
-        for position in head..<end {
-            payloadBytes -= slots[position].data.count
-            slots[position] = Self.vacant
-        }
-        head = end
+        peakCount = max(peakCount, slots.count)
+        for entry in slots[..<end] { payloadBytes -= entry.data.count }
+        slots.removeFirst(end)
         snapshotIndex = index
         snapshotTerm = term
-        if head >= Self.minSlotsBeforeShift, head * 2 >= slots.count {
-            // Release the memory of a past peak, or just move the remaining entries to the front.
-            if slots.capacity / 8 > slots.count - head {
-                slots = Array(slots[head...])
-            } else {
-                slots.removeSubrange(..<head)
-            }
-            head = 0
+        // A deque never shrinks, so a copy releases the memory of a past peak.
+        if peakCount > Self.minPeakBeforeShrink, slots.count < peakCount / 8 {
+            slots = Deque(Array(slots))
+            peakCount = 0
         }
     }
 
@@ -221,7 +213,7 @@ package struct RaftLog: Sendable {
     /// the snapshot. The snapshot itself counts as durable after `markStable`.
     mutating func reset(index: LogIndex, term: Term, committed: LogIndex) {
         slots = []
-        head = 0
+        peakCount = 0
         payloadBytes = 0
         snapshotIndex = index
         snapshotTerm = term
@@ -261,5 +253,5 @@ package struct RaftLog: Sendable {
         return term > lastTerm || (term == lastTerm && index >= lastIndex)
     }
 
-    private func slot(_ index: LogIndex) -> Int { head + Int(index - snapshotIndex) - 1 }
+    private func slot(_ index: LogIndex) -> Int { Int(index - snapshotIndex) - 1 }
 }

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// The read requests of one member, as leader or as follower. RaftCore+Reads.swift explains the rounds.
 struct ReadRequests: Sendable {
     /// A read that waits on the leader.
@@ -23,7 +25,7 @@ struct ReadRequests: Sendable {
     /// Heartbeats must be sent even if a round is under way, because that round may be lost.
     var isHeartbeatDue = false
     /// In order of arrival, so the rounds never decrease.
-    var pending: [Pending] = []
+    var pending: Deque<Pending> = []
     /// Reads that arrived before the leader had committed an entry of its term. Their index and round are not set.
     var deferred: [Pending] = []
     var forwarded: [Forwarded] = []

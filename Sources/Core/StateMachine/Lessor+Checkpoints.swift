@@ -14,6 +14,8 @@
 //   t =  9 s   the clock moves on     clock 8 s
 //   t = 10 s   another leader         59 s − 8 s = 51 s left
 
+import HeapModule
+
 extension Lessor {
     /// Time without a renewal after which a newly granted lease gets a checkpoint. Clients that keep a lease alive
     /// start at once.
@@ -58,7 +60,7 @@ extension Lessor {
 
     /// When `checkpoint(now:propose:)` must be called next; nil when nothing is planned.
     var nextCheckpoint: LeaseTime? {
-        guard let unrecorded = unrecorded.first?.time else { return nextClock }
+        guard let unrecorded = unrecorded.min?.time else { return nextClock }
         return min(unrecorded, nextClock ?? .never)
     }
 
@@ -66,7 +68,7 @@ extension Lessor {
     func checkpointed(_ lease: Lease, now: LeaseTime) {
         if lease.remainingSeconds > 0 {
             lease.isCheckpointPending = false
-            recorded.insert(LeaseQueue.Entry(time: lease.expiry, id: lease.id))
+            recorded.insert(LeaseDeadline(time: lease.expiry, id: lease.id))
             dropStaleEntries()
         } else if lease.checkpointQueuedAt == nil {
             // The renewal that caused this checkpoint follows soon. Give it time to arrive.
@@ -74,14 +76,14 @@ extension Lessor {
         }
     }
 
-    func isRecorded(_ entry: LeaseQueue.Entry) -> Bool {
+    func isRecorded(_ entry: LeaseDeadline) -> Bool {
         guard let lease = lease(entry.id) else { return false }
         return lease.remainingSeconds > 0 && lease.expiry == entry.time
     }
 
     func scheduleCheckpoint(_ lease: Lease) {
         if lease.remainingSeconds > 0 {
-            recorded.insert(LeaseQueue.Entry(time: lease.expiry, id: lease.id))
+            recorded.insert(LeaseDeadline(time: lease.expiry, id: lease.id))
         } else if let due = checkpointTime(lease) {
             queueCheckpoint(lease, at: due)
         }
@@ -100,7 +102,7 @@ extension Lessor {
 
     private func queueCheckpoint(_ lease: Lease, at time: LeaseTime) {
         lease.checkpointQueuedAt = time
-        unrecorded.insert(LeaseQueue.Entry(time: time, id: lease.id))
+        unrecorded.insert(LeaseDeadline(time: time, id: lease.id))
     }
 
     /// Leases that have not been renewed for long enough, at most as many as fit into one command.
@@ -108,9 +110,9 @@ extension Lessor {
         var silent: [Lease] = []
         var visits = 0
         while silent.count < configuration.leaseCheckpointsPerCommand, visits < Self.mostVisits,
-            let entry = unrecorded.first, entry.time <= now
+            let entry = unrecorded.min, entry.time <= now
         {
-            unrecorded.removeFirst()
+            unrecorded.removeMin()
             visits += 1
             guard let lease = lease(entry.id), lease.checkpointQueuedAt == entry.time else { continue }
             lease.checkpointQueuedAt = nil
@@ -130,8 +132,8 @@ extension Lessor {
     /// first expiry approaches. A new leader starts with short intervals; otherwise a lease could live forever when
     /// the leader changes every few seconds.
     private var nextClock: LeaseTime? {
-        while let first = recorded.first, !isRecorded(first) { recorded.removeFirst() }
-        guard let first = recorded.first else { return nil }
+        while let first = recorded.min, !isRecorded(first) { recorded.removeMin() }
+        guard let first = recorded.min else { return nil }
         let longest = min(
             first.time.milliseconds(since: clockReadAt) / 8, clockReadAt.milliseconds(since: promotedAt),
             configuration.leaseCheckpointIntervalMilliseconds)

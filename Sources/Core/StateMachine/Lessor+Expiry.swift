@@ -4,6 +4,8 @@
 // twice a second, and some clients rely on it by renewing at the last moment. A lease can be renewed until its
 // revocation is proposed.
 
+import HeapModule
+
 extension Lessor {
     /// Most queue entries that one call examines. After a change of leader the leases of all clients have the same
     /// position, and nearly all have been renewed by then.
@@ -40,16 +42,19 @@ extension Lessor {
         guard isPrimary else { return nil }
         let grace = configuration.leaseGraceMilliseconds
         var found: [(expiry: LeaseTime, lease: Lease)] = []
-        expiries.forEach(atMost: Self.mostNextVisits) { entry in
+        // A heap shows only its minimum, so the visited entries are taken out and put back.
+        var visited: [LeaseDeadline] = []
+        defer { for entry in visited { expiries.insert(entry) } }
+        while visited.count < Self.mostNextVisits, let entry = expiries.popMin() {
+            visited.append(entry)
             // No lease expires before its position in the queue, which includes the grace period.
             if found.count == limit, let last = found.last, last.expiry.adding(milliseconds: grace) <= entry.time {
-                return false
+                break
             }
-            guard let lease = lease(entry.id), lease.queuedAt == entry.time else { return true }
+            guard let lease = lease(entry.id), lease.queuedAt == entry.time else { continue }
             let place = found.firstIndex { lease.expiry < $0.expiry } ?? found.count
             found.insert((lease.expiry, lease), at: place)
             if found.count > limit { found.removeLast() }
-            return true
         }
         return found.map { expiry, lease in
             EndingLease(
@@ -86,27 +91,27 @@ extension Lessor {
 
     /// When `expired` must be called next; nil when nothing is planned.
     var nextRevocation: LeaseTime? {
-        guard pendingWeight < configuration.outstandingLeaseRevokes, let due = expiries.first?.time else {
-            return retries.first?.time
+        guard pendingWeight < configuration.outstandingLeaseRevokes, let due = expiries.min?.time else {
+            return retries.min?.time
         }
-        return min(due, retries.first?.time ?? .never)
+        return min(due, retries.min?.time ?? .never)
     }
 
     func queueExpiry(_ lease: Lease) {
         let time = lease.expiry.adding(milliseconds: configuration.leaseGraceMilliseconds)
         lease.queuedAt = time
-        expiries.insert(LeaseQueue.Entry(time: time, id: lease.id))
+        expiries.insert(LeaseDeadline(time: time, id: lease.id))
     }
 
     private func queueRetry(_ lease: Lease, now: LeaseTime) {
         let time = now.adding(milliseconds: configuration.leaseRevokeRetryMilliseconds)
         lease.queuedAt = time
-        retries.insert(LeaseQueue.Entry(time: time, id: lease.id))
+        retries.insert(LeaseDeadline(time: time, id: lease.id))
     }
 
     private func nextRetry(now: LeaseTime) -> Lease? {
-        while let entry = retries.first, entry.time <= now {
-            retries.removeFirst()
+        while let entry = retries.min, entry.time <= now {
+            retries.removeMin()
             if let lease = lease(entry.id), lease.revocationWeight > 0, lease.queuedAt == entry.time {
                 return lease
             }
@@ -116,9 +121,9 @@ extension Lessor {
 
     private func nextExpired(now: LeaseTime, _ visits: inout Int) -> Lease? {
         while visits < Self.mostVisits, pendingWeight < configuration.outstandingLeaseRevokes,
-            let entry = expiries.first, entry.time <= now
+            let entry = expiries.min, entry.time <= now
         {
-            expiries.removeFirst()
+            expiries.removeMin()
             visits += 1
             guard let lease = lease(entry.id), lease.revocationWeight == 0, lease.queuedAt == entry.time
             else { continue }

@@ -6,6 +6,7 @@
 // each lease from its last checkpoint or from the full TTL (Lessor+Checkpoints.swift), so no lease ends early,
 // whatever the clocks did.
 
+import HeapModule
 import KVCodec
 
 /// All leases of a member.
@@ -22,16 +23,16 @@ final class Lessor {
     // Used only by the leader.
     private(set) var isPrimary = false
     /// Leases whose revocation has not been proposed, by the time at which it is due.
-    var expiries = LeaseQueue()
+    var expiries = Heap<LeaseDeadline>()
     /// Leases whose revocation has been proposed, by the time at which to propose it again. Kept apart from
     /// `expiries`, because retries must go on even when the limit of revocations under way is reached.
-    var retries = LeaseQueue()
+    var retries = Heap<LeaseDeadline>()
     /// Number of leases and keys whose revocation is under way.
     var pendingWeight = 0
     /// Leases without a checkpoint, by the time at which to check whether they need one.
-    var unrecorded = LeaseQueue()
+    var unrecorded = Heap<LeaseDeadline>()
     /// Leases with a checkpoint, by expiry.
-    var recorded = LeaseQueue()
+    var recorded = Heap<LeaseDeadline>()
     private(set) var promotedAt = LeaseTime(milliseconds: 0)
     /// The time up to which `clock` counts once the last proposal has been applied.
     var clockReadAt = LeaseTime(milliseconds: 0)
@@ -175,10 +176,10 @@ final class Lessor {
     }
 
     private func resetSchedules() {
-        expiries.removeAll()
-        retries.removeAll()
-        unrecorded.removeAll()
-        recorded.removeAll()
+        expiries = []
+        retries = []
+        unrecorded = []
+        recorded = []
         pendingWeight = 0
         for lease in leases.values {
             lease.queuedAt = nil
@@ -201,10 +202,10 @@ final class Lessor {
     /// be never. A queue therefore holds at most about twice as many entries as there are leases.
     func dropStaleEntries() {
         let limit = 2 * leases.count + Self.spareQueueEntries
-        if expiries.count > limit { expiries.keep { leases[$0.id]?.queuedAt == $0.time } }
-        if retries.count > limit { retries.keep { leases[$0.id]?.queuedAt == $0.time } }
-        if unrecorded.count > limit { unrecorded.keep { leases[$0.id]?.checkpointQueuedAt == $0.time } }
-        if recorded.count > limit { recorded.keep { isRecorded($0) } }
+        if expiries.count > limit { expiries.removeAll { leases[$0.id]?.queuedAt != $0.time } }
+        if retries.count > limit { retries.removeAll { leases[$0.id]?.queuedAt != $0.time } }
+        if unrecorded.count > limit { unrecorded.removeAll { leases[$0.id]?.checkpointQueuedAt != $0.time } }
+        if recorded.count > limit { recorded.removeAll { !isRecorded($0) } }
     }
 
     private static let spareQueueEntries = 64

@@ -1,3 +1,5 @@
+import Text
+
 #if canImport(Glibc)
     import Glibc
 #endif
@@ -26,45 +28,24 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     /// Reads one URL.
     package init(_ text: String) throws(SettingText.Problem) {
         let text = SettingText.trimmed(text)
-        guard let colon = text.firstIndex(of: ":"), let scheme = Scheme(rawValue: String(text[..<colon])) else {
+        let url = URLParts(text)
+        guard let scheme = Scheme(rawValue: url.scheme) else {
             throw .init(message: "URL scheme must be http, https, unix, or unixs: \(text)")
         }
         self.scheme = scheme
-        var rest = text[text.index(after: colon)...]
-        let hasSlashes = rest.hasPrefix("//")
-        if hasSlashes { rest = rest.dropFirst(2) }
         if scheme == .unix || scheme == .unixs {
             // Longer paths do not fit into the address of a socket (unix(7)).
-            guard !rest.isEmpty, rest.utf8.count <= 107, !rest.utf8.contains(0) else {
+            guard (1...107).contains(url.socketPath.utf8.count), !url.socketPath.utf8.contains(0) else {
                 throw .init(message: "expected a path of 1 to 107 bytes, as in unix:///path/to/socket: \(text)")
             }
-            (host, port, path) = ("", 0, String(rest))
+            (host, port, path) = ("", 0, url.socketPath)
             return
         }
-        let shape = SettingText.Problem(message: "URL address does not have the form \"host:port\": \(text)")
-        guard hasSlashes else { throw shape }
-        (host, port) = try Self.hostAndPort(rest, text, shape)
-        path = ""
-    }
-
-    private static func hostAndPort(
-        _ authority: Substring, _ text: String, _ shape: SettingText.Problem
-    ) throws(SettingText.Problem) -> (String, Int) {
-        let address = authority.prefix { $0 != "/" && $0 != "?" && $0 != "#" }
-        guard let colon = address.lastIndex(of: ":") else { throw shape }
-        guard let port = UInt16(address[address.index(after: colon)...]) else { throw shape }
-        var host = address[..<colon]
-        if host.hasPrefix("[") {
-            guard host.hasSuffix("]"), host.count > 2 else { throw shape }
-            host = host.dropFirst().dropLast()
-            guard isAddress(String(host)) else { throw shape }
-        } else if host.contains(":") || host.contains("@") || host.contains(where: \.isWhitespace) {
-            throw shape
-        }
-        guard address.count == authority.count else {
-            throw .init(message: "URL must not contain a path: \(text)")
-        }
-        return (String(host), Int(port))
+        guard let authority = url.authority, let port = authority.port, !authority.hasUser,
+            !authority.isBracketed || Self.isAddress(authority.host)
+        else { throw .init(message: "URL address does not have the form \"host:port\": \(text)") }
+        guard url.tail.isEmpty else { throw .init(message: "URL must not contain a path: \(text)") }
+        (host, self.port, path) = (authority.host, port, "")
     }
 
     /// Reads a comma-separated list, as flags carry it.
@@ -77,8 +58,7 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     }
 
     package var description: String {
-        if isUnixSocket { return "\(scheme.rawValue)://\(path)" }
-        return host.contains(":") ? "\(scheme.rawValue)://[\(host)]:\(port)" : "\(scheme.rawValue)://\(host):\(port)"
+        "\(scheme.rawValue)://\(isUnixSocket ? path : URLParts.authority(host: host, port: port))"
     }
 
     package var isUnixSocket: Bool { scheme == .unix || scheme == .unixs }

@@ -1,3 +1,4 @@
+import DequeModule
 import Plugins
 import Synchronization
 
@@ -22,7 +23,7 @@ protocol Backlog: Sendable {
 /// Keeps lines in memory. Feeds read lost events from the store's history again.
 final class MemoryBacklog: Backlog {
     private struct State {
-        var chunks: [[UInt8]] = []
+        var chunks: Deque<[UInt8]> = []
         /// Bytes of the first chunk that were dropped.
         var offset = 0
         var size = 0
@@ -72,12 +73,9 @@ final class MemoryBacklog: Backlog {
             state.size -= parcel.bytes.count
             state.count -= parcel.count
             state.offset += parcel.bytes.count
-            var passed = 0
-            while passed < state.chunks.count, state.offset >= state.chunks[passed].count {
-                state.offset -= state.chunks[passed].count
-                passed += 1
+            while let first = state.chunks.first, state.offset >= first.count {
+                state.offset -= state.chunks.removeFirst().count
             }
-            state.chunks.removeFirst(passed)
             return true
         }
     }

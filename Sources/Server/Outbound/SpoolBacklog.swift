@@ -1,5 +1,7 @@
 import CSupport
+import DequeModule
 import Plugins
+import Storage
 import Synchronization
 
 #if canImport(Glibc)
@@ -18,7 +20,7 @@ final class SpoolBacklog: Backlog {
     }
 
     private struct State {
-        var segments: [Segment] = []
+        var segments: Deque<Segment> = []
         /// Bytes of the first file that the receiver has.
         var offset = 0
         var writer: Int32 = -1
@@ -47,7 +49,7 @@ final class SpoolBacklog: Backlog {
         let position = Self.readPosition(directory)
         let found = segments
         change { state in
-            state.segments = found
+            state.segments = Deque(found)
             if let first = found.first, position.number == first.number {
                 state.offset = min(position.offset, first.size)
             }
@@ -199,13 +201,8 @@ final class SpoolBacklog: Backlog {
         guard force || now != state.saved, let first = state.segments.first else { return }
         state.saved = now
         let text = Array("\(first.number) \(state.offset)\n".utf8)
-        let path = "\(directory)/position"
-        let file = moonraft_open("\(path).tmp", O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0o600)
-        guard file >= 0 else { return }
-        let isWritten = Glibc.write(file, text, text.count) == text.count
-        close(file)
         // Without a position, the receiver gets more lines again.
-        if isWritten { rename("\(path).tmp", path) }
+        try? PosixDisk().replaceFile("\(directory)/position", with: text, syncing: .nothing)
     }
 
     private static func readPosition(_ directory: String) -> (number: Int, offset: Int) {

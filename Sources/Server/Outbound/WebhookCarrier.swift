@@ -2,17 +2,19 @@ import Cryptography
 import NIOCore
 import NIOHTTP1
 import Plugins
+import RPC
 
 /// Sends parcels to a webhook, over one connection that stays open. Confined to its event loop.
 ///
 /// Unchecked: it is Sendable only so that closures can carry it to that loop.
 final class WebhookCarrier: Carrier, @unchecked Sendable {
     private static let mostRedirects = 5
+    private static let maximumResponseBytes = 1 << 20
 
     private let dialer: Dialer
     private let target: WebhookTarget
     private let key: HMACKey?
-    private var connection: (exchange: HTTPExchange, url: SinkURL)?
+    private var connection: (exchange: HTTPClientConnection, url: SinkURL)?
     /// Where the receiver wants its requests.
     private var url: SinkURL
     /// The request that is underway.
@@ -68,8 +70,8 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
         }
         disconnect()
         let url = url
-        let exchange = HTTPExchange(AnswerLimit())
-        let connected = dialer.connect(url.host, url.port, isSecure: url.isSecure) { HTTPExchange.handlers(exchange) }
+        let exchange = HTTPClientConnection(maximumResponseBytes: Self.maximumResponseBytes, collectsBody: false)
+        let connected = dialer.connect(url.host, url.port, isSecure: url.isSecure) { exchange.makeHandlers() }
         connected.assumeIsolated().whenComplete { [self] result in
             guard work?.number == number else { return exchange.close() }
             switch result {
@@ -81,18 +83,19 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
         }
     }
 
-    private func exchange(_ exchange: HTTPExchange) {
+    private func exchange(_ exchange: HTTPClientConnection) {
         guard let work else { return }
         let wasUsed = exchange.isUsed
         let head = work.request.head(to: url, seconds: Int(PluginClock.system.now()))
-        exchange.send(head, work.request.body) { [self] result in
+        exchange.send(head, body: work.request.body) { [self] result in
             guard self.work?.number == work.number else { return }
             switch result {
-            case .answer(let head): judge(head)
-            case .lost(let reason, let isSilent):
+            case .success(let response): judge(response.head)
+            case .failure(let error):
                 connection = nil
                 // The receiver may close an idle connection at any time. That is no failure of this request.
-                if isSilent && wasUsed { attempt() } else { finish(.failed(reason, after: nil)) }
+                if wasUsed, error as? HTTPClientConnection.Failure == .closed { return attempt() }
+                finish(.failed(Dialer.reason(error), after: nil))
             }
         }
     }

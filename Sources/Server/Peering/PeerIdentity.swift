@@ -3,6 +3,7 @@
 import RaftCore
 import Replica
 import StateMachine
+import Text
 
 /// What a member says about itself in the handshake.
 package struct PeerIdentity: Sendable, Equatable {
@@ -124,21 +125,12 @@ struct PeerEndpoint: Equatable {
 
     /// Nil when the text is not such a URL.
     init?(url: String) {
-        var rest = Substring(url)
-        isSecure = rest.hasPrefix("https://")
-        guard isSecure || rest.hasPrefix("http://") else { return nil }
-        rest = rest.dropFirst(isSecure ? 8 : 7)
-        if rest.hasSuffix("/") { rest = rest.dropLast() }
-        guard let colon = rest.lastIndex(of: ":"), let port = UInt16(rest[rest.index(after: colon)...])
+        let url = URLParts(url)
+        isSecure = url.scheme == "https"
+        guard isSecure || url.scheme == "http", url.tail.isEmpty || url.tail == "/", let authority = url.authority,
+            !authority.host.isEmpty, !authority.hasUser, let port = authority.port
         else { return nil }
-        var host = rest[..<colon]
-        if host.hasPrefix("["), host.hasSuffix("]") {
-            host = host.dropFirst().dropLast()
-        } else if host.contains(":") {
-            return nil
-        }
-        guard !host.isEmpty, !host.contains("/") else { return nil }
-        self.host = String(host)
-        self.port = Int(port)
+        host = authority.host
+        self.port = port
     }
 }

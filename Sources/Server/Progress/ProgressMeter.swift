@@ -1,3 +1,5 @@
+import DequeModule
+
 /// How far some long work is, how fast it goes, and the line of text that says so. Knows no clock and no terminal.
 package struct ProgressMeter: Sendable {
     package enum Unit: Sendable {
@@ -15,7 +17,7 @@ package struct ProgressMeter: Sendable {
     private let unit: Unit
     private let start: ContinuousClock.Instant
     private var now: ContinuousClock.Instant
-    private var marks: [(at: ContinuousClock.Instant, done: UInt64)]
+    private var marks: Deque<(at: ContinuousClock.Instant, done: UInt64)>
     private var done: UInt64
     /// Nil if nobody knows it.
     private var total: UInt64?

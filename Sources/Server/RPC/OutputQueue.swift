@@ -1,3 +1,4 @@
+import DequeModule
 import NIOCore
 
 /// The bytes that one stream still has to send, in order, framed as gRPC messages.
@@ -27,8 +28,7 @@ struct OutputQueue: ~Copyable {
     private var start = 0
     private var end = 0
     private var uncovered = 0
-    private var segments: [Segment] = []
-    private var firstSegment = 0
+    private var segments: Deque<Segment> = []
     /// Bytes of the first segment's block that have been taken.
     private var blockOffset = 0
     /// All bytes in the queue.
@@ -74,7 +74,7 @@ struct OutputQueue: ~Copyable {
         precondition(wanted <= count, "drain of \(wanted) bytes from \(count)")
         out.writeWithUnsafeMutableBytes(minimumWritableBytes: wanted) { place in
             var place = UnsafeMutableRawBufferPointer(rebasing: place[..<wanted])
-            if firstSegment < segments.count { takeSegments(into: &place) }
+            if !segments.isEmpty { takeSegments(into: &place) }
             uncovered -= takeBuffered(uncovered, into: &place)
             return wanted
         }
@@ -84,8 +84,8 @@ struct OutputQueue: ~Copyable {
 
     /// Drops everything and frees large buffers.
     mutating func removeAll() {
-        segments.removeAll(keepingCapacity: segments.count <= 64)
-        (firstSegment, blockOffset, uncovered, count) = (0, 0, 0, 0)
+        segments = []
+        (blockOffset, uncovered, count) = (0, 0, 0)
         resetWhenEmpty()
     }
 
@@ -140,25 +140,18 @@ struct OutputQueue: ~Copyable {
 
     /// Takes segments until `place` is full or none is left.
     private mutating func takeSegments(into place: inout UnsafeMutableRawBufferPointer) {
-        while firstSegment < segments.count, !place.isEmpty {
-            segments[firstSegment].buffered -= takeBuffered(segments[firstSegment].buffered, into: &place)
+        while let first = segments.first, !place.isEmpty {
+            segments[0].buffered -= takeBuffered(first.buffered, into: &place)
             let offset = blockOffset
-            blockOffset += segments[firstSegment].block.withUnsafeBytes {
+            blockOffset += first.block.withUnsafeBytes {
                 Self.copy(UnsafeRawBufferPointer(rebasing: $0[offset...]), into: &place)
             }
-            if blockOffset < segments[firstSegment].block.count { break }
-            // Release the reference now rather than when the array is compacted.
-            segments[firstSegment].block = []
-            firstSegment += 1
+            if blockOffset < first.block.count { return }
+            segments.removeFirst()
             blockOffset = 0
         }
-        if firstSegment == segments.count {
-            segments.removeAll(keepingCapacity: segments.count <= 64)
-            firstSegment = 0
-        } else if firstSegment >= 256, firstSegment * 2 >= segments.count {
-            segments.removeFirst(firstSegment)
-            firstSegment = 0
-        }
+        // A deque never shrinks, and thousands of streams may be idle.
+        if segments.isEmpty { segments = [] }
     }
 
     private mutating func resetWhenEmpty() {

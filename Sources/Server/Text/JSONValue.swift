@@ -1,6 +1,5 @@
-/// A parsed JSON value. The reader is strict: repeated keys, lone surrogates, control characters and trailing text are
-/// errors. Two readers could interpret them differently, and tokens are signed bytes.
-package indirect enum JSONValue: Sendable {
+/// A parsed JSON value. Foundation's decoder cannot take its place: it loses the order of keys and accepts repeated ones.
+package enum JSONValue: Sendable {
     case null
     case boolean(Bool)
     case integer(Int64)
@@ -14,10 +13,21 @@ package indirect enum JSONValue: Sendable {
         package let offset: Int
     }
 
-    static let maximumDepth = 32
+    package enum Rules: Sendable {
+        /// Rejects what two readers could interpret differently, because tokens are signed bytes: repeated keys, lone
+        /// surrogates, and numbers that are very long or too large.
+        case strict
+        /// Accepts all of RFC 8259, for lines that plugins wrote. A lone surrogate becomes U+FFFD.
+        case lenient
 
-    package static func parse(_ bytes: [UInt8]) throws(Problem) -> JSONValue {
-        var parser = Parser(bytes: bytes)
+        var maximumDepth: Int { self == .strict ? 32 : 64 }
+    }
+
+    /// Whether the bytes are exactly one JSON value, so that they can stand inside other JSON text.
+    package static func isValid(_ bytes: UnsafeRawBufferPointer) -> Bool { (try? parse(Array(bytes), .lenient)) != nil }
+
+    package static func parse(_ bytes: [UInt8], _ rules: Rules = .strict) throws(Problem) -> JSONValue {
+        var parser = Parser(bytes: bytes, rules: rules)
         let value = try parser.value(depth: 0)
         parser.skipSpace()
         guard parser.index == bytes.count else { throw parser.problem("text after the value") }
@@ -54,6 +64,7 @@ package indirect enum JSONValue: Sendable {
 
     private struct Parser {
         let bytes: [UInt8]
+        let rules: Rules
         var index = 0
 
         func problem(_ message: String) -> Problem { Problem(message: message, offset: index) }
@@ -77,7 +88,7 @@ package indirect enum JSONValue: Sendable {
         }
 
         mutating func value(depth: Int) throws(Problem) -> JSONValue {
-            guard depth <= JSONValue.maximumDepth else { throw problem("nested too deep") }
+            guard depth <= rules.maximumDepth else { throw problem("nested too deep") }
             skipSpace()
             switch current {
             case UInt8(ascii: "{"): return try object(depth: depth)
@@ -107,7 +118,7 @@ package indirect enum JSONValue: Sendable {
                 skipSpace()
                 guard current == UInt8(ascii: "\"") else { throw problem("expected a key") }
                 let key = try string()
-                guard seen.insert(key).inserted else { throw problem("repeated key") }
+                guard rules == .lenient || seen.insert(key).inserted else { throw problem("repeated key") }
                 skipSpace()
                 guard take(UInt8(ascii: ":")) else { throw problem("expected ':'") }
                 pairs.append((key, try value(depth: depth + 1)))
@@ -134,18 +145,22 @@ package indirect enum JSONValue: Sendable {
 
         private mutating func string() throws(Problem) -> String {
             index += 1
-            var text: [UInt8] = []
+            var unescaped: [UInt8] = []
+            var start = index
             while let byte = current {
                 index += 1
                 switch byte {
                 case UInt8(ascii: "\""):
-                    guard let string = String(validating: text, as: UTF8.self) else {
-                        throw problem("text that is not UTF-8")
-                    }
-                    return string
-                case UInt8(ascii: "\\"): text.append(contentsOf: try escape())
+                    let plain = bytes[start..<index - 1]
+                    let text = unescaped.isEmpty ? plain : unescaped[...] + plain
+                    guard text.withUnsafeBytes({ $0.isUTF8 }) else { throw problem("text that is not UTF-8") }
+                    return String(decoding: text, as: UTF8.self)
+                case UInt8(ascii: "\\"):
+                    unescaped += bytes[start..<index - 1]
+                    unescaped += try escape()
+                    start = index
                 case 0..<0x20: throw problem("control character in a string")
-                default: text.append(byte)
+                default: break
                 }
             }
             throw problem("unfinished string")
@@ -165,14 +180,15 @@ package indirect enum JSONValue: Sendable {
             default: throw problem("bad escape")
             }
             var code = try unit()
-            if (0xD800..<0xDC00).contains(code) {
-                guard take(UInt8(ascii: "\\")), take(UInt8(ascii: "u")) else { throw problem("lone surrogate") }
+            let end = index
+            if (0xD800..<0xDC00).contains(code), take(UInt8(ascii: "\\")), take(UInt8(ascii: "u")) {
                 let low = try unit()
-                guard (0xDC00..<0xE000).contains(low) else { throw problem("lone surrogate") }
-                code = 0x10000 + (code - 0xD800) << 10 + (low - 0xDC00)
+                if (0xDC00..<0xE000).contains(low) { code = 0x10000 + (code - 0xD800) << 10 + (low - 0xDC00) }
             }
-            guard let scalar = Unicode.Scalar(code) else { throw problem("lone surrogate") }
-            return Array(String(Character(scalar)).utf8)
+            if let scalar = Unicode.Scalar(code) { return Array(scalar.utf8) }
+            guard rules == .lenient else { throw problem("lone surrogate") }
+            index = end
+            return Array("\u{FFFD}".utf8)
         }
 
         private mutating func unit() throws(Problem) -> UInt32 {
@@ -207,10 +223,12 @@ package indirect enum JSONValue: Sendable {
                 if !take(UInt8(ascii: "+")) { _ = take(UInt8(ascii: "-")) }
                 guard digits() > 0 else { throw problem("bad number") }
             }
-            guard index - start <= 63 else { throw problem("a number with more than 63 characters") }
+            guard rules == .lenient || index - start <= 63 else {
+                throw problem("a number with more than 63 characters")
+            }
             let text = String(decoding: bytes[start..<index], as: UTF8.self)
             if isInteger, let value = Int64(text) { return .integer(value) }
-            guard let value = Double(text), value.isFinite else { throw problem("bad number") }
+            guard let value = Double(text), rules == .lenient || value.isFinite else { throw problem("bad number") }
             return .number(value)
         }
     }

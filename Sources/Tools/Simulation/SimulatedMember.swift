@@ -1,6 +1,7 @@
 // A member: everything that outlives its process (disk, backend, received snapshots), and the process while it
 // runs. This file holds only data; Host.swift and Host+Turns.swift contain the behaviour.
 
+import DequeModule
 import MVCC
 import RaftCore
 import Replica
@@ -60,10 +61,10 @@ final class MemberProcess {
 
     /// Jobs that were handed out but are not durable. `vouchesThrough` is the index up to which the batch will make
     /// the current log durable. Later batches may lower it.
-    var logQueue: [(job: LogJob, vouchesThrough: LogIndex)] = []
+    var logQueue: Deque<(job: LogJob, vouchesThrough: LogIndex)> = []
     /// How many of them are being written; 0 when the log is idle.
     var logJobsUnderWay = 0
-    var backendQueue: [BackendJob] = []
+    var backendQueue: Deque<BackendJob> = []
     var isBackendBusy = false
 
     // Values that the checker saw last.

@@ -6,6 +6,7 @@
 // only its base entry. If it came between a received snapshot's marker in the log and its state in the backend, the
 // snapshot's file still holds that state.
 
+import DequeModule
 import MVCC
 import RaftCore
 import StateMachine
@@ -234,7 +235,7 @@ package struct Recovered {
 
 /// Entries read back from the log: all entries after the applied one, and some before it for followers that lag.
 private struct KeptEntries {
-    private(set) var entries: [Entry] = []
+    private(set) var entries: Deque<Entry> = []
     private var appliedBytes = 0
     private let maxAppliedBytes: Int
 
@@ -288,6 +289,6 @@ private struct KeptEntries {
                     "\(directory)" has that entry in term \(known.term)
                     """)
         }
-        return try RaftLog(snapshotIndex: applied, snapshotTerm: term, entries: ahead)
+        return try RaftLog(snapshotIndex: applied, snapshotTerm: term, entries: Array(ahead))
     }
 }

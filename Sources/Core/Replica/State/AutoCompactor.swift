@@ -1,5 +1,7 @@
 // Automatic compaction (etcd server/etcdserver/api/v3compactor).
 
+import DequeModule
+
 /// How the operator wants history to be compacted.
 package enum AutoCompaction: Sendable, Equatable {
     case off
@@ -16,7 +18,7 @@ package enum AutoCompaction: Sendable, Equatable {
 /// keeps the last N revisions and compacts every five minutes.
 package struct AutoCompactor {
     private let mode: AutoCompaction
-    private var samples: [(time: UInt64, revision: Int64)] = []
+    private var samples: Deque<(time: UInt64, revision: Int64)> = []
     private var nextSample: UInt64 = 0
     private var nextCompaction: UInt64 = 0
     private var lastCompacted: Int64 = 0

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// Changes that wait until the leader can propose them.
 struct ChangeQueue {
     struct Queued {
@@ -6,7 +8,7 @@ struct ChangeQueue {
         var since: UInt64
     }
 
-    private(set) var queued: [Queued] = []
+    private(set) var queued: Deque<Queued> = []
     /// Whether something has happened since the first change was last tried, so that another attempt may succeed.
     var isDue = false
     var isEmpty: Bool { queued.isEmpty }
@@ -20,7 +22,7 @@ struct ChangeQueue {
 
     mutating func removeFirst() { queued.removeFirst() }
 
-    mutating func removeAll() -> [Queued] {
+    mutating func removeAll() -> Deque<Queued> {
         defer { queued = [] }
         return queued
     }

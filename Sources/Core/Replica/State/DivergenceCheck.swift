@@ -1,6 +1,7 @@
 // Detects members whose data differ. Every member hashes its records after each compaction, at a revision that all
 // members reach at the same log index. The leader compares the hashes.
 
+import DequeModule
 import RaftCore
 
 /// The hashes that the leader has received, by compaction. A pure value.
@@ -13,7 +14,7 @@ struct DivergenceCheck {
 
     private let limit: Int
     /// Ascending by revision.
-    private var compactions: [Compaction] = []
+    private var compactions: Deque<Compaction> = []
 
     init(limit: Int) { self.limit = max(1, limit) }
 

@@ -1,8 +1,9 @@
+import DequeModule
 import RaftCore
 
 /// The length of the log at past ticks. It gives the age of an entry to within about one tick.
 struct LogAges {
-    private var marks: [(index: LogIndex, at: UInt64)] = []
+    private var marks: Deque<(index: LogIndex, at: UInt64)> = []
     /// Most marks kept. At this limit every second mark is dropped: a member that is far behind needs old marks,
     /// but not exact ones.
     static let maxMarks = 128
@@ -10,7 +11,7 @@ struct LogAges {
     mutating func note(_ index: LogIndex, at now: UInt64) {
         if let last = marks.last, last.index >= index { return }
         if marks.count == Self.maxMarks {
-            marks = marks.enumerated().filter { !$0.offset.isMultiple(of: 2) }.map(\.element)
+            marks = Deque(marks.enumerated().filter { !$0.offset.isMultiple(of: 2) }.map(\.element))
         }
         marks.append((index, now))
     }
@@ -20,10 +21,6 @@ struct LogAges {
 
     /// Forgets marks up to `index`, which every member holds.
     mutating func forget(through index: LogIndex) {
-        if let kept = marks.firstIndex(where: { $0.index > index }) {
-            marks.removeFirst(kept)
-        } else {
-            marks.removeAll(keepingCapacity: true)
-        }
+        while let first = marks.first, first.index <= index { marks.removeFirst() }
     }
 }

@@ -1,5 +1,6 @@
 // The requests that wait for log entries.
 
+import DequeModule
 import RaftCore
 
 /// A command and its time of arrival in nanoseconds.
@@ -23,14 +24,14 @@ package struct WaiterQueue {
         package var proposal: QueuedProposal
     }
 
-    private var slots: [Slot?] = []
-    private var head = 0
-    /// Slots before this position have been checked by `expire`.
-    private var expiredThrough = 0
+    private var slots: Deque<Slot> = []
+    /// Proposals that have timed out since an entry was last applied. They still count, so a log that is stuck keeps
+    /// rejecting new proposals.
+    private var expiredCount = 0
 
     package init() {}
 
-    package var count: Int { slots.count - head }
+    package var count: Int { slots.count + expiredCount }
 
     package mutating func append(index: LogIndex, term: Term, _ proposal: QueuedProposal) {
         slots.append(Slot(index: index, term: term, proposal: proposal))
@@ -45,60 +46,33 @@ package struct WaiterQueue {
     package mutating func take(
         index: LogIndex, term: Term, lost: (QueuedProposal) -> Void
     ) -> QueuedProposal? {
-        while head < slots.count {
-            if let first = slots[head]?.index, first > index { return nil }
-            let taken = slots[head].take()
-            head += 1
-            defer { shrink() }
-            guard let front = taken else { continue }
-            if front.index == index && front.term == term { return front.proposal }
-            lost(front.proposal)
+        expiredCount = 0
+        while let first = slots.first, first.index <= index {
+            slots.removeFirst()
+            if first.index == index && first.term == term { return first.proposal }
+            lost(first.proposal)
         }
         return nil
     }
 
     /// Removes the proposals at or above `index`, last one first.
     package mutating func removeLast(from index: LogIndex, _ body: (Slot) -> Void) {
-        while count > 0 {
-            if let last = slots[slots.count - 1] {
-                if last.index < index { break }
-                body(last)
-            }
-            slots.removeLast()
-        }
-        expiredThrough = min(expiredThrough, slots.count)
+        while let last = slots.last, last.index >= index { body(slots.removeLast()) }
+        if slots.isEmpty { expiredCount = 0 }
         lastIndex = index - min(index, 1)
     }
 
     /// Removes the proposals that arrived before `deadline`. Their entries may still be applied.
     package mutating func expire(before deadline: UInt64, _ body: (QueuedProposal) -> Void) {
-        var position = max(head, expiredThrough)
-        while position < slots.count {
-            if let slot = slots[position] {
-                if slot.proposal.since >= deadline { break }
-                body(slot.proposal)
-                slots[position] = nil
-            }
-            position += 1
+        while let first = slots.first, first.proposal.since < deadline {
+            body(slots.removeFirst().proposal)
+            expiredCount += 1
         }
-        expiredThrough = position
     }
 
     /// Removes all proposals in order.
     package mutating func removeAll(_ body: (Slot) -> Void) {
-        for slot in slots[head...] {
-            if let slot { body(slot) }
-        }
-        slots.removeAll()
-        head = 0
-        expiredThrough = 0
-        lastIndex = 0
-    }
-
-    private mutating func shrink() {
-        guard head == slots.count || head > 1024 && head * 2 > slots.count else { return }
-        slots.removeFirst(head)
-        expiredThrough = max(0, expiredThrough - head)
-        head = 0
+        slots.forEach(body)
+        self = WaiterQueue()
     }
 }

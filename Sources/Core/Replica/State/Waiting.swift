@@ -1,6 +1,7 @@
 // The requests that wait for something. `ReplicaConfiguration.maxPendingProposals` limits them together. Every
 // request gets an answer: when the event it waits for happens, or when it times out.
 
+import DequeModule
 import RaftCore
 import StateMachine
 
@@ -66,7 +67,7 @@ struct Waiting {
     /// ascend with time, so `taggedOrder` finds the oldest.
     var tagged: [UInt64: Tagged] = [:]
     /// The same numbers in ascending order. Numbers that are no longer in `tagged` are skipped.
-    var taggedOrder = NumberQueue()
+    var taggedOrder: Deque<UInt64> = []
     /// Requests without a leader, in order of arrival.
     var parked: [Parked] = []
     /// Requests whose confirmation is under way, by read context. Contexts ascend with time.
@@ -122,24 +123,6 @@ struct Waiting {
             return nil
         }
         return confirming.remove(at: position).batch
-    }
-}
-
-/// A queue of ascending numbers. Removing the first one takes amortised constant time.
-struct NumberQueue {
-    private var numbers: [UInt64] = []
-    private var head = 0
-
-    var first: UInt64? { head < numbers.count ? numbers[head] : nil }
-
-    mutating func append(_ number: UInt64) { numbers.append(number) }
-
-    mutating func removeFirst() {
-        head += 1
-        if head == numbers.count || head > 1024 && head * 2 > numbers.count {
-            numbers.removeFirst(head)
-            head = 0
-        }
     }
 }
 

@@ -4,6 +4,7 @@
 // activation whose plugins judged it. When the write is applied and another one is in force by then, all members refuse
 // it alike, and the member that proposed it judges it again.
 
+import DequeModule
 import KVCodec
 
 /// The packages and sets of the cluster. An immutable copy can be read on any thread.
@@ -33,11 +34,11 @@ package struct PluginState: Sendable {
     /// The id of the activation that put `active` in force; 0 before the first one.
     package private(set) var activation: UInt64 = 0
     /// The sets that were in force before, oldest first.
-    package private(set) var history: [UInt64] = []
+    package private(set) var history: Deque<UInt64> = []
     /// The activation under way.
     package private(set) var pending: PluginActivation?
     /// The last activations that have ended, oldest first.
-    package private(set) var outcomes: [PluginActivation] = []
+    package private(set) var outcomes: Deque<PluginActivation> = []
     private var lastSet: UInt64 = 0
     private var lastActivation: UInt64 = 0
     private var lastOrder: UInt64 = 0

@@ -46,14 +46,8 @@ package final class PosixDisk: Disk, Sendable {
 
     /// Makes the entry of a new directory durable.
     private func synchronizeParent(of path: String) throws(DiskError) {
-        let parent: String
-        switch path.lastIndex(of: "/") {
-        case nil: parent = "."
-        case path.startIndex: parent = "/"
-        case let slash?: parent = String(path[..<slash])
-        }
         do throws(DiskError) {
-            try synchronizeDirectory(parent)
+            try synchronizeDirectory(parentDirectory(of: path))
         } catch {
             // A parent can be writable but not readable. Its entries cannot be synced then.
             guard error.reason == .system(EACCES) else { throw error }

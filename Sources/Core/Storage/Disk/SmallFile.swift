@@ -49,20 +49,8 @@ package struct SmallFile {
 
     /// Replaces the content. Returns once the new content is durable.
     package func replace(with content: [UInt8]) throws(DiskError) {
-        let draft = path + ".new"
-        // A crash may have left an old draft.
-        if try disk.list(directory).contains(name + ".new") { try disk.remove(draft) }
-        let file = try disk.open(draft, .createNew)
-        do throws(DiskError) {
-            try disk.write(file, at: 0, Self.checksum(of: content) + content)
-            try disk.synchronize(file)
-        } catch {
-            try? disk.close(file)
-            throw error
-        }
-        try disk.close(file)
-        try disk.rename(draft, to: path)
-        try disk.synchronizeDirectory(directory)
+        try disk.replaceFile(
+            path, with: Self.checksum(of: content) + content, suffix: ".new", syncing: .fileAndDirectory)
     }
 
     private static func checksum(of content: [UInt8]) -> [UInt8] {

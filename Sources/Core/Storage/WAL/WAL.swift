@@ -2,6 +2,8 @@
 // WALRecovery.swift reads and repairs them. docs/storage-format.md explains why a crash loses nothing that `flush`
 // has returned for, and why a damaged log is refused instead of being cut.
 
+import DequeModule
+
 /// A write-ahead log of Raft entries and hard state.
 ///
 /// `append` encodes records into one buffer. `flush` writes the buffer with one write per segment and makes it
@@ -27,7 +29,7 @@ package final class WAL {
     // The files on disk.
 
     /// All segments, oldest first. New records go to the last one.
-    private var segments: [Segment]
+    private var segments: Deque<Segment>
     /// The last segment's file. Its offset is the position of the buffer's first byte.
     private var writer: WALSegmentWriter
     /// The part of the first segment of a new log that has not been filled with zeros. See `Spare.unwritten`.
@@ -70,7 +72,7 @@ package final class WAL {
         self.configuration = configuration
         self.metadata = metadata
         self.state = state
-        self.segments = segments
+        self.segments = Deque(segments)
         writer = tail.writer
         self.unwritten = unwritten
         encoder = WALEncoder(

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// A queue that serves its senders in turn, so that one sender's flood does not keep the others waiting.
 struct FairQueue<Sender: Hashable, Job> {
     enum Outcome {
@@ -7,9 +9,9 @@ struct FairQueue<Sender: Hashable, Job> {
         case refused
     }
 
-    private var jobs: [Sender: [Job]] = [:]
+    private var jobs: [Sender: Deque<Job>] = [:]
     /// The senders with jobs, in the order in which they are served.
-    private var senders: [Sender] = []
+    private var senders: Deque<Sender> = []
     private(set) var count = 0
     private let limit: Int
     private let limitForEach: Int
@@ -40,9 +42,7 @@ struct FairQueue<Sender: Hashable, Job> {
     }
 
     mutating func next() -> Job? {
-        guard !senders.isEmpty else { return nil }
-        let sender = senders.removeFirst()
-        guard let job = jobs[sender]?.removeFirst() else { return nil }
+        guard let sender = senders.popFirst(), let job = jobs[sender]?.popFirst() else { return nil }
         count -= 1
         if jobs[sender]?.isEmpty == true { jobs[sender] = nil } else { senders.append(sender) }
         return job

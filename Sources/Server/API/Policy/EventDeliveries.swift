@@ -5,6 +5,7 @@
 // So a crash can repeat events but not lose them. Every member runs its own feeds with its own sinks. If the binding asks
 // for it, only the leader delivers, and the others follow its positions (SharedFeeds.swift).
 
+import DequeModule
 import Events
 import Logging
 import Node
@@ -26,7 +27,7 @@ final class EventDeliveries {
     private var feeds: [ChangeFeed] = []
     /// Events without a revision, oldest first. History does not contain them. When there are more than ``maxFacts``,
     /// the oldest are dropped.
-    private var facts: [HookEvent] = []
+    private var facts: Deque<HookEvent> = []
     /// The numbers of the first event in `facts` and of the next event to come, counted from the start of the process.
     private var firstFact: UInt64 = 0
     private var nextFact: UInt64 = 0

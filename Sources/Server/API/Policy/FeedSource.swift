@@ -1,5 +1,6 @@
 // Provides the events for `on_event` hooks: from the event bus, or from the store's history if a feed is behind.
 
+import DequeModule
 import Events
 import KVCodec
 import MVCC
@@ -32,7 +33,7 @@ final class FeedSource {
     private let source: String
     private var reader: LMDBRecordReader?
     /// Consecutive batches from the bus, up to revision `published`.
-    private var recent: [EventBatch] = []
+    private var recent: Deque<EventBatch> = []
     private var recentBytes = 0
     /// All revisions up to this one have been applied and published.
     private(set) var published: Int64 = 0
@@ -60,12 +61,9 @@ final class FeedSource {
         recent.append(batch)
         recentBytes += batch.bytes.count
         published = max(published, batch.revision)
-        var dropped = 0
-        while recent.count - dropped > Self.maxRecent || recentBytes > Self.maxRecentBytes {
-            recentBytes -= recent[dropped].bytes.count
-            dropped += 1
+        while recent.count > Self.maxRecent || recentBytes > Self.maxRecentBytes {
+            recentBytes -= recent.removeFirst().bytes.count
         }
-        recent.removeFirst(dropped)
     }
 
     /// Skips revisions that were applied but not published. Only history contains them.
@@ -177,7 +175,7 @@ final class FeedSource {
     }
 }
 
-extension Array {
+extension Deque {
     /// The first index whose element satisfies the condition. All later elements must satisfy it, too.
     fileprivate func partitioningIndex(where belongsInSecond: (Element) -> Bool) -> Int {
         var (low, high) = (0, count)

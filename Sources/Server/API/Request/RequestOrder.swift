@@ -1,10 +1,12 @@
 // Keeps the requests of one stream in order.
 
+import DequeModule
+
 /// Applies a stream's requests in the order of their arrival, even if plugins decide about them in another order.
 /// Confined to the stream's loop.
 final class RequestOrder {
     /// Effects that wait, oldest request first. Nil means that the plugins have not decided yet.
-    private var effects: [(() -> Void)?] = []
+    private var effects: Deque<(() -> Void)?> = []
     private var first = 0
     private var isRunning = false
 

@@ -50,23 +50,17 @@ package enum SnapshotSave {
     private static func write(
         _ backend: Backend, _ scratch: String, to path: String, _ disk: PosixDisk, _ format: BackendCopyFormat
     ) throws -> UInt64 {
-        let part = path + ".part"
-        try? disk.remove(part)
-        let file = try disk.open(part, .createNew)
-        defer { try? disk.close(file) }
-        let copy = try BackendCopy(of: backend, in: scratch, format: format)
-        var offset: UInt64 = 0
-        while true {
-            let bytes = try copy.next(1 << 20)
-            if bytes.isEmpty { break }
-            try disk.write(file, at: offset, bytes)
-            offset += UInt64(bytes.count)
+        var file = try FileReplacement(of: path, suffix: ".part", on: disk)
+        do {
+            let copy = try BackendCopy(of: backend, in: scratch, format: format)
+            while case let bytes = try copy.next(1 << 20), !bytes.isEmpty { try file.append(bytes) }
+            let size = file.size
+            try file.append(copy.digest)
+            try file.commit(syncing: .fileAndDirectory)
+            return size
+        } catch {
+            file.discard()
+            throw error
         }
-        try disk.write(file, at: offset, copy.digest)
-        try disk.synchronize(file)
-        try disk.rename(part, to: path)
-        let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
-        try disk.synchronizeDirectory(folder)
-        return offset
     }
 }

@@ -1,4 +1,4 @@
-import CSupport
+import Storage
 
 #if canImport(Glibc)
     import Glibc
@@ -25,21 +25,16 @@ struct AtomicFile: Sendable {
     ///
     /// - Parameter isSynced: false if the text may be lost or torn when the machine loses power.
     func replace(_ text: String, isSynced: Bool = true) throws(SinkError) {
-        func failure(_ what: String) -> SinkError { SinkError("\(path): \(what): \(FileReading.reason(errno))") }
         let isNew = access(path, F_OK) != 0
-        if mkdir(directory, 0o700) != 0 && errno != EEXIST { throw failure("mkdir") }
-        let descriptor = moonraft_open("\(path).tmp", O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0o600)
-        guard descriptor >= 0 else { throw failure("open") }
-        defer { close(descriptor) }
-        let bytes = Array(text.utf8)
-        guard write(descriptor, bytes, bytes.count) == bytes.count else { throw failure("write") }
-        guard !isSynced || fdatasync(descriptor) == 0 else { throw failure("fdatasync") }
-        guard rename("\(path).tmp", path) == 0 else { throw failure("rename") }
+        guard mkdir(directory, 0o700) == 0 || errno == EEXIST else {
+            throw SinkError("\(path): mkdir: \(FileReading.reason(errno))")
+        }
         // If a power failure brings back the old file, it is only older.
-        if !isNew || !isSynced { return }
-        let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard folder >= 0 else { throw failure("open the folder") }
-        defer { close(folder) }
-        guard fsync(folder) == 0 else { throw failure("fsync of the folder") }
+        let sync: FileReplacement.Sync = isNew ? .fileAndDirectory : .file
+        do throws(DiskError) {
+            try PosixDisk().replaceFile(path, with: Array(text.utf8), syncing: isSynced ? sync : .nothing)
+        } catch {
+            throw SinkError(error.description)
+        }
     }
 }

@@ -39,7 +39,7 @@ enum SinkForm {
         switch self {
         case .plain: out.add(line)
         case .json:
-            guard isJSON || JSONText.isValue(line) else { return "the line is not JSON" }
+            guard isJSON || JSONValue.isValid(line) else { return "the line is not JSON" }
             out.add(line)
         case .cloudEvent(let source): Self.addEvent(line, attributes, source, to: out, isJSON)
         case .syslog(let form): form.add(line, attributes, to: out)
@@ -70,7 +70,7 @@ enum SinkForm {
         }
         out.add(",\"time\":\"")
         Timestamp.append(microseconds: Int64(attributes.time * 1e6), to: out)
-        if isJSON || JSONText.isValue(line) {
+        if isJSON || JSONValue.isValid(line) {
             out.add("\",\"datacontenttype\":\"application/json\",\"data\":")
             out.add(line)
         } else {

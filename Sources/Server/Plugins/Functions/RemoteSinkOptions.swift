@@ -1,4 +1,5 @@
 import CLua
+import Text
 
 /// Reads the options of a sink to another system (docs/plugin-api.md, `sink.open`).
 struct RemoteSinkOptions {
@@ -104,9 +105,11 @@ struct RemoteSinkOptions {
             guard text.utf8.count <= 107 else { throw wrong }
             return .unix(path: text)
         }
-        guard let scheme = ["udp", "tcp", "tls"].first(where: { text.hasPrefix($0 + "://") }) else { throw wrong }
+        let url = URLParts(text)
+        let scheme = url.scheme
+        guard ["udp", "tcp", "tls"].contains(scheme), url.tail.isEmpty else { throw wrong }
         do throws(SinkURL.Problem) {
-            let (host, port) = try SinkURL.hostAndPort(text.dropFirst(6), scheme == "tls" ? 6514 : 514)
+            let (host, port) = try SinkURL.hostAndPort(url, defaultPort: scheme == "tls" ? 6514 : 514)
             return scheme == "udp"
                 ? .udp(host: host, port: port) : .tcp(host: host, port: port, isSecure: scheme == "tls")
         } catch {

@@ -17,44 +17,40 @@ package struct AuditQuery: Sendable {
     package var isRefused = false
 
     package init() {}
+
+    /// Whether it asks for more than a period of time.
+    var hasFieldConditions: Bool { isRefused || [id, user, prefix, rpc, plugin].contains { $0 != nil } }
 }
 
-/// Finds the lines that fit a query. It first looks for a text that all of them contain.
+/// Finds the lines that fit a query. A search reads millions of records and shows a few, so it looks at the bytes of a
+/// line before it parses it.
 struct AuditMatcher {
     private let query: AuditQuery
-    private let id: [UInt8]
-    private let user: [UInt8]
-    private let rpc: [UInt8]
-    private let plugin: [UInt8]
-    private let prefix: [UInt8]
-    private let since: [UInt8]
-    private let until: [UInt8]
+    private let hasFieldConditions: Bool
+    private let timeField = BytePattern(AuditMatcher.timeKey)
     /// Every wanted line has at least one of these texts. Empty if there is no such text.
     let marks: [[UInt8]]
 
+    private static let timeKey = Array("\"time\":\"".utf8)
+    private static let denials = ["deny", "error", "would_deny"]
+
     init(_ query: AuditQuery) {
         self.query = query
-        id = Self.escaped(query.id ?? "")
-        user = Self.escaped(query.user ?? "")
-        rpc = Array((query.rpc ?? "").utf8)
-        plugin = Self.escaped(query.plugin ?? "")
-        prefix = Array((query.prefix ?? "").utf8)
-        since = Array((query.since ?? "").utf8)
-        until = Array((query.until ?? "").utf8)
+        hasFieldConditions = query.hasFieldConditions
         func field(_ name: String, _ value: [UInt8]) -> [UInt8] { Array("\"\(name)\":\"".utf8) + value + [0x22] }
-        if query.id != nil {
+        if let id = query.id.map(Self.escaped) {
             marks = [id + Array("\",\"stage\"".utf8)]
-        } else if !user.isEmpty {
+        } else if let user = query.user.map(Self.escaped), !user.isEmpty {
             marks = [field("user", user)]
-        } else if query.plugin != nil {
+        } else if let plugin = query.plugin.map(Self.escaped) {
             marks = [Array("{".utf8) + field("id", plugin), Array("plugin ".utf8) + plugin + Array(": ".utf8)]
         } else if query.isRefused {
             marks = [Array("\"allowed\":false".utf8)]
-        } else if !prefix.isEmpty {
+        } else if let prefix = query.prefix.map(Self.escaped), !prefix.isEmpty {
             // A range can contain keys below the prefix without naming it.
             let others = ["\"range_end", "\"key_b64\"", "\"key_prefix"]
-            marks = [Self.escaped(query.prefix ?? "")] + others.map { Array($0.utf8) }
-        } else if query.rpc != nil {
+            marks = [prefix] + others.map { Array($0.utf8) }
+        } else if let rpc = query.rpc.map(Self.escaped) {
             marks = [field("rpc", rpc)]
         } else {
             marks = []
@@ -70,91 +66,53 @@ struct AuditMatcher {
 
     /// Whether the line is a record that the query asks for.
     func fits(_ line: UnsafeRawBufferPointer) -> Bool {
-        var isRecord = false
-        var isWanted = true
-        var hasUser = query.user?.isEmpty ?? true
-        var hasKey = query.prefix == nil
-        var hasPlugin = query.plugin == nil
-        RawJSON(bytes: line).forEachField { name, value in
-            switch name.count {
-            case 2 where name.isEqual("id"): isWanted = query.id == nil || isID(value)
-            case 4 where name.isEqual("time"):
-                isRecord = true
-                isWanted = isInTime(value)
-            case 4 where name.isEqual("user"):
-                hasUser = query.user == nil || value.isString(user)
-                isWanted = hasUser
-            case 3 where name.isEqual("rpc"): isWanted = query.rpc == nil || value.isString(rpc)
-            // With the skipped operations, both stages of a transaction fit. Its decision alone would look like a write.
-            case 3 where name.isEqual("ops") && !hasKey, 7 where name.isEqual("skipped") && !hasKey:
-                value.forEachItem { op in
-                    hasKey = touchesPrefix(op)
-                    return !hasKey
-                }
-            case 5 where name.isEqual("stage"): isWanted = !value.isString(Self.checkpoint)
-            case 7 where name.isEqual("allowed"): isWanted = !query.isRefused || value.bytes.isEqual("false")
-            case 7 where name.isEqual("message") && !hasPlugin: hasPlugin = isText(value)
-            case 7 where name.isEqual("plugins") && !hasPlugin:
-                value.forEachItem { decision in
-                    hasPlugin = isDenial(decision)
-                    return !hasPlugin
-                }
-            default: break
-            }
-            return isWanted
+        guard !CheckpointSigner.isCheckpoint(line), isInTime(line) else { return false }
+        if !hasFieldConditions { return true }
+        guard let record = try? JSONValue.parse(Array(line), .lenient) else { return false }
+        if let id = query.id, !Self.hasID(record, id) { return false }
+        // Names are compared as bytes, because Swift's strings equate the forms of Unicode.
+        if let user = query.user, !(record["user"]?.string ?? "").utf8.elementsEqual(user.utf8) { return false }
+        if let rpc = query.rpc, record["rpc"]?.string != rpc { return false }
+        if let plugin = query.plugin, !Self.isDenied(record, by: plugin) { return false }
+        if query.isRefused {
+            guard case .boolean(false)? = record["allowed"] else { return false }
         }
-        return isRecord && isWanted && hasUser && hasKey && hasPlugin
+        guard let prefix = query.prefix.map({ Array($0.utf8) }) else { return true }
+        // With the skipped operations, both stages of a transaction fit. Its decision alone would look like a write.
+        return ["ops", "skipped"].contains { record[$0]?.items?.contains { Self.touches($0, prefix) } ?? false }
     }
 
-    private func isID(_ value: RawJSON) -> Bool {
-        guard let text = value.escaped, text.count >= id.count else { return false }
-        guard text.suffix(id.count).elementsEqual(id) else { return false }
-        return text.count == id.count || text[text.count - id.count - 1] == UInt8(ascii: "/")
+    /// The record's own time is the first in its line. Times have the same form, so their texts have the same order.
+    private func isInTime(_ line: UnsafeRawBufferPointer) -> Bool {
+        guard let start = timeField.first(in: line, from: 0) else { return false }
+        let time = line[(start + Self.timeKey.count)...].prefix { $0 != UInt8(ascii: "\"") }
+        if let since = query.since, time.lexicographicallyPrecedes(since.utf8) { return false }
+        return query.until.map { time.lexicographicallyPrecedes($0.utf8) } ?? true
     }
 
-    /// Times in records have the same form, so their texts have the same order.
-    private func isInTime(_ value: RawJSON) -> Bool {
-        guard let time = value.escaped else { return false }
-        if !since.isEmpty && time.lexicographicallyPrecedes(since) { return false }
-        return until.isEmpty || time.lexicographicallyPrecedes(until)
+    private static func hasID(_ record: JSONValue, _ id: String) -> Bool {
+        record["id"]?.string.map { $0 == id || $0.hasSuffix("/" + id) } ?? false
     }
 
-    private func touchesPrefix(_ op: RawJSON) -> Bool {
-        var key: [UInt8]?
-        var end: [UInt8] = []
-        var isKeyCut = false
-        op.forEachField { name, value in
-            if name.isEqual("key") || name.isEqual("key_prefix") { key = value.text }
-            if name.isEqual("key_b64") || name.isEqual("key_prefix_b64") { key = Self.decoded(value) }
-            if name.isEqual("key_size") { isKeyCut = true }
-            if name.isEqual("range_end") || name.isEqual("range_end_prefix") { end = value.text ?? [] }
-            if name.isEqual("range_end_b64") || name.isEqual("range_end_prefix_b64") { end = Self.decoded(value) ?? [] }
-            // The real end lies behind its prefix.
-            if name.isEqual("range_end_size") { end.append(0xFF) }
-            return !name.isEqual("value_size")
+    private static func isDenied(_ record: JSONValue, by plugin: String) -> Bool {
+        // A condition that failed when the write was applied is only in the message of the response.
+        if record["message"]?.string?.utf8.starts(with: "plugin \(plugin): ".utf8) == true { return true }
+        return (record["plugins"]?.items ?? []).contains { decision in
+            decision["id"]?.string == plugin && denials.contains(decision["verdict"]?.string ?? "")
         }
-        guard let key else { return false }
-        return KeyMatch.touches(key, end, prefix) || (isKeyCut && prefix.starts(with: key))
     }
 
-    private static let checkpoint = Array("checkpoint".utf8)
-    private static let denials = ["deny", "error", "would_deny"].map { Array($0.utf8) }
-
-    private static func decoded(_ value: RawJSON) -> [UInt8]? { value.escaped.flatMap { Base64.decode($0) } }
-
-    private func isDenial(_ decision: RawJSON) -> Bool {
-        var isPlugin = false
-        var isDenial = false
-        decision.forEachField { name, value in
-            if name.isEqual("id") { isPlugin = value.isString(plugin) }
-            if name.isEqual("verdict") { isDenial = Self.denials.contains { value.isString($0) } }
-            return true
-        }
-        return isPlugin && isDenial
+    private static func touches(_ op: JSONValue, _ prefix: [UInt8]) -> Bool {
+        guard let key = bytes(op, "key") ?? bytes(op, "key_prefix") else { return false }
+        var end = bytes(op, "range_end") ?? bytes(op, "range_end_prefix") ?? []
+        // The real end lies behind its prefix.
+        if op["range_end_size"] != nil { end.append(0xFF) }
+        return KeyMatch.touches(key, end, prefix) || (op["key_size"] != nil && prefix.starts(with: key))
     }
 
-    /// A condition that failed when the write was applied is only in the text of the answer.
-    private func isText(_ message: RawJSON) -> Bool {
-        message.escaped?.starts(with: Array("plugin ".utf8) + plugin + Array(": ".utf8)) ?? false
+    /// A field that is written as text, or in Base64 under `NAME_b64`.
+    private static func bytes(_ op: JSONValue, _ name: String) -> [UInt8]? {
+        if let text = op[name]?.string { return Array(text.utf8) }
+        return op[name + "_b64"]?.string.flatMap { Array($0.utf8).withUnsafeBytes { Base64.decode($0) } }
     }
 }

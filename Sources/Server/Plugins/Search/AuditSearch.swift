@@ -1,3 +1,5 @@
+import DequeModule
+
 /// Why a file could not be searched.
 package struct SearchError: Error, CustomStringConvertible {
     package let description: String
@@ -70,7 +72,7 @@ package struct AuditSearch {
 /// The newest lines that a search has found.
 package struct NewestLines {
     private let maximum: Int
-    private(set) var lines: [[UInt8]] = []
+    private var lines: Deque<[UInt8]> = []
     /// Whether there were more.
     package private(set) var isCut = false
 
@@ -78,19 +80,11 @@ package struct NewestLines {
 
     package mutating func add(_ line: UnsafeRawBufferPointer) {
         lines.append(Array(line))
-        // Each of them is removed once, and not one by one.
-        if lines.count >= 2 * maximum { cut() }
-    }
-
-    private mutating func cut() {
         guard lines.count > maximum else { return }
-        lines.removeFirst(lines.count - maximum)
+        lines.removeFirst()
         isCut = true
     }
 
     /// At most the maximum, oldest first.
-    package mutating func finish() -> [[UInt8]] {
-        cut()
-        return lines
-    }
+    package func finish() -> [[UInt8]] { Array(lines) }
 }

@@ -14,7 +14,7 @@ package struct AuditView {
         var rows: [Row] = []
         var places: [String: Int] = [:]
         for line in lines {
-            guard let record = try? JSONValue.parse(line), let id = record["id"]?.string,
+            guard let record = try? JSONValue.parse(line, .lenient), let id = record["id"]?.string,
                 let time = record["time"]?.string
             else { continue }
             let row = Row(record: record, time: time, id: id)

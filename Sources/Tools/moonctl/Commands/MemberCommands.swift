@@ -1,3 +1,4 @@
+import Configuration
 import RPC
 import Wire
 
@@ -142,19 +143,11 @@ enum MemberCommands {
 
     /// Why this is not a valid peer URL, in the words of etcd's client (client/pkg/types/urls.go).
     static func problem(ofURL url: String) -> String? {
-        guard let colon = url.firstRange(of: "://") else {
-            return "URL scheme must be http, https, unix, or unixs: \(url)"
-        }
-        switch url[..<colon.lowerBound] {
-        case "http", "https":
-            let address = url[colon.upperBound...].prefix { $0 != "/" }
-            let port = address.split(separator: ":", omittingEmptySubsequences: false).last ?? ""
-            guard address.contains(":"), !address.hasSuffix("]"), UInt16(port) != nil else {
-                return "URL address does not have the form \"host:port\": \(url)"
-            }
-            return url.hasSuffix(address) ? nil : "URL must not contain a path: \(url)"
-        case "unix", "unixs": return nil
-        default: return "URL scheme must be http, https, unix, or unixs: \(url)"
+        do throws(SettingText.Problem) {
+            _ = try EndpointURL(url)
+            return nil
+        } catch {
+            return error.message
         }
     }
 }

@@ -2,6 +2,7 @@ import FoundationEssentials
 import Glibc
 import Progress
 import RPC
+import Storage
 import Wire
 
 /// `snapshot save`: saves the backend of one member to a file.
@@ -91,66 +92,51 @@ enum SnapshotCommands {
     }
 }
 
-/// An incomplete file. Its mode is 0600, because a backup contains every value.
+/// An incomplete snapshot, with etcdctl's error messages. Its mode is 0600, because a backup contains every value.
 private struct PartFile {
-    private let path: [UInt8]
-    private let part: String
-    private let descriptor: Int32
-    private(set) var byteCount: UInt64 = 0
+    private var file: FileReplacement
+    var byteCount: UInt64 { file.size }
 
     init(_ path: [UInt8]) throws(CommandError) {
-        self.path = path
-        part = String(decoding: path, as: UTF8.self) + ".part"
-        descriptor = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else {
-            throw CommandError(.interrupted, "could not open \(part) (\(Self.reason()))")
+        do throws(DiskError) {
+            file = try FileReplacement(of: String(decoding: path, as: UTF8.self), suffix: ".part", on: PosixDisk())
+        } catch {
+            throw Self.failure(error)
         }
-        // An existing file may be readable by others.
-        fchmod(descriptor, 0o600)
     }
-
-    private static func reason() -> String { String(cString: strerror(errno)) }
 
     /// Writes the bytes. Returns the reason if that fails.
     mutating func write(_ bytes: [UInt8]) -> String? {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-            if count > 0 {
-                rest = rest.dropFirst(count)
-            } else if count == 0 || errno != EINTR {
-                return Self.reason()
-            }
+        do throws(DiskError) {
+            try file.append(bytes)
+            return nil
+        } catch {
+            return Self.reason(error)
         }
-        byteCount += UInt64(bytes.count)
-        return nil
     }
 
     /// Makes the file durable and gives it its final name.
-    func finish() throws(CommandError) {
+    mutating func finish() throws(CommandError) {
         // Pages are whole sectors, so the remainder is the digest.
         guard byteCount % 512 == 32 else {
             throw CommandError(.interrupted, "sha256 checksum not found [bytes: \(byteCount)]")
         }
-        guard fsync(descriptor) == 0 else {
-            throw CommandError(.interrupted, "could not fsync snapshot: \(Self.reason())")
+        do throws(DiskError) {
+            try file.commit(syncing: .fileAndDirectory)
+        } catch {
+            // A directory that is writable but not readable cannot be synced.
+            if error.operation != .synchronizeDirectory { throw Self.failure(error) }
         }
-        let name = String(decoding: path, as: UTF8.self)
-        guard rename(part, name) == 0 else {
-            throw CommandError(
-                .interrupted, "could not rename \(part) to \(name) (\(Self.reason()))")
-        }
-        let folder = name.lastIndex(of: "/").map { String(name[...$0]) } ?? "."
-        let directory = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        if directory >= 0 {
-            fsync(directory)
-            close(directory)
-        }
-        close(descriptor)
     }
 
-    func discard() {
-        close(descriptor)
-        unlink(part)
+    mutating func discard() { file.discard() }
+
+    private static func failure(_ error: DiskError) -> CommandError {
+        CommandError(.interrupted, "could not \(error.operation.rawValue) \(error.path) (\(reason(error)))")
+    }
+
+    private static func reason(_ error: DiskError) -> String {
+        guard case .system(let code) = error.reason else { return error.description }
+        return String(cString: strerror(code))
     }
 }

@@ -2,6 +2,7 @@ import Glibc
 import NIOCore
 import NIOPosix
 import RPC
+import Text
 
 /// The address of a server.
 struct Endpoint: Sendable {
@@ -22,33 +23,41 @@ struct Endpoint: Sendable {
     let address: Address
     let protection: Protection
 
-    private static let schemes: [(prefix: String, protection: Protection)] = [
-        ("http://", .none), ("https://", .required), ("unix:", .asAsked), ("unixs:", .required),
-    ]
-
     /// Accepts `host:port`, `[v6]:port`, `http://host:port`, `https://host:port`, `unix:path` and `unix://path`, and
     /// `unixs` for a Unix socket with TLS.
     init(_ text: String) throws(CommandError) {
         self.text = text
-        let scheme = Self.schemes.first { text.hasPrefix($0.prefix) }
-        protection = scheme?.protection ?? .asAsked
-        var rest = text.dropFirst(scheme?.prefix.count ?? 0)
-        if text.hasPrefix("unix") && scheme != nil {
-            address = .unix(path: String(rest.hasPrefix("//") ? rest.dropFirst(2) : rest))
+        var url = URLParts(text)
+        switch url.scheme {
+        case "unix", "unixs":
+            protection = url.scheme == "unixs" ? .required : .asAsked
+            address = .unix(path: url.socketPath)
             return
+        case "http" where url.authority != nil: protection = .none
+        case "https" where url.authority != nil: protection = .required
+        default:
+            protection = .asAsked
+            url = URLParts("tcp://" + text)
         }
-        if rest.hasSuffix("/") { rest = rest.dropLast() }
-        guard let colon = rest.lastIndex(of: ":"), let port = UInt16(rest[rest.index(after: colon)...])
+        guard let authority = url.authority, let port = authority.port, !authority.hasUser,
+            url.tail.isEmpty || url.tail == "/"
         else { throw .badArguments("endpoint \(GoText.quote(text)) is not of the form HOST:PORT") }
-        var host = rest[..<colon]
-        if host.hasPrefix("["), host.hasSuffix("]") { host = host.dropFirst().dropLast() }
-        address = .tcp(host: host.isEmpty ? "127.0.0.1" : String(host), port: Int(port))
+        address = .tcp(host: authority.host.isEmpty ? "127.0.0.1" : authority.host, port: port)
     }
 
     /// The part of an endpoint's text that two texts for the same server have in common: host and port, or a path.
-    static func place(_ text: String) -> Substring {
-        let rest = text.firstRange(of: "://").map { text[$0.upperBound...] } ?? text[...]
-        return rest.hasSuffix("/") ? rest.dropLast() : rest
+    static func place(_ text: String) -> String {
+        switch (try? Endpoint(text))?.address {
+        case .tcp(let host, let port): URLParts.authority(host: host, port: port)
+        case .unix(let path): path
+        case nil: text
+        }
+    }
+
+    /// The value of the `Host` header.
+    var authority: String {
+        guard case .tcp(let host, let port) = address else { return "localhost" }
+        return URLParts.authority(host: host, port: port)
     }
 
     /// The name for which the server's certificate must be valid. For a Unix socket it is that of the file, as in

@@ -1,5 +1,6 @@
 import Configuration
 import Glibc
+import Storage
 
 /// The contexts of this user, and which one is in use: `moonctl/contexts.toml` in XDG_CONFIG_HOME.
 struct ContextFile: Equatable, Sendable {
@@ -93,17 +94,10 @@ struct ContextFile: Equatable, Sendable {
 
     /// Replaces the file in one step. Only its owner can read it. Call `lock` before you read what you change.
     func write(_ path: String) throws(CommandError) {
-        var name = Array((path + ".XXXXXX").utf8CString)
-        let descriptor = mkstemp(&name)
-        guard descriptor >= 0 else { throw Self.failure(path) }
-        let bytes = Array(text.utf8)
-        let count = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-        let isWritten = count == bytes.count && fsync(descriptor) == 0
-        close(descriptor)
-        guard isWritten, rename(name, path) == 0 else {
-            let error = Self.failure(path)
-            unlink(name)
-            throw error
+        do throws(DiskError) {
+            try PosixDisk().replaceFile(path, with: Array(text.utf8), syncing: .file)
+        } catch {
+            throw CommandError(.error, error.description)
         }
     }
 

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// Notices when etcd compacts its history, which no call tells. Without that, the copy would keep everything for as long as
 /// it follows.
 struct SourceCompactions {
@@ -5,7 +7,7 @@ struct SourceCompactions {
     private static let maximumMarks = 1000
 
     /// Revisions of the past, in ascending order.
-    private var marks: [Int64] = []
+    private var marks: Deque<Int64> = []
     private var next: ContinuousClock.Instant
 
     init(at now: ContinuousClock.Instant) { next = now }

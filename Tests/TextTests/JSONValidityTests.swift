@@ -1,8 +1,8 @@
 import Testing
 import Text
 
-@Suite struct JSONTextTests {
-    private func isValue(_ text: String) -> Bool { Array(text.utf8).withUnsafeBytes { JSONText.isValue($0) } }
+@Suite struct JSONValidityTests {
+    private func isValue(_ text: String) -> Bool { Array(text.utf8).withUnsafeBytes { JSONValue.isValid($0) } }
 
     @Test func valuesOfEachKind() {
         for text in [
@@ -17,6 +17,6 @@ import Text
             "01", "1.",
             "-", "tru", "nan", "\"\\u12\"", String(repeating: "[", count: 100) + String(repeating: "]", count: 100),
         ] { #expect(!isValue(text), "\(text)") }
-        #expect(!([0x22, 0xFF, 0x22] as [UInt8]).withUnsafeBytes { JSONText.isValue($0) })
+        #expect(!([0x22, 0xFF, 0x22] as [UInt8]).withUnsafeBytes { JSONValue.isValid($0) })
     }
 }

@@ -1,0 +1,127 @@
+import NIOCore
+import NIOHTTP1
+
+/// The client side of one HTTP/1.1 connection, with one request at a time. Its owner connects and sets timeouts.
+///
+/// Unchecked: it is Sendable only so that closures can carry it to its event loop.
+package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Sendable {
+    package typealias InboundIn = HTTPClientResponsePart
+    package typealias OutboundOut = HTTPClientRequestPart
+
+    package struct Response: Sendable {
+        package let head: HTTPResponseHead
+        package fileprivate(set) var body: [UInt8] = []
+    }
+
+    package enum Failure: String, Error, CustomStringConvertible {
+        /// The server may have closed an idle connection before it saw the request.
+        case closed = "the connection was closed without a response"
+        case malformed = "the response is incomplete or not HTTP"
+        case tooLong = "the response is too long"
+
+        package var description: String { rawValue }
+    }
+
+    private let limit: ResponseLimit
+    private let collectsBody: Bool
+    private var context: ChannelHandlerContext?
+    private var completion: ((Result<Response, any Error>) -> Void)?
+    /// The response whose end is still to come.
+    private var response: Response?
+    private var failure: (any Error)?
+    private var isOpen = true
+    private var isSending = false
+    /// Whether a response has arrived on this connection.
+    package private(set) var isUsed = false
+
+    /// - Parameters:
+    ///   - maximumResponseBytes: a longer response, with its head, closes the connection.
+    ///   - collectsBody: if false, a request completes with the head of its response, so a slow body delays nothing.
+    package init(maximumResponseBytes: Int, collectsBody: Bool) {
+        limit = ResponseLimit(maximumResponseBytes)
+        self.collectsBody = collectsBody
+    }
+
+    /// The handlers for the pipeline, this one last.
+    package func makeHandlers() -> [any ChannelHandler] {
+        [
+            limit, HTTPRequestEncoder(), ByteToMessageHandler(HTTPResponseDecoder(leftOverBytesStrategy: .dropBytes)),
+            self,
+        ]
+    }
+
+    /// Whether the next request can use this connection.
+    package var isFree: Bool { isOpen && !isSending && response == nil && completion == nil }
+
+    package func send(
+        _ head: HTTPRequestHead, body: ByteBuffer = ByteBuffer(),
+        completion: @escaping (Result<Response, any Error>) -> Void
+    ) {
+        guard let context, isOpen else { return completion(.failure(failure ?? Failure.closed)) }
+        self.completion = completion
+        limit.receivedBytes = 0
+        isSending = true
+        context.write(wrapOutboundOut(.head(head)), promise: nil)
+        context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil)
+        context.writeAndFlush(wrapOutboundOut(.end(nil))).assumeIsolated().whenSuccess { self.isSending = false }
+    }
+
+    /// Closes the connection. A pending request never completes.
+    package func close() {
+        isOpen = false
+        completion = nil
+        context?.close(promise: nil)
+    }
+
+    package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    package func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        switch unwrapInboundIn(data) {
+        case .head(let head):
+            response = Response(head: head)
+            isUsed = true
+            if !head.isKeepAlive { isOpen = false }
+            if !collectsBody { complete(.success(Response(head: head))) }
+        case .body(let chunk):
+            if collectsBody { response?.body += chunk.readableBytesView }
+        case .end:
+            // After a failure, the end of the connection is not the end of the body.
+            if let whole = response.take(), collectsBody, failure == nil { complete(.success(whole)) }
+            if !isOpen { context.close(promise: nil) }
+        }
+    }
+
+    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if failure == nil { failure = error is HTTPParserError ? Failure.malformed : error }
+        isOpen = false
+        context.close(promise: nil)
+    }
+
+    package func channelInactive(context: ChannelHandlerContext) {
+        isOpen = false
+        complete(.failure(failure ?? Failure.closed))
+    }
+
+    private func complete(_ result: Result<Response, any Error>) { completion.take()?(result) }
+}
+
+/// Stands before the decoder, so that heads and chunk framing count too.
+private final class ResponseLimit: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+
+    private let maximumBytes: Int
+    var receivedBytes = 0
+
+    init(_ maximumBytes: Int) { self.maximumBytes = maximumBytes }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        receivedBytes += unwrapInboundIn(data).readableBytes
+        if receivedBytes > maximumBytes {
+            context.fireErrorCaught(HTTPClientConnection.Failure.tooLong)
+        } else {
+            context.fireChannelRead(data)
+        }
+    }
+}
