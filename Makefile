@@ -12,7 +12,7 @@ build:
 	scripts/install-deps.sh
 	scripts/build.sh
 
-# A Debian package, an archive and their symbols, in dist/ (docs/installation.md).
+# A Debian package, an archive and their symbols, in dist/ (docs/getting-started/installation.md).
 package:
 	scripts/install-deps.sh
 	scripts/package.sh
@@ -62,14 +62,14 @@ proto:
 docs:
 	scripts/docs.sh
 
-# The simulator (docs/simulation.md): bin/moonraft-sim --seed N [--trace].
+# The simulator (docs/internals/simulation.md): bin/moonraft-sim --seed N [--trace].
 sim: build
 
 # Many seeds: make sim-long SEEDS=10000 [FROM=1]
 sim-long: sim
 	SEEDS=$(SEEDS) FROM=$(FROM) scripts/sim-long.sh
 
-# Whether the simulator finds the bugs that are planted for it (docs/planted-bugs.md): make sim-mutations [BUGS="name name"]
+# Whether the simulator finds the bugs that are planted for it (docs/internals/planted-bugs.md): make sim-mutations [BUGS="name name"]
 sim-mutations:
 	scripts/planted-bugs.py $(BUGS)
 

@@ -51,7 +51,7 @@ def check_links(path):
 
 def check_settings():
     page = ROOT / "config/moonraft.toml"
-    guide = ROOT / "docs/configuration.md"
+    guide = ROOT / "docs/reference/configuration.md"
     explained = guide.read_text(encoding="utf-8")
     sections = re.findall(r"^\[([a-z-]+)\]$", page.read_text(encoding="utf-8"), re.M)
     for section in sections:
@@ -65,7 +65,7 @@ def check_settings():
 
 def check_plugin_functions():
     """Every function declared for editors in plugins/types must be described in the API page."""
-    page = ROOT / "docs/plugin-api.md"
+    page = ROOT / "docs/plugins/reference.md"
     if not page.exists():
         return
     described = page.read_text(encoding="utf-8")
@@ -81,7 +81,7 @@ def check_plugin_functions():
 
 def check_log_lines():
     """Every line that a fact can become must be explained."""
-    page = ROOT / "docs/reading-the-log.md"
+    page = ROOT / "docs/operating/reading-the-log.md"
     explained = page.read_text(encoding="utf-8")
     source = (ROOT / "Sources/Server/Node/Facts/FactLine.swift").read_text(encoding="utf-8")
     messages = re.findall(r'self\.init\(\.?\w+, "([^"]+)"\)', source)
@@ -94,7 +94,7 @@ def check_log_lines():
 
 def check_plugin_events():
     """Every event that plugins can get is described, and no others."""
-    page = ROOT / "docs/plugin-api.md"
+    page = ROOT / "docs/plugins/reference.md"
     section = page.read_text(encoding="utf-8").split("### 5.8 Events", 1)[1].split("\n## ", 1)[0]
     described = set()
     for row in re.findall(r"^\| ((?:`[a-z_]+`(?:, )?)+) \|.*\|$", section.split("| Other event |", 1)[1], re.M):
@@ -110,14 +110,14 @@ def check_plugin_events():
 
 def check_alerts():
     """Every alert leads to the section of the runbook that names it."""
-    page = ROOT / "docs/runbook.md"
+    page = ROOT / "docs/operating/runbook.md"
     section = {}
     for names, anchor in re.findall(r"^\| (.*) \| \[[^\]]*\]\(#([\w-]+)\) \|$", page.read_text(encoding="utf-8"), re.M):
         section.update(dict.fromkeys(re.findall(r"\bMoonraft[A-Z]\w+", names), anchor))
     rules = ROOT / "deploy/prometheus/alerts.yml"
     links = {}
     for rule in re.split(r"^ +- alert: ", rules.read_text(encoding="utf-8"), flags=re.M)[1:]:
-        link = re.search(r"^ +runbook_url: docs/runbook\.md#([\w-]+)$", rule, re.M)
+        link = re.search(r"^ +runbook_url: docs/operating/runbook\.md#([\w-]+)$", rule, re.M)
         links[rule.split("\n", 1)[0]] = link and link[1]
     if not links:
         fault(rules, "no alerts found")

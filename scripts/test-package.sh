@@ -110,8 +110,8 @@ sed 's/^#\([a-z[]\)/\1/' "$root/etc/moonraft/moonraft.toml" >"$root/tmp/everythi
 here moonraft check --config /tmp/everything.toml
 
 say "the crontab line of the documents, by cron"
-line="$(sed -n 's/^    17 \(\* \* \* \* .*snapshot save.*\)/* \1/p' docs/disaster-recovery.md)"
-[ -n "$line" ] || fail "docs/disaster-recovery.md has no crontab line"
+line="$(sed -n 's/^    17 \(\* \* \* \* .*snapshot save.*\)/* \1/p' docs/operating/disaster-recovery.md)"
+[ -n "$line" ] || fail "docs/operating/disaster-recovery.md has no crontab line"
 mkdir "$root/backup"
 echo "${line//10.0.0.1/127.0.0.1}" | chroot "$root" crontab -
 here cron

@@ -1,4 +1,4 @@
-// The level, message and fields of each line in docs/reading-the-log.md, and which lines share a limit.
+// The level, message and fields of each line in docs/operating/reading-the-log.md, and which lines share a limit.
 import Testing
 
 @testable import Node

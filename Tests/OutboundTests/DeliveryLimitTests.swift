@@ -1,4 +1,4 @@
-// Property: waits, parcels, spools and requests have the sizes and forms of docs/plugin-api.md. Method: the values on
+// Property: waits, parcels, spools and requests have the sizes and forms of docs/plugins/reference.md. Method: the values on
 // both sides of each limit.
 
 import Cryptography

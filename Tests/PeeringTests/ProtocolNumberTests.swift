@@ -1,4 +1,4 @@
-// The numbers of docs/peer-protocol.md. Both ends of a test share the code, so only fixed bytes show that a member
+// The numbers of docs/internals/peer-protocol.md. Both ends of a test share the code, so only fixed bytes show that a member
 // still understands those of other releases.
 import RaftCore
 import Replica

@@ -1,4 +1,4 @@
-// Property: the functions of the host do what docs/plugin-api.md says, exactly up to their limits. Method: scripts that
+// Property: the functions of the host do what docs/plugins/reference.md says, exactly up to their limits. Method: scripts that
 // try the values on both sides of each limit.
 
 import JWT

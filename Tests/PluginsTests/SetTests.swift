@@ -99,7 +99,7 @@ import Testing
     }
 
     @Test func committedPluginListsAreTheGeneratedOnes() throws {
-        try compare("docs/plugin-api.md", ReferenceLists.updated)
+        try compare("docs/plugins/reference.md", ReferenceLists.updated)
     }
 
     /// The objects of hooks have the fields that editors are told of, and no others are documented.
@@ -141,9 +141,9 @@ import Testing
         #expect(events.audit([record]) == [.written], "\(fixture.log.all.map(\.fields))")
     }
 
-    /// Every function and hook has its place in docs/plugin-api.md.
+    /// Every function and hook has its place in docs/plugins/reference.md.
     @Test func functionsAreDocumented() throws {
-        let text = try String(contentsOfFile: Self.repository + "/docs/plugin-api.md", encoding: .utf8)
+        let text = try String(contentsOfFile: Self.repository + "/docs/plugins/reference.md", encoding: .utf8)
         for function in HostFunction.allCases where function != .testCall {
             let definition = function.definition
             #expect(text.contains(definition.name), "\(definition.module).\(definition.name)")

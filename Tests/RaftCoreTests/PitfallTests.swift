@@ -2,7 +2,7 @@ import RaftCore
 import Testing
 
 /// One test for each known way to get Raft wrong, in the order of a list made from published bug reports
-/// (docs/consistency.md). The names begin with the number in that list. Scenario commands drive the members, and
+/// (docs/reference/consistency.md). The names begin with the number in that list. Scenario commands drive the members, and
 /// the tests read their state directly.
 @Suite struct PitfallTests {
     /// A cluster whose member 1 leads term 2, with entry 2 applied everywhere.

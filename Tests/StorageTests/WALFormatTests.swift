@@ -3,7 +3,7 @@ import Testing
 
 /// Format version 1 does not change: a log written by today's code equals the bytes recorded here, and those bytes
 /// can be opened. If this test fails, the format has changed: give it a new version, keep reading the old one, and
-/// add to the version history in docs/storage-format.md.
+/// add to the version history in docs/internals/storage-format.md.
 @Suite struct WALFormatTests {
     @Test func goldenBytes() throws {
         let disk = MemoryDisk()

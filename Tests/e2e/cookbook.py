@@ -1,4 +1,4 @@
-"""The recipes of docs/policy-cookbook.md as printed, and three members that run them."""
+"""The recipes of docs/plugins/cookbook.md as printed, and three members that run them."""
 
 import re
 import shutil
@@ -11,7 +11,7 @@ from harness import ROOT, SERVER_BINARY, run
 
 def recipes():
     """The text of each recipe, by its title."""
-    page = (ROOT / "docs/policy-cookbook.md").read_text()
+    page = (ROOT / "docs/plugins/cookbook.md").read_text()
     return dict(re.findall(r"^## (?:\d+\. )?([^\n]+)\n(.*?)(?=^## |\Z)", page, re.M | re.S))
 
 

@@ -3,7 +3,7 @@
 A run of one seed starts both servers afresh, so revisions, leases and watch ids must be equal all the way. Requests are
 bytes made from wire.txt, valid or broken on purpose; of an answer the code, the text and every byte of the message are
 compared. Left out are only what names a server (cluster, member, term) and what a clock decides (time left of leases).
-The first difference ends a run, since what follows it proves nothing. Deliberate differences (docs/divergence.md, and what
+The first difference ends a run, since what follows it proves nothing. Deliberate differences (docs/reference/divergence.md, and what
 3.5.1 does otherwise than its successors) are not asked.
 
     Tests/e2e/differential.py --seed 7            one seed, verbose enough to see what differed

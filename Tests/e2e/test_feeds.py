@@ -1,6 +1,6 @@
 """A change feed loses nothing: large values, refusals, kills, reloads, changes of leader, and what it says when it must.
 
-Method: the recipe of docs/policy-cookbook.md as printed, with a switch that makes it refuse; a reader that compares the
+Method: the recipe of docs/plugins/cookbook.md as printed, with a switch that makes it refuse; a reader that compares the
 feed's files with what was acknowledged.
 """
 
@@ -32,7 +32,7 @@ SWITCH = """function M.on_event(batch)
 
 def install(directory, switch=True):
     """Writes the recipe's plugin and a configuration that binds it; returns the configuration's path."""
-    text = (ROOT / "docs/policy-cookbook.md").read_text()
+    text = (ROOT / "docs/plugins/cookbook.md").read_text()
     recipe = re.search(r"^## \d+\. Change feed.*?(?=^## |\Z)", text, re.M | re.S).group()
     config = '[plugins]\nfolder = "%s"\n' % (directory / "plugins")
     for path, body in re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", recipe, re.M | re.S):

@@ -303,7 +303,7 @@ def test_mistyped_words_get_a_suggestion():
 def test_the_exit_codes_of_the_help_are_those_of_the_documents():
     page = moonctl("--help", env={"COLUMNS": "200"}).stdout.split("EXIT CODES:\n")[1].split("\n\n")[0]
     shown = dict(line.strip().split(None, 1) for line in page.strip().splitlines())
-    documented = re.findall(r"^\| (\d+) \| (.*) \|$", (ROOT / "docs/moonctl.md").read_text(), re.M)
+    documented = re.findall(r"^\| (\d+) \| (.*) \|$", (ROOT / "docs/reference/moonctl.md").read_text(), re.M)
     assert shown == {code: text.replace("`", "") for code, text in documented}
 
 

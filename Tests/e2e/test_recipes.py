@@ -1,4 +1,4 @@
-"""Recipes of docs/policy-cookbook.md do what they say, as printed, on three members.
+"""Recipes of docs/plugins/cookbook.md do what they say, as printed, on three members.
 
 Method: the recipes' files and bindings are taken from the page. Each is used through every member.
 Recipes that need users are in test_recipes_with_users.py.

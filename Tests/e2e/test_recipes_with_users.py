@@ -1,4 +1,4 @@
-"""Recipes of docs/policy-cookbook.md that tell callers apart do what they say, as printed, on three members.
+"""Recipes of docs/plugins/cookbook.md that tell callers apart do what they say, as printed, on three members.
 
 Method: one cluster has users and roles of its own. Another one trusts an identity provider, whose keys openssl makes.
 """

@@ -54,8 +54,8 @@ NO_BULK = ("FAILED_PRECONDITION", "plugin bulk: no bulk deletes")
 
 
 def install_recipe(directory, title):
-    """Writes the plugin of a recipe in docs/policy-cookbook.md as printed; returns its binding."""
-    text = (ROOT / "docs/policy-cookbook.md").read_text()
+    """Writes the plugin of a recipe in docs/plugins/cookbook.md as printed; returns its binding."""
+    text = (ROOT / "docs/plugins/cookbook.md").read_text()
     recipe = re.search(r"^## \d+\. %s\n.*?(?=^## |\Z)" % title, text, re.M | re.S).group()
     files = dict(re.findall(r"^```\w+\n(?:#|--) (\S+)\n(.*?)^```", recipe, re.M | re.S))
     binding = files.pop("node.toml")

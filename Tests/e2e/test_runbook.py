@@ -1,6 +1,6 @@
 """The runbook's commands do what it says, pasted as they are.
 
-Method: the commands are taken out of docs/runbook.md and run by a shell against three members.
+Method: the commands are taken out of docs/operating/runbook.md and run by a shell against three members.
 """
 
 import os
@@ -16,7 +16,7 @@ from harness import eventually, moonctl_binary, refused
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120),
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
-RUNBOOK = Path(__file__).resolve().parents[2] / "docs/runbook.md"
+RUNBOOK = Path(__file__).resolve().parents[2] / "docs/operating/runbook.md"
 QUOTA = 16 << 20
 
 

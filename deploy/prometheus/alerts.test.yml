@@ -15,7 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "c:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-member-is-down
+              runbook_url: docs/operating/runbook.md#a-member-is-down
               summary: "c:2379 does not answer."
 
   - name: No majority is left
@@ -31,14 +31,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#no-leader
+              runbook_url: docs/operating/runbook.md#no-leader
               summary: "No majority of the members answers, so nothing can be written."
       - eval_time: 10m
         alertname: MoonraftNoLeader
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#no-leader
+              runbook_url: docs/operating/runbook.md#no-leader
               summary: "a:2379 knows of no leader."
 
   - name: The leader is too busy
@@ -56,28 +56,28 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-leader-changes-often
+              runbook_url: docs/operating/runbook.md#the-leader-changes-often
               summary: "The leader changed 15 times in 15 minutes."
       - eval_time: 20m
         alertname: MoonraftHeartbeatsLate
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-leader-changes-often
+              runbook_url: docs/operating/runbook.md#the-leader-changes-often
               summary: "a:2379 leads, but is too busy to send heartbeats on time."
       - eval_time: 20m
         alertname: MoonraftFollowerBehind
         exp_alerts:
           - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-follower-is-behind
+              runbook_url: docs/operating/runbook.md#a-follower-is-behind
               summary: "Member b1 is 1m 30s behind the leader."
       - eval_time: 20m
         alertname: MoonraftPeersSlow
         exp_alerts:
           - exp_labels: {To: "b1", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-network-is-slow
+              runbook_url: docs/operating/runbook.md#the-network-is-slow
               summary: "a:2379 needs 1.005s to reach member b1."
 
   - name: Requests fail and take long
@@ -95,21 +95,21 @@ tests:
         exp_alerts:
           - exp_labels: {grpc_method: "Put", grpc_service: "etcdserverpb.KV", instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
               summary: "a:2379 fails more than 5 % of its Put calls."
       - eval_time: 30m
         alertname: MoonraftRequestsSlow
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning", type: "Put"}
             exp_annotations:
-              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
               summary: "1 % of the Put calls to a:2379 take 1.005s or more."
       - eval_time: 30m
         alertname: MoonraftProposalsFail
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
               summary: "a:2379 loses 2.0 writes a second to timeouts or elections."
 
   - name: The disk is slow
@@ -127,14 +127,14 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-disk-is-slow
+              runbook_url: docs/operating/runbook.md#the-disk-is-slow
               summary: "1 % of the syncs of a:2379's log take 2.017s or more."
       - eval_time: 30m
         alertname: MoonraftDatabaseDiskSlow
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-disk-is-slow
+              runbook_url: docs/operating/runbook.md#the-disk-is-slow
               summary: "1 % of the commits of a:2379's database take 2.017s or more."
 
   - name: The database runs full
@@ -149,21 +149,21 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", type: "NOSPACE"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-database-is-full
+              runbook_url: docs/operating/runbook.md#the-database-is-full
               summary: "The alarm NOSPACE stands: nothing can be written but deletes."
       - eval_time: 240m
         alertname: MoonraftQuotaNearlyUsed
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-database-is-full
+              runbook_url: docs/operating/runbook.md#the-database-is-full
               summary: "a:2379 has used more than 90 % of its quota."
       - eval_time: 240m
         alertname: MoonraftQuotaSoonUsed
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-database-is-full
+              runbook_url: docs/operating/runbook.md#the-database-is-full
               summary: "a:2379 will have used its quota in four hours."
 
   - name: The file has much free space
@@ -177,7 +177,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-file-is-larger-than-its-content
+              runbook_url: docs/operating/runbook.md#the-file-is-larger-than-its-content
               summary: "More than half of a:2379's database file is free space."
 
   - name: The process has trouble
@@ -195,35 +195,35 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical", type: "CORRUPT"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-member-differs
+              runbook_url: docs/operating/runbook.md#a-member-differs
               summary: "The alarm CORRUPT stands: members hold different data."
       - eval_time: 20m
         alertname: MoonraftCertificateExpires
         exp_alerts:
           - exp_labels: {file: "cert-file", instance: "a:2379", job: "moonraft", name: "a", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-certificate-expires
+              runbook_url: docs/operating/runbook.md#a-certificate-expires
               summary: "The certificate a (cert-file) on a:2379 expires in 1d 0h 0m 0s."
       - eval_time: 20m
         alertname: MoonraftCertificatesBroken
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-certificate-expires
+              runbook_url: docs/operating/runbook.md#a-certificate-expires
               summary: "a:2379 cannot use its new certificate files and keeps the old ones."
       - eval_time: 20m
         alertname: MoonraftFilesNearlyUsed
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#too-many-open-files
+              runbook_url: docs/operating/runbook.md#too-many-open-files
               summary: "a:2379 has 900 files and connections open, close to its limit."
       - eval_time: 20m
         alertname: MoonraftLogLinesDropped
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-log-loses-lines
+              runbook_url: docs/operating/runbook.md#the-log-loses-lines
               summary: "a:2379 could not write 30 lines of its log."
 
   - name: A plugin fails, and members differ
@@ -239,14 +239,14 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", hook: "authz", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-plugin-fails
+              runbook_url: docs/operating/runbook.md#a-plugin-fails
               summary: "The hook authz of limits fails on a:2379."
       - eval_time: 30m
         alertname: MoonraftPluginUnhealthy
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "limits", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-plugin-fails
+              runbook_url: docs/operating/runbook.md#a-plugin-fails
               summary: "The plugin limits on a:2379 reports a problem."
       - {eval_time: 10m, alertname: MoonraftPluginsDiffer, exp_alerts: []}
       - eval_time: 30m
@@ -254,7 +254,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#members-have-different-plugins
+              runbook_url: docs/operating/runbook.md#members-have-different-plugins
               summary: "a:2379 has other plugins than another member."
 
   - name: The audit disk stalls, then records are lost
@@ -272,21 +272,21 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#audit-records-cannot-be-written
+              runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
               summary: "a:2379 rejects requests because it cannot write their audit records."
       - eval_time: 30m
         alertname: MoonraftAuditFails
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#audit-records-cannot-be-written
+              runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
               summary: "a:2379 rejects requests because it cannot write their audit records."
       - eval_time: 10m
         alertname: MoonraftPluginThreadStalled
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#audit-records-cannot-be-written
+              runbook_url: docs/operating/runbook.md#audit-records-cannot-be-written
               summary: "Audit records and change feeds on a:2379 wait for a stalled disk."
       - {eval_time: 60m, alertname: MoonraftAuditFails, exp_alerts: []}
       - {eval_time: 60m, alertname: MoonraftAuditGap, exp_alerts: []}
@@ -295,14 +295,14 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-audit-has-a-gap
+              runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
               summary: "a:2379 has lost 7 audit records."
       - eval_time: 90m
         alertname: MoonraftSinkFails
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "audit-log", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#the-audit-has-a-gap
+              runbook_url: docs/operating/runbook.md#the-audit-has-a-gap
               summary: "The plugin audit-log on a:2379 could not write some of its lines."
 
   - name: A policy rejects most writes, as intended
@@ -329,7 +329,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", grpc_method: "Put", grpc_service: "etcdserverpb.KV", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#requests-are-slow-or-fail
+              runbook_url: docs/operating/runbook.md#requests-are-slow-or-fail
               summary: "a:2379 fails more than 5 % of its Put calls."
 
   - name: Plugins have trouble
@@ -347,35 +347,35 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#plugins-are-missing
+              runbook_url: docs/operating/runbook.md#plugins-are-missing
               summary: "a:2379 cannot load the plugins of the cluster and refuses requests."
       - eval_time: 90m
         alertname: MoonraftFeedBehind
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-change-feed-is-behind
+              runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
               summary: "The change feed change-feed on a:2379 has been behind for 5 minutes."
       - eval_time: 90m
         alertname: MoonraftFeedIncomplete
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-change-feed-is-behind
+              runbook_url: docs/operating/runbook.md#a-change-feed-is-behind
               summary: "The change feed change-feed on a:2379 has left out changes."
       - eval_time: 90m
         alertname: MoonraftReceiverAway
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning", sink: "webhook"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
               summary: "The sink webhook of change-feed on a:2379 cannot deliver."
       - eval_time: 90m
         alertname: MoonraftDeadLetters
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", plugin: "change-feed", severity: "warning", sink: "webhook"}
             exp_annotations:
-              runbook_url: docs/runbook.md#a-webhook-or-syslog-server-gets-nothing
+              runbook_url: docs/operating/runbook.md#a-webhook-or-syslog-server-gets-nothing
               summary: "120 lines of change-feed on a:2379 were given up."
 
   - name: No member has made a backup since the first one
@@ -394,7 +394,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "moonraft", severity: "critical"}
             exp_annotations:
-              runbook_url: docs/runbook.md#backups-are-missing
+              runbook_url: docs/operating/runbook.md#backups-are-missing
               summary: "The newest backup was made 2h 50m 0s ago."
 
   - name: A member fails to make backups
@@ -407,5 +407,5 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
-              runbook_url: docs/runbook.md#backups-are-missing
+              runbook_url: docs/operating/runbook.md#backups-are-missing
               summary: "a:2379 cannot make backups."

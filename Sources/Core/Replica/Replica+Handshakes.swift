@@ -83,7 +83,7 @@ extension Replica {
                 """)
     }
 
-    private static let advice = "see \"A member that lost its disk\" in docs/cluster.md"
+    private static let advice = "see \"A member that lost its disk\" in docs/operating/cluster.md"
 
     /// Explains a violation of Raft's guarantees and what the operator can do about it.
     func explanation(of error: StepError, from peer: NodeID) -> String {

@@ -1,4 +1,4 @@
-// What becomes of each flag of etcd that is no setting. docs/configuration.md shows this table; a test compares the two.
+// What becomes of each flag of etcd that is no setting. docs/reference/configuration.md shows this table; a test compares the two.
 
 extension EtcdFlags {
     private static let withoutDiscovery: Verdict = .noted("without discovery it has no effect")

@@ -136,7 +136,7 @@ package enum EtcdFlags {
 // MARK: - Documentation
 
 extension EtcdFlags {
-    /// The table of docs/configuration.md: which values are accepted in silence, and what becomes of all others.
+    /// The table of docs/reference/configuration.md: which values are accepted in silence, and what becomes of all others.
     package static var page: String {
         var lines = ["| Flag of etcd | Accepted in silence | Any other value |", "|---|---|---|"]
         for rule in rules { lines.append(row(rule, rule.names.map { "`--\($0)`" })) }

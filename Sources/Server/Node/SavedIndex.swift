@@ -1,4 +1,4 @@
-// The key index of a large store, from a clean stop to the next start (docs/storage-format.md, section 2.3).
+// The key index of a large store, from a clean stop to the next start (docs/internals/storage-format.md, section 2.3).
 //
 // The file is only a cache. It is not synced, and the member indexes its records again if anything about it is in doubt.
 

@@ -1,5 +1,5 @@
 // The interface of the peer transport, for any thread. The work is done on one event loop (PeerHub.swift).
-// docs/peer-protocol.md describes the protocol.
+// docs/internals/peer-protocol.md describes the protocol.
 
 import NIOConcurrencyHelpers
 import NIOCore

@@ -1,4 +1,4 @@
-// The format of a log segment, version 1. docs/storage-format.md contains the same tables and explains how the log
+// The format of a log segment, version 1. docs/internals/storage-format.md contains the same tables and explains how the log
 // survives a crash. Integers are little-endian.
 //
 // Segment file "SSSSSSSSSSSSSSSS-IIIIIIIIIIIIIIII.wal": sequence and first index in hexadecimal.

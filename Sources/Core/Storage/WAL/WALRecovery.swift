@@ -1,5 +1,5 @@
 // Reads a log back and repairs its end. An incomplete last write is cut off; a damaged log is refused.
-// docs/storage-format.md, "Recovery", explains how the two are distinguished.
+// docs/internals/storage-format.md, "Recovery", explains how the two are distinguished.
 
 /// One pass over all segments, oldest first. It changes nothing on disk until all checks have passed.
 struct WALRecovery {

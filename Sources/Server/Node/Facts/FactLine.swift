@@ -1,4 +1,4 @@
-// Log lines for facts. All texts are in this file; docs/reading-the-log.md explains each of them, and
+// Log lines for facts. All texts are in this file; docs/operating/reading-the-log.md explains each of them, and
 // scripts/check-docs.py compares the two.
 //
 // Field names follow etcd where etcd has the field. The message says what happened, `reason` says why, and `advice`

@@ -1,4 +1,4 @@
-/// Decides how much a record says about each of its operations (docs/plugin-api.md, `sink:records`). A pure value.
+/// Decides how much a record says about each of its operations (docs/plugins/reference.md, `sink:records`). A pure value.
 ///
 /// The first rule that matches an operation sets its level. So nobody hides a write by putting it into one transaction
 /// with others, nor by a range that begins below a quiet prefix and ends elsewhere. And no value is written because

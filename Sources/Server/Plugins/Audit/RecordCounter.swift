@@ -1,5 +1,5 @@
 // Updates metrics from audit records without Lua code for each record. `metric:from_records` adds a rule in `init`
-// (docs/plugin-api.md 6).
+// (docs/plugins/reference.md 6).
 
 /// How one metric is computed from records.
 struct RecordRule: Sendable {

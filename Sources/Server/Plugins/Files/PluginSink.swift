@@ -1,4 +1,4 @@
-/// How a sink is opened (docs/plugin-api.md, `sink.open`).
+/// How a sink is opened (docs/plugins/reference.md, `sink.open`).
 package struct SinkOptions: Sendable, Equatable {
     /// When written lines are synced to disk.
     package enum Sync: String, Sendable { case always, batch, interval, never }

@@ -1,7 +1,7 @@
 import CLua
 
 /// The functions that the host offers to scripts. Their definitions say where they may be called and which capability
-/// they need. The VMs, the editor types and the list in docs/plugin-api.md are made from them.
+/// they need. The VMs, the editor types and the list in docs/plugins/reference.md are made from them.
 enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case hookSkip, hookPure, hookRecords, hookChanges

@@ -1,7 +1,7 @@
 import CLua
 import Text
 
-/// Reads the options of a sink to another system (docs/plugin-api.md, `sink.open`).
+/// Reads the options of a sink to another system (docs/plugins/reference.md, `sink.open`).
 struct RemoteSinkOptions {
     private let context: VMContext
 

@@ -153,7 +153,7 @@ package enum LuaTypes {
 
     private static let header = """
         ---@meta
-        -- Types of the Moonraft plugin API, version 1, for editors. The functions are described in docs/plugin-api.md.
+        -- Types of the Moonraft plugin API, version 1, for editors. The functions are described in docs/plugins/reference.md.
 
         ---@class moonraft.hooks
         ---@field init? fun(conf: table): boolean?, string?

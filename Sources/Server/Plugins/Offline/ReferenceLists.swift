@@ -1,6 +1,6 @@
 import Configuration
 
-/// The lists in docs/plugin-api.md that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
+/// The lists in docs/plugins/reference.md that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
 /// of list -->`.
 package enum ReferenceLists {
     private static let lists: [(name: String, text: String)] = [

@@ -212,7 +212,7 @@ extension ServerCall {
         case 0: return nil
         case 1 where isGzip: return nil
         // Encodings other than gzip and identity were refused with the headers. The text is grpc-go's, but grpc-go
-        // answers Internal here, and Unimplemented for all other missing compressions (docs/divergence.md).
+        // answers Internal here, and Unimplemented for all other missing compressions (docs/reference/divergence.md).
         case 1:
             return RPCStatus(
                 .unimplemented, "grpc: compressed flag set with identity or empty encoding")
