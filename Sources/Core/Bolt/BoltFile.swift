@@ -1,8 +1,8 @@
-// Reads a bbolt file from its first pair to its last, and trusts nothing in it.
+// Reads a bbolt file from its first pair to its last. The file is untrusted input.
 //
-// Memory: one page for each level of a tree, and the largest value. Time: each page is read at most once, because
-// keys must ascend and the pages that were visited are counted. So no file, however it was made, can keep the reader
-// busy for longer than its length allows.
+// Memory: one page for each level of a tree, and the largest value. Time: each page is read at most once, because keys
+// must ascend and the pages that were visited are counted. The time is therefore bounded by the file's length, even for
+// a crafted file.
 
 import Storage
 
@@ -75,13 +75,13 @@ package final class BoltFile {
 
     // MARK: Walk
 
-    /// Passes on the buckets in the order of their names, each with its pairs in key order.
+    /// Visits the buckets in the order of their names, each with its pairs in key order.
     ///
     /// - Parameters:
-    ///   - isWanted: buckets for which it says no are left out.
+    ///   - isWanted: buckets for which it returns false are skipped.
     ///   - begin: called before the first pair of a bucket, also for an empty one.
     ///   - pair: the bytes are valid during the call.
-    /// - Throws: the first fault. Do not use the pairs that were passed on before it.
+    /// - Throws: the first error. Do not use the pairs that were visited before it.
     package func walk(
         _ isWanted: (_ bucket: [UInt8]) -> Bool = { _ in true },
         begin: (_ bucket: [UInt8]) throws(BackendFileFault) -> Void,

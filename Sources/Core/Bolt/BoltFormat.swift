@@ -5,8 +5,8 @@
 //             12 overflow u32: how many pages more belong to this one · 16 elements, then keys and values
 //   meta      pages 0 and 1, behind the page header: 0 magic u32 · 4 version u32 · 8 page size u32 · 12 flags u32 ·
 //             16 root bucket · 32 page of the free list u64, or noFreeList · 40 number of pages u64 ·
-//             48 transaction u64 · 56 FNV-1a of the bytes before, u64. The valid one with the higher transaction
-//             is in force.
+//             48 transaction u64 · 56 FNV-1a of the bytes before, u64. The valid one with the higher transaction is
+//             current.
 //   leaf      16 bytes for each element: 0 flags u32 (1: the value is a bucket) · 4 position of the key, counted
 //             from this element, u32 · 8 key size u32 · 12 value size u32. The value follows the key.
 //   branch    16 bytes for each element: 0 position of the key u32 · 4 key size u32 · 8 page u64. The key is the

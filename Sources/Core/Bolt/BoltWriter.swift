@@ -57,7 +57,7 @@ package struct BoltWriter {
         }
         let root = try finishTree()
         try flush()
-        // The meta page of the higher transaction is in force, and even transactions have page 0.
+        // The meta page with the higher transaction id is current, and even transactions have page 0.
         var start = Self.metaPage(0, root: root, pageCount: nextPage, transaction: 2)
         start += Self.metaPage(1, root: root, pageCount: nextPage, transaction: 1)
         start += Node(BoltFormat.freeList).page(2)
@@ -95,7 +95,7 @@ package struct BoltWriter {
 
     private mutating func addBranch(_ key: [UInt8], to page: UInt64, level: Int) throws(DiskError) {
         if level == branches.count { branches.append(Node(BoltFormat.branch)) }
-        // bbolt wants two branches on a page.
+        // bbolt needs at least two elements on a branch page.
         if branches[level].count >= 2, !branches[level].hasRoom(for: key.count) { try writeBranch(level) }
         branches[level].add(key, page: page)
     }
@@ -107,7 +107,7 @@ package struct BoltWriter {
         try addBranch(key, to: page, level: level + 1)
     }
 
-    /// Writes what is left of the current tree, and returns its root page.
+    /// Writes the rest of the current tree, and returns its root page.
     private mutating func finishTree() throws(DiskError) -> UInt64 {
         try writeLeaf()
         var level = 0

@@ -1,6 +1,6 @@
 import Storage
 
-/// The part of a file that is in memory. It grows to the largest piece that was asked for. Used by one thread.
+/// The part of a file that is in memory. It grows to the largest read requested so far. Used by one thread.
 package final class FileWindow {
     private let source: any ByteSource
     private var memory: UnsafeMutableRawBufferPointer
@@ -9,8 +9,8 @@ package final class FileWindow {
 
     private let leastBytes: Int
 
-    /// - Parameter leastBytes: read at a time if the piece is smaller. The pages of a tree are all over the file, so
-    ///   more than a page would be wasted.
+    /// - Parameter leastBytes: the minimum size of a read. The pages of a tree are scattered over the file, so reading
+    ///   more than a page would be wasteful.
     package init(_ source: any ByteSource, leastBytes: Int = 4 << 10) {
         self.source = source
         self.leastBytes = leastBytes
@@ -21,7 +21,7 @@ package final class FileWindow {
 
     /// Bytes of the file, valid until the next call.
     ///
-    /// - Parameter place: names the part of the file in a fault.
+    /// - Parameter place: names the part of the file in an error.
     package func bytes(
         at start: UInt64, count wanted: Int, _ place: @autoclosure () -> String
     ) throws(BackendFileFault) -> UnsafeRawBufferPointer {

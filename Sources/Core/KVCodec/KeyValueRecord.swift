@@ -1,8 +1,8 @@
 // The stored record. It has the same encoding on disk and on the wire.
 //
-// A record is an encoded `mvccpb.KeyValue` (1 key, 2 create_revision, 3 mod_revision, 4 version, 5 value, 6 lease).
-// The backend, range replies and watch events contain the same bytes, so reads copy them without decoding. A
-// tombstone is a KeyValue with only the key; its revision is in the backend key. Watch events add mod_revision.
+// A record is an encoded `mvccpb.KeyValue` (1 key, 2 create_revision, 3 mod_revision, 4 version, 5 value, 6 lease). The
+// backend, range responses and watch events contain the same bytes, so reads copy them without decoding. A tombstone is
+// a KeyValue with only the key; its revision is in the backend key. Watch events add mod_revision.
 
 /// A decoded record. Its slices point into the record's bytes.
 @usableFromInline package struct KeyValueView {

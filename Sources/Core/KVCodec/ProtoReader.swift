@@ -12,7 +12,7 @@
     case illegalTag(UInt64)
     case nestingTooDeep
 
-    /// The text that follows `grpc: error while unmarshalling request:` in a reply.
+    /// The message that follows `grpc: error while unmarshalling request:` in a response.
     package var text: String {
         switch self {
         case .truncated: "unexpected EOF"
@@ -144,7 +144,7 @@ let maximumGroupNesting = 64
         _ = take(count)
     }
 
-    /// Passes over bytes that are known to be there, and returns their start.
+    /// Skips bytes that are known to be there, and returns their start.
     @inlinable @inline(__always)
     mutating func take(_ count: Int) -> UnsafeRawPointer {
         defer {

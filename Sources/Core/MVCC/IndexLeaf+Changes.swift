@@ -2,7 +2,7 @@
 // gets a new neighbour gets a new tail.
 
 extension IndexLeaf {
-    /// Bodies grow in steps of this size. With few sizes, one leaf can use the block that another has left.
+    /// Bodies grow in steps of this size. With few sizes, one leaf can use the block that another has freed.
     static let bodyStep = 256
 
     /// Replaces the entry of a key.
@@ -82,7 +82,7 @@ extension IndexLeaf {
         trim(&arena)
     }
 
-    /// Gives back the memory that the body does not need.
+    /// Releases the memory that the body does not need.
     func trim(_ arena: inout KeyArena) { fitBody(usedBytes, &arena) }
 
     /// Releases the body and all that it points to.

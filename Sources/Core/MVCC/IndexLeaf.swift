@@ -14,7 +14,7 @@
 //     /pods/web-1    6        web-1
 //     /pods/web-2    10       2
 //
-// A long key stands whole in the arena, and its item has the address instead of a tail. So a body stays below 20 KiB
+// A long key is stored whole in the arena, and its item has the address instead of a tail. So a body stays below 20 KiB
 // whatever clients write, and moving its items is cheap.
 //
 // Bit i of `live` is set if entry i is not a tombstone. Bit i of `dirty` is set if compaction may find work in entry i.
@@ -116,14 +116,14 @@ struct IndexLeaf: Equatable {
         return total
     }
 
-    /// Calls `body` with the whole key. Its bytes are valid only during the call, and are no part of the leaf.
+    /// Calls `body` with the whole key. Its bytes are valid only during the call, and do not point into the leaf.
     @inline(__always) func withKey<R>(_ position: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         withUnsafeTemporaryAllocation(byteCount: Self.longKey, alignment: 1) { buffer in
             body(storedKey(position)?.bytes ?? assembleKey(position, in: buffer))
         }
     }
 
-    /// Puts a key together from its end: each earlier key that shares less has the next piece in its tail.
+    /// Assembles a key from its end: each earlier key that shares less has the next part in its tail.
     private func assembleKey(_ position: Int, in buffer: UnsafeMutableRawBufferPointer) -> UnsafeRawBufferPointer {
         let length = keyLength(position)
         var missing = length
@@ -148,7 +148,7 @@ struct IndexLeaf: Equatable {
 
     /// The place of the first key >= `key`, and whether it is equal. The position may be the leaf's count.
     func lowerBound(_ key: UnsafeRawBufferPointer) -> (place: LeafPlace, found: Bool) {
-        // The search jumps through the leaf. It would wait for each cache line in turn.
+        // The search jumps through the leaf. Without prefetching it would wait for each cache line in turn.
         moonraft_prefetch(raw, Self.size)
         moonraft_prefetch(body, bodySize)
         let count = count

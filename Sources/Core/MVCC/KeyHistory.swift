@@ -6,7 +6,7 @@
 // Example: put at 5, put at 7, delete at 9, put at 12. The entry is {mod 12, create 12, version 1}, and the items are
 // 5, 7, 9 (tombstone).
 //
-// The items begin at `first`, so compaction can take a long history away in small steps without moving the rest.
+// The items begin at `first`, so compaction can remove a long history in small steps without moving the rest.
 
 /// A version of a key in the history.
 struct KeyVersion: Equatable {

@@ -5,7 +5,7 @@ package enum MVCCError: Error, Equatable, Sendable {
     case compacted(compactRevision: Int64)
     /// The revision has not happened yet.
     case futureRevision(current: Int64)
-    /// Another cluster's data is moving in, and nobody may read it yet.
+    /// Data from another cluster is being imported and cannot be read yet.
     case sealed
     /// A stored record cannot be decoded.
     case corruptRecord(Revision)

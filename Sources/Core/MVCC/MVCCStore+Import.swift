@@ -1,4 +1,4 @@
-// Takes over records of another cluster. They keep their revisions, so clients can go on where they were.
+// Imports the records of another cluster. They keep their revisions, so clients can resume where they stopped.
 
 import KVCodec
 
@@ -29,7 +29,7 @@ extension KeyIndex {
 
 extension MVCCStore {
     /// Adds a record as another cluster wrote it. The revision must be above that of all records in the store. Inside a
-    /// batch, outside a transaction. Nobody is told: the caller announces a new state as after a snapshot.
+    /// batch, outside a transaction. Watchers are not notified: the caller announces a new state as after a snapshot.
     package func adopt(
         _ revision: Revision, isTombstone: Bool, _ view: KeyValueView, record: UnsafeRawBufferPointer
     ) {

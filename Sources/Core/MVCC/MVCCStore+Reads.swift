@@ -175,7 +175,7 @@ extension MVCCStore {
         }
     }
 
-    /// Reads a range in one piece. The caller must hold the lock.
+    /// Reads a range in one chunk. The caller must hold the lock.
     func wholeRange(
         _ query: RangeQuery, current: Int64, _ session: inout ReaderSession,
         into writer: inout ByteWriter

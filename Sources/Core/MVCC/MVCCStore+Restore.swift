@@ -25,7 +25,7 @@ package struct StoreContents: @unchecked Sendable {
         defer { reader.end() }
         var failure: Revision?
         reader.scan(from: Revision(main: .min, sub: 0)) { revision, isTombstone, record in
-            // The database fills a page from its end, so the processor does not foresee that the next page follows. A
+            // The database fills a page from its end, so the processor does not predict that the next page follows. A
             // wrong guess does no harm: a prefetch never faults.
             moonraft_prefetch(record.baseAddress?.advanced(by: 4_096), min(record.count, 512))
             guard let view = Self.decode(record, at: revision, isTombstone: isTombstone) else {

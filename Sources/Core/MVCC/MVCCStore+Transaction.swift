@@ -12,7 +12,7 @@ extension MVCCStore {
     }
 
     /// The newest revision that this transaction sees: `currentRevision`, plus one after its first write. etcd puts
-    /// this into the headers of inner replies.
+    /// this into the headers of inner responses.
     package var transactionRevision: Int64 {
         guard let transaction else { return currentRevision }
         return transaction.nextSub == 0 ? transaction.main &- 1 : transaction.main

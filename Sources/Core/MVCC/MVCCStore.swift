@@ -53,8 +53,8 @@ import Synchronization
         publishedCompactRevision.load(ordering: .acquiring)
     }
 
-    /// Whether reads of clients are refused, because another cluster's data is moving in. Hashes and history can still
-    /// be read. Any thread.
+    /// Whether reads of clients are refused, because another cluster's data is being imported. Hashes and history can
+    /// still be read. Any thread.
     @inlinable package var isSealed: Bool { sealed.load(ordering: .acquiring) }
 
     /// Takes effect for every read that begins afterwards.

@@ -77,11 +77,11 @@ package struct RangeQuery {
     }
 }
 
-/// The fields of a range reply other than the keys.
+/// The fields of a range response other than the keys.
 package struct RangeResult: Equatable, Sendable {
     /// Number of keys in the range, regardless of limit and filters.
     package var count: Int64
     package var more: Bool
-    /// The store's revision, for the header of the reply.
+    /// The store's revision, for the header of the response.
     package var revision: Int64
 }

@@ -124,7 +124,7 @@ struct RangeRead {
         return finished
     }
 
-    /// Reserves memory for `bytes` more bytes of records. Grows by at least half, so the reply is rarely moved.
+    /// Reserves memory for `bytes` more bytes of records. Grows by at least half, so the response is rarely moved.
     private func reserve(_ bytes: Int, _ writer: inout ByteWriter, _ byteLimit: Int) {
         let needed = min(writer.count &+ bytes &+ bytes / 32 &+ 64, byteLimit)
         if needed > writer.bytes.capacity {

@@ -3,8 +3,8 @@
 
 import Synchronization
 
-/// A fixed number of places for pinned revisions. Reads take pins under the read lock, and compaction checks them
-/// under the write lock. It therefore sees every pin that was taken before.
+/// A fixed number of slots for pinned revisions. Reads take pins under the read lock, and compaction checks them under
+/// the write lock. It therefore sees every pin that was taken before.
 final class ReaderPins: @unchecked Sendable {
     private static let free = Int64.min
     private let places: UnsafeMutablePointer<Atomic<Int64>>
@@ -23,7 +23,7 @@ final class ReaderPins: @unchecked Sendable {
         places.deallocate()
     }
 
-    /// Takes a free place; nil when there is none.
+    /// Takes a free slot; nil when there is none.
     func pin(_ revision: Int64) -> Int? {
         for place in 0..<count {
             let (taken, _) = places[place].compareExchange(

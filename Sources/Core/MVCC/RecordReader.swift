@@ -14,8 +14,8 @@ package protocol RecordReader: AnyObject {
     /// Ends the current read transaction.
     func end()
     /// Called when a record in the index is missing or does not decode: the storage has changed under a running
-    /// process. Ends the process with this reason, because no answer could be trusted and further applying would
-    /// make members diverge.
+    /// process. Ends the process with this reason, because no response could be trusted and further applying would make
+    /// members diverge.
     func damaged(_ reason: String) -> Never
 }
 

@@ -35,7 +35,6 @@ package struct ConfigChange: Sendable, Equatable {
         package var kind: StepKind
         package var id: NodeID
 
-        /// Makes a step for the member `id`.
         package init(_ kind: StepKind, _ id: NodeID) {
             self.kind = kind
             self.id = id
@@ -47,7 +46,6 @@ package struct ConfigChange: Sendable, Equatable {
     /// Data for the host, for example the new member's addresses. Raft does not interpret it.
     package var context: [UInt8]
 
-    /// Makes a change of the given steps.
     package init(_ changes: [Step], transition: Transition = .automatic, context: [UInt8] = []) {
         self.transition = transition
         self.changes = changes

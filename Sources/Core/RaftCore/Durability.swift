@@ -1,15 +1,15 @@
 // Matches completed asynchronous writes to the log.
 //
-// The completion of a write must not count for entries that were overwritten later, even if the same entries have
-// come back. Suppose A is written, then B over it, then A again. The first completion says nothing about the third
-// write, and a crash may leave B on disk. The batches therefore form one sequence that completes in order, and each
-// batch under way records up to which index it still makes the current log durable. Overwriting from index i lowers
-// that to i - 1 for all of them. In the example, the first two batches no longer count for that index, and only the
-// completion of the third one does.
+// The completion of a write must not count for entries that were overwritten later, even if the same entries have come
+// back. Suppose A is written, then B over it, then A again. The first completion says nothing about the third write,
+// and a crash may leave B on disk. The batches therefore form one sequence that completes in order, and each batch in
+// flight records up to which index it still makes the current log durable. Overwriting from index i lowers that to i -
+// 1 for all of them. In the example, the first two batches no longer count for that index, and only the completion of
+// the third one does.
 
 import DequeModule
 
-/// The batches under way and the messages that wait for them.
+/// The batches in flight and the messages that wait for them.
 struct Durability: Sendable {
     private struct Batch: Sendable {
         var sequence: UInt64

@@ -35,15 +35,15 @@ package struct Entry: Sendable, Equatable {
 
 /// The state other than the log that must survive a restart (thesis, figure 3.1).
 ///
-/// `term` and `vote` must be durable before any answer that depends on them is sent. `commit` is a hint that saves
-/// a round after a restart. It may lag and is only written together with other data.
+/// `term` and `vote` must be durable before any response that depends on them is sent. `commit` is a hint that saves a
+/// round after a restart. It may lag and is only written together with other data.
 package struct HardState: Sendable, Equatable {
     package var term: Term
     /// The candidate voted for in `term`; 0 when none.
     package var vote: NodeID
     package var commit: LogIndex
 
-    /// The hard state of a founding member that has never run. Use it with `RaftLog.founding`.
+    /// The hard state of an initial member that has never run. Use it with `RaftLog.founding`.
     package static let founding = HardState(term: 1, vote: 0, commit: 1)
 
     /// Makes a hard state. The defaults are those of a node that has never run.

@@ -44,9 +44,9 @@ package enum StepError: Error, Sendable, Equatable {
 
 /// Why nothing was proposed. The log is unchanged, so it is safe to try again.
 package enum ProposalError: Error, Sendable, Equatable {
-    /// Ask the leader instead, if one is known.
+    /// Send the proposal to the leader instead, if one is known.
     case notLeader(leader: NodeID?)
-    /// Leadership is being handed over.
+    /// Leadership is being transferred.
     case transferring(to: NodeID)
     /// `maxUncommittedBytes` has been reached.
     case uncommittedFull
@@ -76,7 +76,7 @@ package enum ReadIndexError: Error, Sendable, Equatable {
 /// Why leadership cannot be transferred.
 package enum TransferError: Error, Sendable, Equatable {
     case notLeader(leader: NodeID?)
-    /// The target is this member, which already leads.
+    /// The target is this member, which is already the leader.
     case alreadyLeader
     /// The target is not a member.
     case unknownMember

@@ -9,7 +9,6 @@ package struct Message: Sendable, Equatable {
     package var term: Term
     package var body: Body
 
-    /// Makes a message from its decoded parts.
     package init(from: NodeID, to: NodeID, term: Term, body: Body) {
         self.from = from
         self.to = to
@@ -23,17 +22,17 @@ package struct Message: Sendable, Equatable {
         case voteResponse(VoteResponse)
         case append(AppendRequest)
         case appendResponse(AppendResponse)
-        /// `commit` never exceeds what the receiver is known to have. `round` numbers the leader's heartbeats
-        /// within its term, for read requests. Round 0 needs no answer; it only sends the commit index early,
-        /// before the next regular heartbeat.
+        /// `commit` never exceeds what the receiver is known to have. `round` numbers the leader's heartbeats within
+        /// its term, for read requests. Round 0 needs no response; it only sends the commit index early, before the
+        /// next regular heartbeat.
         case heartbeat(commit: LogIndex, round: UInt64)
         case heartbeatResponse(round: UInt64)
         /// Accompanies the state machine's data, which the host streams separately. The receiving host steps this
         /// message once all data has arrived.
         case snapshot(SnapshotMetadata)
-        /// The answer to a leader of an older term, so that it steps down.
+        /// The response to a leader of an older term, so that it steps down.
         case newerTerm
-        /// The leader hands over: start an election at once (thesis 3.10).
+        /// The leader transfers leadership: start an election at once (thesis 3.10).
         case timeoutNow
         /// A follower asks the leader for a read index. `id` is the follower's own number.
         case readRequest(id: UInt64)
@@ -49,7 +48,6 @@ package struct Message: Sendable, Equatable {
         package var index: LogIndex
         package var term: Term
 
-        /// Identifies the entry at `index` with `term`.
         package init(index: LogIndex, term: Term) {
             self.index = index
             self.term = term
@@ -60,8 +58,7 @@ package struct Message: Sendable, Equatable {
     package struct VoteRequest: Sendable, Equatable {
         /// Whether the candidate only asks if it would get the vote.
         package var isPreVote: Bool
-        /// Whether the leader requested this election. Members that are in contact with the leader then answer,
-        /// too.
+        /// Whether the leader requested this election. Members that are in contact with the leader then respond, too.
         package var isTransfer: Bool
         package var lastIndex: LogIndex
         package var lastTerm: Term
@@ -80,13 +77,12 @@ package struct Message: Sendable, Equatable {
         }
     }
 
-    /// The answer to a `VoteRequest`.
+    /// The response to a `VoteRequest`.
     package struct VoteResponse: Sendable, Equatable {
         package var isPreVote: Bool
         package var isGranted: Bool
         package var known: CommitPoint
 
-        /// Makes an answer.
         package init(isPreVote: Bool, isGranted: Bool, known: CommitPoint) {
             self.known = known
             self.isPreVote = isPreVote
@@ -112,7 +108,7 @@ package struct Message: Sendable, Equatable {
         }
     }
 
-    /// The answer to an `AppendRequest` or a snapshot.
+    /// The response to an `AppendRequest` or a snapshot.
     package enum AppendResponse: Sendable, Equatable {
         /// The log matches the leader's up to `match`, durably.
         case accepted(match: LogIndex)

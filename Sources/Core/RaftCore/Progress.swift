@@ -6,9 +6,9 @@ import DequeModule
 package struct Progress: Sendable {
     /// How entries are sent to the member.
     package enum State: Equatable, Sendable {
-        /// The end of the member's log is unknown. Send one append at a time and wait for its answer.
+        /// The end of the member's log is unknown. Send one append at a time and wait for its response.
         case probe
-        /// The member follows. Send appends without waiting for answers, up to the inflight limits.
+        /// The member follows. Send appends without waiting for responses, up to the inflight limits.
         case replicate
         /// The member needs entries that are no longer in the log. Send nothing until it has the snapshot.
         case snapshot(pending: LogIndex)
@@ -20,19 +20,19 @@ package struct Progress: Sendable {
     /// The next index to send.
     package private(set) var next: LogIndex
     package private(set) var state: State = .probe
-    /// In `probe`: an append is under way. Wait for its answer or for a heartbeat's answer.
+    /// In `probe`: an append is in flight. Wait for its response or for a heartbeat's response.
     private(set) var isProbeOutstanding = false
     /// Send an append to the member even if there are no new entries for it.
     private(set) var owesAppend = false
     /// The last commit index that was sent to the member.
     private(set) var sentCommit: LogIndex = 0
-    /// The last index of each append under way. Empty unless in `replicate`.
+    /// The last index of each append in flight. Empty unless in `replicate`.
     private(set) var inflights: Inflights
     /// Whether the member was heard from within the last election timeout.
     package private(set) var isRecentlyActive: Bool
     /// The leader's ticks since it last heard from the member or began to wait for it.
     private(set) var silentTicks = 0
-    /// The latest heartbeat round that the member has answered, for read requests.
+    /// The latest heartbeat round that the member has acknowledged, for read requests.
     var acknowledgedRound: UInt64 = 0
 
     init(
@@ -87,8 +87,8 @@ package struct Progress: Sendable {
         }
     }
 
-    /// The commit index to send outside of any append; nil when it would tell the member nothing new. The member
-    /// has all entries up to it, so it needs no check and no answer.
+    /// The commit index to send outside of any append; nil when it would be nothing new to the member. The member has
+    /// all entries up to it, so it needs no check and no response.
     func commitNews(_ commit: LogIndex) -> LogIndex? {
         let usable = min(match, commit)
         return state == .replicate && usable > sentCommit ? usable : nil
@@ -135,7 +135,7 @@ package struct Progress: Sendable {
 
     /// Records that the member rejected the append after `previous`. Its log can match up to `candidate` at most.
     ///
-    /// Returns whether this is new, and not the answer to an old append.
+    /// Returns whether this is new, and not the response to an old append.
     mutating func rejected(previous: LogIndex, candidate: LogIndex) -> Bool {
         switch state {
         case .replicate:
@@ -151,13 +151,13 @@ package struct Progress: Sendable {
         return true
     }
 
-    /// Handles the answer to a heartbeat. The member is reachable, so a lost probe or append can now be detected.
+    /// Handles the response to a heartbeat. The member is reachable, so a lost probe or append can now be detected.
     mutating func heartbeatAnswered(lastIndex: LogIndex) {
         isProbeOutstanding = false
         if match < lastIndex || state == .probe { owesAppend = true }
     }
 
-    /// Handles a failed connection. Appends under way are probably lost.
+    /// Handles a failed connection. Appends in flight are probably lost.
     mutating func becameUnreachable() {
         if state == .replicate { becomeProbe() }
     }
@@ -169,7 +169,7 @@ package struct Progress: Sendable {
         owesAppend = false
     }
 
-    /// Handles the end of a snapshot transfer. The member's next answer resumes replication.
+    /// Handles the end of a snapshot transfer. The member's next response resumes replication.
     mutating func snapshotReported(succeeded: Bool) {
         guard case .snapshot(let pending) = state else { return }
         state = .probe
@@ -200,7 +200,7 @@ package struct Progress: Sendable {
     }
 }
 
-/// The appends under way to one member, oldest first, each with the index of its last entry and its payload size.
+/// The appends in flight to one member, oldest first, each with the index of its last entry and its payload size.
 struct Inflights: Sendable {
     private struct Sent: Sendable {
         var lastIndex: LogIndex
@@ -210,8 +210,8 @@ struct Inflights: Sendable {
     let capacity: Int
     let maxBytes: Int
     private var sent: Deque<Sent> = []
-    /// Payload bytes under way. The message that reaches `maxBytes` is still sent; otherwise a large entry could
-    /// never be sent.
+    /// Payload bytes in flight. The message that reaches `maxBytes` is still sent; otherwise a large entry could never
+    /// be sent.
     private(set) var bytes = 0
 
     init(capacity: Int, maxBytes: Int) {

@@ -34,7 +34,7 @@ enum Quorum {
         }
     }
 
-    /// The result of an election. `vote` returns nil for a voter that has not answered.
+    /// The result of an election. `vote` returns nil for a voter that has not responded.
     static func outcome(_ conf: ConfState, _ vote: (NodeID) -> Bool?) -> Outcome {
         let incoming = outcome(conf.voters, vote)
         let outgoing = outcome(conf.votersOutgoing, vote)

@@ -21,11 +21,11 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// Payload bytes in one append message. A larger single entry is still sent.
     package var maxEntriesBytesPerMessage: Int = 1 << 20
 
-    /// Append messages under way to one member. At this limit nothing more is sent until one is answered.
+    /// Append messages in flight to one member. At this limit nothing more is sent until one is acknowledged.
     package var maxInflightMessages: Int = 256
 
-    /// Payload bytes of the append messages under way to one member. At this limit nothing more is sent until one
-    /// is answered, so the last message may exceed it. It must be below `maxRetainedBytes`; otherwise a member that
+    /// Payload bytes of the append messages in flight to one member. At this limit nothing more is sent until one is
+    /// acknowledged, so the last message may exceed it. It must be below `maxRetainedBytes`; otherwise a member that
     /// merely uses its full window would need a snapshot.
     package var maxInflightBytes: Int = 32 << 20
 
@@ -33,7 +33,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// refused. One batch of any size is accepted when nothing is outstanding.
     package var maxUncommittedBytes: Int = 256 << 20
 
-    /// New entries that a leader gathers while earlier ones are not committed (``RaftCore/gathersEntries``). At this
+    /// New entries that a leader batches while earlier ones are not committed (``RaftCore/gathersEntries``). At this
     /// limit it writes and sends them.
     package var maxGatheredEntries: Int = 256
 
@@ -46,7 +46,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// Entries kept before the host's compaction point. A member that is further behind gets a snapshot.
     package var maxRetainedEntries: Int = 20_000
 
-    /// Entries that a leader keeps before the compaction point for members that answer but lag or are receiving a
+    /// Entries that a leader keeps before the compaction point for members that respond but lag or are receiving a
     /// snapshot. Without them a snapshot that takes longer than writing `maxRetainedEntries` would be outdated on
     /// arrival, and so would the next one.
     package var maxCatchUpEntries: Int = 400_000
@@ -57,7 +57,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// Read requests that wait for a quorum; further ones are refused.
     package var maxPendingReads: Int = 10_000
 
-    /// Answers that wait for the disk; further ones are dropped, as if the network had lost them.
+    /// Responses that wait for the disk; further ones are dropped, as if the network had lost them.
     package var maxHeldMessages: Int = 10_000
 
     /// How much of the leader's own log a learner must have before it can become a voter, in percent (etcd: 90). 0

@@ -10,7 +10,7 @@ extension RaftCore {
         case transfer
     }
 
-    /// Advances time on a member that does not lead.
+    /// Advances time on a member that is not the leader.
     mutating func tickFollower() {
         heartbeatElapsed += 1
         if heartbeatElapsed >= configuration.heartbeatTicks {
@@ -56,7 +56,7 @@ extension RaftCore {
         }
     }
 
-    /// Answers a candidate. Every member answers in any role, because the candidate may know a later membership in
+    /// Responds to a candidate. Every member responds in any role, because the candidate may know a later membership in
     /// which this member votes.
     mutating func answerVote(_ request: Message.VoteRequest, from candidate: NodeID, term asked: Term) {
         let isFree =
@@ -75,13 +75,13 @@ extension RaftCore {
             .voteResponse(response), to: candidate, term: isGranted ? asked : term)
     }
 
-    /// Counts the answer if it belongs to the current election.
+    /// Counts the response if it belongs to the current election.
     mutating func countVote(
         _ response: Message.VoteResponse, from voter: NodeID, term asked: Term
     ) {
         learnCommitted(response.known)
         guard role == (response.isPreVote ? .preCandidate : .candidate) else { return }
-        // A pre-vote is granted for the next term. A grant for the current term is an old answer.
+        // A pre-vote is granted for the next term. A grant for the current term is an old response.
         if response.isPreVote, response.isGranted, asked != term + 1 { return }
         record(vote: response.isGranted, of: voter)
     }

@@ -50,9 +50,9 @@ extension RaftCore {
     ///
     /// The best successor is asked to start an election without waiting for its timeout, whether or not it has all
     /// entries. It has at least what the other active voters are known to have, and everything sent to it before
-    /// arrives before the request. If it lacks an entry that may be committed, the members that have the entry
-    /// refuse their votes (thesis 3.6.1), and a normal election follows. Entries that are not replicated yet may be
-    /// lost, as with any leader that fails.
+    /// arrives before the request. If it lacks an entry that may be committed, the members that have the entry withhold
+    /// their votes (thesis 3.6.1), and a normal election follows. Entries that are not replicated yet may be lost, as
+    /// with any leader that fails.
     ///
     /// This member does not start an election itself before an election timeout has passed.
     package mutating func resign() {
