@@ -69,8 +69,8 @@ extension RaftCore {
         let known = progress
         progress = confState.members.map { member in
             if let progress = known.first(where: { $0.id == member }) { return progress }
-            // Treat a new member as active, so that the next quorum check does not count it as silent before it
-            // could answer.
+            // Treat a new member as active, so that the next quorum check does not count it as silent before it could
+            // respond.
             return Progress(
                 id: member, next: log.lastIndex + 1,
                 maxInflight: configuration.maxInflightMessages,
@@ -105,8 +105,8 @@ extension RaftCore {
         confirmReads()
     }
 
-    /// Tells members that are about to leave that the change is committed. Nothing is sent to them afterwards, and
-    /// members that have not answered yet could not learn it otherwise.
+    /// Informs members that are about to leave that the change is committed. Nothing is sent to them afterwards, and
+    /// members that have not responded yet could not learn it otherwise.
     private mutating func tellLeaving(_ new: ConfState) {
         let members = new.members
         for position in progress.indices where progress[position].id != id {

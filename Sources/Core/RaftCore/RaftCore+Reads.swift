@@ -1,30 +1,29 @@
 // Linearizable reads without log entries (thesis 6.4).
 //
-// When a read arrives, the leader records its commit index. It must then confirm that it still led at that moment.
-// It numbers its heartbeats in rounds, and a read belongs to the next round that is sent. Once a quorum has
-// answered that round or a later one, no other leader can have committed anything before the read arrived. An
-// answer names its round and only counts in its own term. An answer to an earlier round can therefore never count
-// for a later one, however long it was under way and whatever numbers the host uses for its requests.
+// When a read arrives, the leader records its commit index. It must then confirm that it was still the leader at that
+// moment. It numbers its heartbeats in rounds, and a read belongs to the next round that is sent. Once a quorum has
+// acknowledged that round or a later one, no other leader can have committed anything before the read arrived. A
+// response names its round and only counts in its own term. A response to an earlier round can therefore never count
+// for a later one, however long it was in flight and whatever numbers the host uses for its requests.
 //
-// A follower sends its read request after its reads arrived, in the leader's term. The request therefore also
-// counts as the follower's answer to a round. If leader and follower form a quorum, as in a cluster of three, no
-// round is needed. Suppose a leader of a later term had committed something before the reads arrived. Then it had
-// already been elected, with the vote of one of these two members, and that member would have been in the later
-// term.
+// A follower sends its read request after its reads arrived, in the leader's term. The request therefore also counts as
+// the follower's response to a round. If leader and follower form a quorum, as in a cluster of three, no round is
+// needed. Suppose a leader of a later term had committed something before the reads arrived. Then it had already been
+// elected, with the vote of one of these two members, and that member would have been in the later term.
 //
-// While reads wait for a round, the next round starts only when that one is confirmed or a heartbeat is due. Reads
-// that arrive meanwhile share the next round. Only one such round is therefore under way at a time, however many
-// reads there are.
+// While reads wait for a round, the next round starts only when that one is confirmed or a heartbeat is due. Reads that
+// arrive meanwhile share the next round. Only one such round is therefore in flight at a time, however many reads there
+// are.
 //
 // Followers ask the leader once for all reads of one `Ready`, with one number. Repeating the request with the same
-// number is harmless, because every answer to it contains an index that was recorded after the reads arrived. For
-// the same reason, an answer also covers all reads with lower numbers, so only the last request needs to be
-// repeated. The numbers start at a random value in each run, so an answer for an earlier run matches no request.
+// number is harmless, because every response to it contains an index that was recorded after the reads arrived. For the
+// same reason, a response also covers all reads with lower numbers, so only the last request needs to be repeated. The
+// numbers start at a random value in each run, so a response for an earlier run matches no request.
 
 extension RaftCore {
-    /// Requests an index for a linearizable read. A read that is served after this index has been applied sees
-    /// every write that was acknowledged before this call. The answer comes in `Ready.readStates`. If the leader
-    /// changes, the context comes back in `Ready.abandonedReads`.
+    /// Requests an index for a linearizable read. A read that is served after this index has been applied sees every
+    /// write that was acknowledged before this call. The response comes in `Ready.readStates`. If the leader changes,
+    /// the context comes back in `Ready.abandonedReads`.
     ///
     /// This depends only on the leader's authority, never on a clock.
     package mutating func readIndex(context: UInt64) throws(ReadIndexError) {
@@ -54,7 +53,7 @@ extension RaftCore {
         enqueueRead(origin: peer, context: request)
     }
 
-    /// Handles the leader's answer. It also covers all earlier requests.
+    /// Handles the leader's response. It also covers all earlier requests.
     mutating func handleReadResponse(id response: UInt64, index: LogIndex) {
         guard role == .follower,
             let position = reads.forwarded.firstIndex(where: { $0.id == response })
@@ -69,14 +68,14 @@ extension RaftCore {
         if reads.forwarded.isEmpty { reads.isForwardOpen = false }
     }
 
-    /// Repeats the last request, because it or its answer may be lost.
+    /// Repeats the last request, because it or its response may be lost.
     mutating func forwardReadsAgain() {
         guard let leader, role == .follower, let last = reads.forwarded.last else { return }
         reads.isForwardOpen = false
         sendNow(.readRequest(id: last.id), to: leader, term: term)
     }
 
-    /// Answers the reads whose round has been confirmed by a quorum.
+    /// Completes the reads whose round has been confirmed by a quorum.
     mutating func confirmReads() {
         guard role == .leader, let first = reads.pending.first else { return }
         let own = reads.round + 1

@@ -40,8 +40,8 @@ extension RaftCore {
 
     /// Sends `body` once everything that this member knows now is durable.
     ///
-    /// All votes and all answers that promise something are sent this way. Vote requests are too: if they were sent
-    /// earlier, a crash could remove entries or the term on which other members had already judged the candidate,
+    /// All votes and all responses that promise something are sent this way. Vote requests are too: if they were sent
+    /// earlier, a crash could remove entries or the term on which other members had already evaluated the candidate,
     /// and a late vote would then count for a shorter log.
     mutating func sendWhenDurable(_ body: Message.Body, to: NodeID, term: Term) {
         let message = Message(from: id, to: to, term: term, body: body)

@@ -1,4 +1,4 @@
-// Replication (thesis 3.5): what the leader sends and how it handles the answers.
+// Replication (thesis 3.5): what the leader sends and how it handles the responses.
 
 /// The entries from `from` on that were last put into a message.
 private struct SharedEntries {
@@ -9,7 +9,7 @@ private struct SharedEntries {
 }
 
 extension RaftCore {
-    /// Handles a report of the host that `peer` is unreachable. Appends under way are probably lost.
+    /// Handles a report of the host that `peer` is unreachable. Appends in flight are probably lost.
     package mutating func reportUnreachable(_ peer: NodeID) {
         guard role == .leader, peer != id, let position = position(of: peer) else { return }
         progress[position].becameUnreachable()
@@ -24,7 +24,7 @@ extension RaftCore {
     /// Creates the heartbeats and appends that are due.
     mutating func replicate() {
         let round = reads.closeRound()
-        // Members that are equally far get the same array, so the entries are copied only once.
+        // Members that have the same next index get the same array, so the entries are copied only once.
         var shared = SharedEntries()
         for position in progress.indices where progress[position].id != id {
             if let round {
@@ -39,14 +39,14 @@ extension RaftCore {
         }
     }
 
-    /// Sends the commit index to the member at `position`, if that tells it something new.
+    /// Sends the commit index to the member at `position`, if the member does not know it yet.
     mutating func tellCommit(at position: Int) {
         guard let commit = progress[position].commitNews(commitIndex) else { return }
         progress[position].told(commit: commit)
         sendNow(.heartbeat(commit: commit, round: 0), to: progress[position].id, term: term)
     }
 
-    /// Sends the commit index to the member at `position` in an append, after everything that is already under way.
+    /// Sends the commit index to the member at `position` in an append, after everything that is already in flight.
     mutating func sendCommit(at position: Int) {
         // If the log no longer has the entries that the member lacks, this would start a useless snapshot.
         guard progress[position].sentCommit < commitIndex, log.term(at: progress[position].next - 1) != nil else {
@@ -91,7 +91,7 @@ extension RaftCore {
 
     /// Sends a snapshot at the applied index to a member whose next entry is no longer in the log.
     private mutating func sendSnapshot(at position: Int) {
-        // A silent member would not receive it. When it answers a heartbeat, this method runs again.
+        // A silent member would not receive it. When it responds to a heartbeat, this method runs again.
         guard progress[position].isRecentlyActive,
             let appliedTerm = log.term(at: appliedIndex), appliedIndex > 0
         else { return }
@@ -101,7 +101,7 @@ extension RaftCore {
         sendNow(.snapshot(metadata), to: progress[position].id, term: term)
     }
 
-    /// Handles a member's answer to an append or a snapshot.
+    /// Handles a member's response to an append or a snapshot.
     mutating func handleAppendResponse(
         _ response: Message.AppendResponse, from peer: NodeID
     ) throws(StepError) {
@@ -129,7 +129,7 @@ extension RaftCore {
         }
     }
 
-    /// Handles a member's answer to a heartbeat.
+    /// Handles a member's response to a heartbeat.
     mutating func handleHeartbeatResponse(round: UInt64, from peer: NodeID) throws(StepError) {
         guard role == .leader else { return }
         guard let position = position(of: peer) else { throw .unknownPeer(peer) }
@@ -143,7 +143,7 @@ extension RaftCore {
         }
     }
 
-    /// Appends the leader's entries, or answers where the logs can match at most.
+    /// Appends the leader's entries, or responds with the highest index at which the logs can match.
     mutating func acceptAppend(_ request: Message.AppendRequest) throws(StepError) {
         guard let leader else { return }
         if request.previousIndex < commitIndex {
@@ -171,7 +171,7 @@ extension RaftCore {
         answer(.accepted(match: lastNew), to: leader)
     }
 
-    /// Answers the leader's heartbeat. The answer promises nothing about the log, so it need not wait for a slow
+    /// Responds to the leader's heartbeat. The response promises nothing about the log, so it need not wait for a slow
     /// disk.
     mutating func acceptHeartbeat(commit: LogIndex, round: UInt64) throws(StepError) {
         guard let leader else { return }
@@ -214,7 +214,7 @@ extension RaftCore {
         commitEarlierChanges()
     }
 
-    /// Answers an append or a snapshot of `leader` once the content of the answer is durable.
+    /// Responds to an append or a snapshot from `leader` once the state that the response reports is durable.
     mutating func answer(_ response: Message.AppendResponse, to leader: NodeID) {
         sendWhenDurable(.appendResponse(response), to: leader, term: term)
     }

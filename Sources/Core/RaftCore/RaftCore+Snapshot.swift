@@ -14,8 +14,8 @@ extension RaftCore {
     /// The snapshot that the host is installing; nil when there is none.
     package var snapshotBeingInstalled: SnapshotMetadata? { pendingInstall }
 
-    /// Members with a running snapshot transfer during which the log has used up half of its room for them. If the
-    /// other half fills up as well, the snapshot is outdated on arrival and another one must be sent.
+    /// Members with a snapshot transfer in progress during which half of the log retention limit has been used up. If
+    /// the other half is used up as well, the snapshot is outdated on arrival and another one must be sent.
     package var pressedSnapshots: [NodeID] {
         guard role == .leader else { return [] }
         return progress.compactMap { peer in
@@ -39,7 +39,7 @@ extension RaftCore {
             return answer(.accepted(match: snapshot.index), to: leader)
         }
         guard snapshot.confState.contains(id) else { throw .notInSnapshot }
-        // Only one at a time. Drop this one; the leader continues with the answer to the first.
+        // Only one at a time. Drop this one; the leader continues with the response to the first.
         guard pendingInstall == nil else { return }
         durability.overwritten(from: commitIndex + 1)
         log.reset(index: snapshot.index, term: snapshot.term, committed: commitIndex)

@@ -1,4 +1,4 @@
-// Checks every message before its kind is looked at: its form, and its term against this member's term.
+// Validates every message before it is dispatched by kind: its form, and its term against this member's term.
 
 extension RaftCore {
     /// Rejects messages that no correct member sends. Afterwards, arithmetic on their numbers is safe.
@@ -64,7 +64,7 @@ extension RaftCore {
         return true
     }
 
-    /// Answers a message with a lower term if the sender needs to know the current term.
+    /// Responds to a message with a lower term if the sender needs to know the current term.
     ///
     /// A leader of an old term must learn it. Otherwise a member that returned with a higher term would ignore that
     /// leader for ever, while all others follow it. A candidate of an old term must learn it, or it would keep

@@ -4,7 +4,7 @@
 // completions, and `takeReady()` returns what the host must do. It uses no clock, disk, network or thread. The same
 // inputs with the same seed give the same outputs.
 //
-// The host's duties
+// The host's responsibilities
 //
 //  1. One owner. Call the core from one place at a time. After each batch of inputs take the `Ready` while
 //     `hasReady` is true. Nothing happens until its `Ready` is taken.
@@ -14,9 +14,9 @@
 //     state, whose term and vote may also come first. After the sync call `persisted(through:)`; one call may
 //     cover several batches. After a failed write or sync stop the process. Never call `persisted` for data
 //     that may be lost.
-//  3. Send `Ready.messages` at once and in order, without waiting for the disk. The core holds back answers
-//     and vote requests that depend on durability until `persisted(through:)`; they come with a later
-//     `Ready`. The network may lose, repeat and reorder messages.
+//  3. Send `Ready.messages` at once and in order, without waiting for the disk. The core holds back responses and vote
+//     requests that depend on durability until `persisted(through:)`; they come with a later `Ready`. The network may
+//     lose, repeat and reorder messages.
 //  4. Apply `Ready.committed` in order. Pass each `configChange` entry to `applyConfigChange(_:at:)` when its
 //     turn comes; pass nil if the host refuses it or cannot decode it, by a rule that every member shares.
 //     Then report progress with `applied(to:)`. The effects of an entry may become durable before or after
@@ -24,11 +24,11 @@
 //  5. Sending snapshots. A `snapshot` message carries metadata for the applied index that was reported last.
 //     Stream the state machine's data with it. The host may replace the metadata by those of a later applied
 //     index. Always call `snapshotReported(to:succeeded:)` when the transfer ends.
-//  6. Receiving snapshots. Step a `snapshot` message only after all of its data has arrived and was verified.
-//     Apply nothing while `snapshotBeingInstalled` is set: entries handed out before are part of the snapshot,
-//     and the membership returned for them would be a later one. When the snapshot comes back in a
-//     `PersistBatch`, make it durable as in duty 2, replace the state machine by it and call
-//     `installed(snapshot:)`. After a crash in between, finish this before starting the core.
+//  6. Receiving snapshots. Step a `snapshot` message only after all of its data has arrived and was verified. Apply
+//     nothing while `snapshotBeingInstalled` is set: entries handed out before are part of the snapshot, and the
+//     membership returned for them would be a later one. When the snapshot comes back in a `PersistBatch`, make it
+//     durable as in item 2, replace the state machine by it and call `installed(snapshot:)`. After a crash in between,
+//     finish this before starting the core.
 //  7. Compaction. Call `compactLog(through:)` with an index whose effects are durable outside the log.
 //  8. Time. Call `tick()` at a steady monotonic pace, at most once for each interval that has really passed.
 //     A process that was paused must not catch up on ticks.
@@ -36,8 +36,8 @@
 //     absent), the applied index that the state machine durably reached, the membership at that index, and a
 //     seed that differs from the previous run's. Do not restart a member whose durable membership no longer
 //     contains it (`isMember`), and never reuse its id.
-// 10. A removed member keeps running and answering votes for some election timeouts after it has applied its
-//     removal. Members that have not applied it yet may still need its vote.
+// 10. A removed member keeps running and responding to vote requests for some election timeouts after it has applied
+//     its removal. Members that have not applied it yet may still need its vote.
 // 11. Authenticate peers and check that they belong to this cluster before stepping their messages. On a
 //     `StepError` that `isFatal` stop the process; otherwise drop the message.
 // 12. If the leader changes, a proposal may or may not be committed. Never propose it again unless the state
@@ -45,7 +45,7 @@
 
 import DequeModule
 
-/// One member's part in the consensus on a log. The host's duties are listed at the top of this file.
+/// One member's part in the consensus on a log. The host's responsibilities are listed at the top of this file.
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
     /// The id in `configuration`. It is stored, because callers of a getter would copy the whole core.
@@ -98,9 +98,9 @@ package struct RaftCore: Sendable {
 
     /// Starts a member from its durable state.
     ///
-    /// New cluster: every founding member starts with `HardState.founding`, `RaftLog.founding`, applied index 1 and
-    /// the same membership. Joining member: it starts with `HardState()`, `RaftLog()`, applied index 0 and no
-    /// membership, and receives a snapshot first.
+    /// New cluster: every initial member starts with `HardState.founding`, `RaftLog.founding`, applied index 1 and the
+    /// same membership. Joining member: it starts with `HardState()`, `RaftLog()`, applied index 0 and no membership,
+    /// and receives a snapshot first.
     ///
     /// - Parameters:
     ///   - hardState: as last written. If its term is below that of the log's last entry, a crash interrupted the
@@ -244,8 +244,8 @@ package struct RaftCore: Sendable {
 
     /// Deletes entries whose effects are durable outside the log, at most up to `index`.
     ///
-    /// Keeps up to `maxRetainedEntries` before `index` for members that lag or may become leader. A leader keeps up
-    /// to `maxCatchUpEntries` for members that answer. `maxRetainedBytes` limits both.
+    /// Keeps up to `maxRetainedEntries` before `index` for members that lag or may become leader. A leader keeps up to
+    /// `maxCatchUpEntries` for members that respond. `maxRetainedBytes` limits both.
     package mutating func compactLog(through index: LogIndex) {
         let limit = min(index, appliedIndex, log.stableIndex)
         func back(_ count: Int) -> LogIndex { limit - min(limit, UInt64(count)) }

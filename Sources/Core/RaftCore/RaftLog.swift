@@ -56,11 +56,11 @@ package struct RaftLog: Sendable {
         handedOutIndex = stableIndex
     }
 
-    /// The log of a founding member that has never run.
+    /// The log of an initial member that has never run.
     ///
-    /// The founding membership is at index 1 in term 1, as if it came from a snapshot. A member that joins later
-    /// starts with an empty log at index 0. Entries alone cannot bring it up to date, so it gets a snapshot, and
-    /// with it the founding membership.
+    /// The initial membership is at index 1 in term 1, as if it came from a snapshot. A member that joins later starts
+    /// with an empty log at index 0. Entries alone cannot bring it up to date, so it gets a snapshot, and with it the
+    /// initial membership.
     package static let founding = RaftLog(foundingIndex: 1, term: 1)
 
     private init(foundingIndex: LogIndex, term: Term) {

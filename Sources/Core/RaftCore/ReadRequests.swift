@@ -22,7 +22,7 @@ struct ReadRequests: Sendable {
     private(set) var round: UInt64 = 0
     /// The next `Ready` must contain heartbeats, because reads wait for a round that has not begun.
     var isRoundDue = false
-    /// Heartbeats must be sent even if a round is under way, because that round may be lost.
+    /// Heartbeats must be sent even if a round is in flight, because that round may be lost.
     var isHeartbeatDue = false
     /// In order of arrival, so the rounds never decrease.
     var pending: Deque<Pending> = []
@@ -43,8 +43,8 @@ struct ReadRequests: Sendable {
         return round + 1
     }
 
-    /// Starts the next round if it is due and returns its number; otherwise returns nil. Answers to the current
-    /// round lead back here, so a postponed round is not forgotten.
+    /// Starts the next round if it is due and returns its number; otherwise returns nil. Responses to the current round
+    /// lead back here, so a postponed round is not forgotten.
     mutating func closeRound() -> UInt64? {
         let isUnderWay = pending.first.map { $0.round <= round } ?? false
         guard isHeartbeatDue || (isRoundDue && !isUnderWay) else { return nil }

@@ -27,12 +27,11 @@ package struct PersistBatch: Sendable, Equatable {
     package var hardState: HardState?
 }
 
-/// The answer to a read request. The read may be served once `index` has been applied.
+/// The response to a read request. The read may be served once `index` has been applied.
 package struct ReadState: Sendable, Equatable {
     package var context: UInt64
     package var index: LogIndex
 
-    /// Makes the answer to the request `context`.
     package init(context: UInt64, index: LogIndex) {
         self.context = context
         self.index = index
@@ -40,7 +39,7 @@ package struct ReadState: Sendable, Equatable {
 }
 
 /// Everything that the host must do after one call of `RaftCore.takeReady()`. Each thing is handed out once.
-/// RaftCore.swift lists the duties for each field.
+/// RaftCore.swift says what to do with each field.
 package struct Ready: Sendable, Equatable {
     /// Set when role, term or leader changed.
     package var softState: SoftState?
@@ -50,7 +49,7 @@ package struct Ready: Sendable, Equatable {
     /// Apply these in order. They are committed, and durable on this member.
     package var committed: [Entry] = []
     package var readStates: [ReadState] = []
-    /// Contexts of read requests that will not be answered because the leader changed.
+    /// Contexts of read requests that will not be served because the leader changed.
     package var abandonedReads: [UInt64] = []
 
     /// Whether there is nothing to do.

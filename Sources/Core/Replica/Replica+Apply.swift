@@ -1,4 +1,4 @@
-// Applies log entries to the state, in batches under the store's write lock, and answers the requests that wait for
+// Applies log entries to the state, in batches under the store's write lock, and completes the requests that wait for
 // them.
 
 import MVCC

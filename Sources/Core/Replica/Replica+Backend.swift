@@ -18,9 +18,9 @@ extension Replica {
         backend.isCompacting || backend.isCommittingDeletions || machine.pendingDeletions > 0
     }
 
-    /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the backend
-    /// holds in memory until it commits. A large commit would also keep the disk from the log. Under load the
-    /// batch grows, so that a compaction deletes faster than clients write.
+    /// Whether a compaction must wait for the backend. Each deletion can rewrite a page of the database, which the
+    /// backend holds in memory until it commits. A large commit would also delay the log's writes to the disk. Under
+    /// load the batch grows, so that a compaction deletes faster than clients write.
     private var hasBatchOfDeletions: Bool {
         let written = min(backend.unfrozenEntries, configuration.backendBatchRecords)
         return machine.pendingDeletions >= max(configuration.compactionBatch, 2 * written)
@@ -38,7 +38,7 @@ extension Replica {
         return wake
     }
 
-    /// Answers once everything applied so far is committed. Makes the next commit due at once, because the commit
+    /// Responds once everything applied so far is committed. Makes the next commit due at once, because the commit
     /// under way may not hold all of it.
     func commitToBackend(_ waiter: any ReplyWaiter) {
         guard backend.commitWaiters.count < configuration.maxCommitWaiters else {

@@ -27,7 +27,7 @@ extension Replica {
     }
 
     func compare(_ member: NodeID, _ revision: Int64, _ hash: UInt32) {
-        // No alarm can be proposed while leadership is handed over. The member will repeat its report.
+        // No alarm can be proposed during a leadership transfer. The member will repeat its report.
         guard raft.role == .leader, raft.transferTarget == nil, raft.confState.contains(member)
         else { return }
         let differ = divergence.add(

@@ -1,4 +1,4 @@
-// Turns applied entries into facts for the operator.
+// Turns applied entries into log events for the operator.
 
 import RaftCore
 import StateMachine
@@ -82,7 +82,7 @@ extension Replica {
                 took: now &- min(now, done.since), by: done.by))
     }
 
-    /// Describes a slow proposal to its waiter.
+    /// Reports a slow proposal to its waiter.
     func tellSlow(_ queued: QueuedProposal, until: UInt64) {
         queued.proposal.waiter?.isLate(
             SlowProposal(

@@ -1,4 +1,4 @@
-// The leader takes the requests that followers forward. Replica+Proposals.swift has the side of the follower.
+// The leader handles the requests that followers forward. Replica+Proposals.swift has the follower's side.
 
 import RaftCore
 import StateMachine
@@ -6,9 +6,9 @@ import StateMachine
 extension Replica {
     /// Handles a follower's request. The leader accepts each request number of a run at most once.
     func take(_ request: PeerRequest, now: UInt64) {
-        // Do not answer requests of forgotten terms. The sender would propose a refused request again, and if this
-        // member had accepted it, there would be two entries. The sender learns the outcome from the first entry of
-        // a later term.
+        // Do not respond to requests of forgotten terms. The sender would propose a refused request again, and if this
+        // member had accepted it, there would be two entries. The sender learns the outcome from the first entry of a
+        // later term.
         guard request.term <= raft.term, request.term > uncertainTerm else { return }
         var count: UInt64 = 1
         if case .propose(let entries) = request.body { count = UInt64(entries.count) }
@@ -66,7 +66,7 @@ extension Replica {
                     count: count, body: body)))
     }
 
-    /// Records request numbers as taken.
+    /// Records request numbers as accepted.
     ///
     /// - Returns: whether they are new. Numbers ascend within a run. A request that arrives after a later one is
     ///   dropped, and its sender times out.
@@ -77,7 +77,7 @@ extension Replica {
             // Requests of earlier terms are refused anyway, so their runs may be forgotten.
             let term = raft.term
             takenRequests = takenRequests.filter { $0.value.term == term }
-            // This also forgets whether their requests were taken.
+            // This also forgets whether their requests were accepted.
             uncertainTerm = max(uncertainTerm, term - 1)
             if takenRequests.count >= configuration.maxKnownRuns { return false }
         }

@@ -1,23 +1,23 @@
-// Decides which members may take part: checks a peer's data directory at the handshake, and lets a new founding
-// member wait.
+// Decides which members may take part: checks a peer's data directory at the handshake, and makes a new initial member
+// wait.
 //
 // At the very first start, a majority cannot tell whether a member is new or has lost its disk, because the members
-// that know may be down. A founding member with an empty log therefore neither votes nor stands for election until
-// all founding members have greeted it, or until `foundingWaitMilliseconds` have passed. The same applies to a
-// member that was added as a voter. A member that was added as a learner need not wait, because commits do not
-// depend on its acknowledgements.
+// that know may be down. An initial member with an empty log therefore neither votes nor campaigns until all initial
+// members have sent it their Hello, or until `foundingWaitMilliseconds` have passed. The same applies to a member that
+// was added as a voter. A member that was added as a learner need not wait, because commits do not depend on its
+// acknowledgements.
 
 import RaftCore
 import StateMachine
 
 extension Replica {
-    /// How this member introduces itself to its peers.
+    /// What this member sends to its peers in its Hello.
     package var standing: Standing { handshakes.standing }
 
-    /// Whether the log holds nothing but the founding membership.
+    /// Whether the log holds nothing but the initial membership.
     private var holdsNothing: Bool { raft.lastIndex <= RaftLog.founding.snapshotIndex }
 
-    /// Makes a founding member that has never voted wait for the others.
+    /// Makes an initial member that has never voted wait for the others.
     func beginFoundingWait() {
         guard holdsNothing, raft.term <= RaftLog.founding.snapshotTerm, raft.vote == 0,
             raft.confState.isVoter(raft.id)
@@ -44,7 +44,7 @@ extension Replica {
 
     // MARK: The check
 
-    /// Why this member and the peer must not talk to each other; nil when there is no reason.
+    /// Why this member and the peer must not communicate; nil when there is no reason.
     private func mismatch(with greeting: PeerGreeting) -> HandshakeRefusal? {
         let (peer, own, theirs) = (greeting.peer, handshakes.standing, greeting.standing)
         if let known = theirs.roster[raft.id], known != own.instance {
@@ -134,9 +134,9 @@ extension Replica {
 
     // MARK: Releases
 
-    /// Members of earlier releases pass over commands that they do not know, and would keep a different state for ever.
-    /// A new command is therefore only proposed when all members have said that they know it. Once it is in the log,
-    /// no older member may take part.
+    /// Members of earlier releases ignore commands that they do not know, and would keep a different state for ever. A
+    /// new command is therefore only proposed when all members have reported that they support it. Once it is in the
+    /// log, no older member may take part.
     var newestCommandInUse: UInt8 {
         if !machine.plugins.isUnused { return Command.Kind.newest }
         let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
@@ -148,7 +148,8 @@ extension Replica {
         let needed = Command.knowledge(for: entry)
         if needed <= Command.Kind.newestKnownToAll || needed <= newestCommandInUse { return true }
         return machine.members.allSatisfy { member in
-            // A member that is down counts as it was last met. With an older release it can no longer come back.
+            // A member that is down counts with what it reported in its last handshake. With an older release it can no
+            // longer rejoin.
             let met = standing.roster.entries.first { $0.id == member.id }?.newestCommand
             return member.id == raft.id || handshakes.newestCommands[member.id] ?? met ?? 0 >= needed
         }
@@ -173,17 +174,17 @@ extension Replica {
             return HandshakeRefusal(
                 reason: .waiting, text: "\(describe(who)) is new and waits until it has heard from all members")
         }
-        // The host asks for an answer only for peers that it would let in. Any other greeting may come from an unknown
+        // The host asks for a response only for peers that it would admit. Any other Hello may come from an unknown
         // sender.
         if greeting.handshake != nil || machine.member(greeting.peer) != nil { record(greeting) }
         return nil
     }
 
-    /// Adds what is new in a greeting to the roster. The host then greets the other members again, so all members
-    /// learn it soon, and before they receive anything that depends on it.
+    /// Adds the new entries of a Hello to the incarnation table. The host then sends its Hello to the other members
+    /// again, so all members learn of them soon, and before they receive anything that depends on them.
     ///
-    /// A member that was away does not know yet who was added. It records these members too, so that it can count on
-    /// their data folders as soon as the log says that they are members.
+    /// A member that was offline does not know yet who was added. It records these members too, so that it can check
+    /// their data directories as soon as the log says that they are members.
     private func record(_ greeting: PeerGreeting) {
         let mayBeNew = greeting.standing.knowsLaterMembership(than: handshakes.standing)
         var roster = handshakes.standing.roster
@@ -198,7 +199,7 @@ extension Replica {
         {
             roster.add(entry.id, entry.instance)
         }
-        // Only a peer that lies can fill the list.
+        // Only a faulty or malicious peer can fill the table.
         if roster.entries.count > Roster.maxEntries { roster.remove { machine.member($0) == nil } }
         guard roster != handshakes.standing.roster else { return }
         handshakes.standing.roster = roster

@@ -38,7 +38,7 @@ extension Replica {
 }
 
 extension Progress {
-    /// The end of the member's log as it last reported it. Before its first answer in a term this is the leader's
+    /// The end of the member's log as it last reported it. Before its first response in a term this is the leader's
     /// guess, because 0 would look like a member that has lost everything.
     fileprivate var reported: LogIndex { match == 0 && state == .probe ? next - 1 : match }
 }

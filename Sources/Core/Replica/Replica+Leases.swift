@@ -10,7 +10,7 @@ extension Replica {
     /// Shortest time between two turns for leases. Leases that expire shortly after each other share a turn.
     private static let leasePauseNanoseconds: UInt64 = 50_000_000
 
-    /// Whether this member may expire leases now. Nothing can be proposed during a hand-over.
+    /// Whether this member may expire leases now. Nothing can be proposed during a leadership transfer.
     private var tendsLeases: Bool {
         raft.role == .leader && hasAppliedInTerm && raft.transferTarget == nil
     }

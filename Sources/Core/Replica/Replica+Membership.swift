@@ -1,6 +1,6 @@
-// Membership changes and leadership transfer. The leader checks each change. Changes go through the log one at a
-// time and take effect when they are applied (thesis, chapter 4). A change that cannot be proposed yet waits in a
-// queue; every change gets an answer.
+// Membership changes and leadership transfer. The leader checks each change. Changes go through the log one at a time
+// and take effect when they are applied (thesis, chapter 4). A change that cannot be proposed yet waits in a queue;
+// every change gets a response.
 
 import RaftCore
 import StateMachine
@@ -178,7 +178,7 @@ extension Replica {
         }
     }
 
-    /// Answers a transfer that has failed: Raft has given it up, or there has been no leader for too long.
+    /// Fails a transfer if Raft has aborted it, or there has been no leader for too long.
     func checkTransfer(_ now: UInt64) {
         guard let transfer, raft.transferTarget == nil, raft.leader != transfer.target,
             raft.leader != nil || now &- transfer.since > configuration.requestTimeoutMilliseconds &* 1_000_000
@@ -187,7 +187,7 @@ extension Replica {
         self.transfer = nil
     }
 
-    /// Hands leadership to the best follower. The node may stop when a new leader is known or an election timeout
+    /// Transfers leadership to the best follower. The node may stop when a new leader is known or an election timeout
     /// has passed.
     func beginStop(_ now: UInt64) {
         guard stopDeadline == nil else { return }

@@ -1,10 +1,10 @@
-// The leader's part in an activation of plugins: it ends the activation when all members have answered. A member that
-// cannot be reached does not hold it up, and loads the set when it returns.
+// The leader's part in an activation of plugins: it ends the activation when all members have responded. A member that
+// cannot be reached does not block it, and loads the set when it returns.
 
 import RaftCore
 import StateMachine
 
-/// The activation that this member last saw under way. A new leader begins to count anew.
+/// The activation that this member last saw under way. A new leader restarts the timeout.
 struct ActivationWatch {
     let id: UInt64
     let since: UInt64
@@ -22,7 +22,7 @@ extension Replica {
         let silent = machine.members.map(\.id).filter { !pending.agreed.contains($0) }
         let absent = silent.filter { !isPresent($0, now) }
         let waited = now &- watch.since
-        // A new leader has not heard from everybody yet.
+        // A new leader has not heard from every member yet.
         let isSettled = silent.isEmpty || waited >= 2 &* configuration.electionNanoseconds
         if isSettled, silent == absent {
             proposeOwn(Command.pluginConclude(pending.id, absent: absent), now: now)

@@ -9,7 +9,7 @@
 //   before its own first entry (leader completeness, thesis 3.6.3), so an earlier entry that has not been applied
 //   by now never will be.
 //
-// Until then the outcome is unknown. If the request times out first, the client is told so.
+// Until then the outcome is unknown. If the request times out first, the client gets a timeout error.
 
 import RaftCore
 import StateMachine
@@ -37,8 +37,8 @@ extension Replica {
         }
     }
 
-    /// Appends a command of the core. Without leadership the command is dropped, because only the leader has these
-    /// duties.
+    /// Appends a command of the core. Without leadership the command is dropped, because only the leader issues such
+    /// commands.
     func proposeOwn(_ entry: [UInt8], waiter: (any ReplyWaiter)? = nil, now: UInt64) {
         let proposal = Proposal(entry: entry, waiter: waiter)
         guard raft.role == .leader else {
@@ -141,19 +141,20 @@ extension Replica {
         send()
     }
 
-    /// Handles the reply of the leader to forwarded requests.
+    /// Handles the response of the leader to forwarded requests.
     func take(_ reply: PeerReply, now: UInt64) {
         guard reply.run == run, reply.number < requestNumber,
             reply.count <= requestNumber - reply.number
         else { return }
-        // Older requests have been answered already.
+        // Older requests have completed already.
         let first = max(reply.number, waiting.taggedOrder.first ?? requestNumber)
         let end = reply.number + reply.count
         guard first < end else { return }
         for number in first..<end {
             guard let tagged = waiting.take(number) else { continue }
             if case .refused(.leaderChanged) = reply.body, tagged.term == raft.term {
-                // The leader no longer leads or is handing over, and its successor is not known yet.
+                // The receiver is no longer the leader or is transferring leadership, and its successor is not known
+                // yet.
                 waiting.refusal = (term: raft.term, until: nextTick)
             }
             switch (tagged.kind, reply.body) {
@@ -181,14 +182,14 @@ extension Replica {
                     answer(waiter, .refused(error))
                 }
             default:
-                // The reply does not match the request. No correct leader sends this. Keep waiting.
+                // The response does not match the request. No correct leader sends this. Keep waiting.
                 waiting.tagged[number] = tagged
             }
         }
         if raft.leader != nil { leaderFound(now: now) }
     }
 
-    /// Resumes what waited for a leader, and repeats questions to earlier leaders.
+    /// Resumes what waited for a leader, and repeats requests to earlier leaders.
     func leaderFound(now: UInt64) {
         if waiting.questionsTerm < raft.term { takeBackQuestions() }
         if waiting.parked.isEmpty || raft.transferTarget != nil { return }
@@ -208,8 +209,8 @@ extension Replica {
         }
     }
 
-    /// Takes back the questions that earlier leaders did not answer. Once per term is enough, because every new
-    /// question names the current term.
+    /// Withdraws the requests that earlier leaders did not respond to. Once per term is enough, because every new
+    /// request names the current term.
     private func takeBackQuestions() {
         waiting.questionsTerm = raft.term
         let asked = waiting.takeTagged(before: raft.term) { kind in

@@ -1,7 +1,7 @@
-// Linearizable reads and lease renewals. Both need a proof that this member still led after the request arrived
-// (thesis 6.4). One read index request is under way at a time, and everything that arrives meanwhile shares the
-// next one. Under load this gives few large rounds; one request per turn cost a cluster twice the CPU per read.
-// etcd does the same (server/etcdserver, linearizableReadLoop).
+// Linearizable reads and lease renewals. Both need a proof that this member was still the leader after the request
+// arrived (thesis 6.4). One read index request is in flight at a time, and everything that arrives meanwhile shares the
+// next one. Under load this gives few large rounds; one request per turn cost a cluster twice the CPU per read. etcd
+// does the same (server/etcdserver, linearizableReadLoop).
 //
 // The leader renews leases by its own clock, not through the log. A leader that has been replaced without noticing
 // must not do that (etcd issues 14758 and 20590). Each renewal is therefore confirmed like a read, and counts from
@@ -12,7 +12,7 @@ import RaftCore
 import StateMachine
 
 extension Replica {
-    /// Whether requests wait for a confirmation and none is under way.
+    /// Whether requests wait for a confirmation and none is in flight.
     var hasReadsToConfirm: Bool { !readBatch.isEmpty && waiting.confirming.isEmpty }
 
     func read(_ waiter: any ReplyWaiter, now: UInt64) {
@@ -74,7 +74,7 @@ extension Replica {
         }
     }
 
-    /// Answers the confirmed reads whose index has been applied.
+    /// Serves the confirmed reads whose index has been applied.
     func serveReads(now: UInt64) {
         let applied = machine.appliedIndex
         guard installing == nil, waitingReads.contains(where: { $0.index <= applied }) else { return }
@@ -94,7 +94,7 @@ extension Replica {
 
     // MARK: Leases
 
-    /// Asks the leader. If this member leads, it answers after a confirmation.
+    /// Sends the request to the leader. If this member is the leader, it responds after a confirmation.
     func ask(_ question: LeaderQuestion, _ requester: Requester, since: UInt64) {
         if raft.role == .leader {
             readBatch.append(Confirmable(.question(question, requester), since: since))
@@ -128,8 +128,8 @@ extension Replica {
         _ question: LeaderQuestion, _ requester: Requester, since: UInt64, now: UInt64
     ) {
         guard raft.role == .leader, hasAppliedInTerm else {
-            // This member lost leadership while the question waited. Nothing has been done for it yet, so ask the
-            // next leader.
+            // This member lost leadership while the request waited. Nothing has been done for it yet, so ask the next
+            // leader.
             return ask(question, requester, since: since)
         }
         switch question {
@@ -170,7 +170,7 @@ extension Replica {
         ask(.renew(renewal.id), renewal.requester.value, since: renewal.since)
     }
 
-    /// Answers a local client, or the member that forwarded the request.
+    /// Responds to a local client, or to the member that forwarded the request.
     func answer(_ requester: Requester, _ body: PeerReply.Body) {
         switch requester {
         case .local(let waiter):

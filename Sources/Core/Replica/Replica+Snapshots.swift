@@ -5,10 +5,10 @@
 // commits everything applied first, and the host then streams the backend as of that commit. A failed transfer is
 // repeated after a wait (SnapshotRetries.swift).
 //
-// Installing: the replica hears of a snapshot when its file is complete, checked and durable. Three steps follow,
-// each durable before the next: a marker in the log that voids the log before it; the file in the backend's place;
-// the state in memory. After a crash behind the first step, the next start finds that the marker is ahead of the
-// backend, and installs the file (Recovery.swift).
+// Installing: the replica learns of a snapshot when its file is complete, checked and durable. Three steps follow, each
+// durable before the next: a marker in the log that voids the log before it; the file in the backend's place; the state
+// in memory. After a crash after the first step, the next start finds that the marker is ahead of the backend, and
+// installs the file (Recovery.swift).
 
 import RaftCore
 import StateMachine
@@ -33,8 +33,8 @@ extension Replica {
         owedSnapshots.removeAll()
     }
 
-    /// Handles the end of a transfer. Raft hears of a failure only when the next attempt is due, because it then
-    /// asks for a new snapshot at the peer's next message.
+    /// Handles the end of a transfer. Raft learns of a failure only when the next attempt is due, because it then asks
+    /// for a new snapshot at the peer's next message.
     func snapshotSent(to peer: NodeID, succeeded: Bool, now: UInt64) {
         hurriedSnapshots.removeAll { $0 == peer }
         if succeeded {
@@ -48,14 +48,14 @@ extension Replica {
 
     func retrySnapshots(_ now: UInt64) {
         for peer in snapshotRetries.takeDue(now: now) {
-            // The request to hurry applied to the failed transfer only.
+            // The rate limit was lifted only for the failed transfer.
             hurriedSnapshots.removeAll { $0 == peer }
             raft.snapshotReported(to: peer, succeeded: false)
         }
     }
 
-    /// Lifts the rate limit of a transfer when the log is about to outrun it. Otherwise a slow member might never
-    /// catch up.
+    /// Lifts the rate limit of a transfer when the log is about to be compacted past its snapshot. Otherwise a slow
+    /// member might never catch up.
     func hurrySnapshots() {
         for peer in raft.pressedSnapshots where !hurriedSnapshots.contains(peer) {
             hurriedSnapshots.append(peer)

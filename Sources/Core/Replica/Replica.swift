@@ -1,13 +1,13 @@
 // Makes all decisions of one member, in the order that safety needs.
 //
-// The replica does no I/O, reads no clock and starts no threads. The host feeds it requests, ticks, peer messages
-// and completions, and takes `Effects`: what to persist, send, apply, answer, commit and copy. The node and the
-// simulator run the same code.
+// The replica does no I/O, reads no clock and starts no threads. The host feeds it requests, ticks, peer messages and
+// completions, and takes `Effects`: what to persist, send, apply, respond, commit and copy. The node and the simulator
+// run the same code.
 //
 // Files: +Apply (log to state), +Proposals (commands into the log), +Forwarded (requests of followers), +Reads (read
 // index and lease renewals), +Leases (expiry), +Handshakes (who may take part), +Membership, +Snapshots, +Backend
 // (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Duties (everything triggered by time),
-// +Divergence, +Lag and +Facts (reports for the operator). Interface holds the inputs, answers and effects, State the
+// +Divergence, +Lag and +Facts (reports for the operator). Interface holds the inputs, responses and effects, State the
 // parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.
 
 import MVCC
@@ -36,10 +36,11 @@ package final class Replica {
     var readBatch: [Confirmable] = []
     var requestNumber: UInt64 = 1
     var readNumber: UInt64 = 1
-    /// For each run of another member: the last request number that was taken, and its term.
+    /// For each run of another member: the last request number that was accepted, and its term.
     var takenRequests: [UInt64: (number: UInt64, term: Term)] = [:]
-    /// This member may have led in this term or an earlier one during a previous run, and does not know which
-    /// requests it took then. It does not answer requests of those terms, because every refusal is final.
+    /// This member may have been the leader in this term or an earlier one during a previous run, and does not know
+    /// which requests it accepted then. It does not respond to requests of those terms, because every rejection is
+    /// final.
     var uncertainTerm: Term
     var changes = ChangeQueue()
     /// Members that are currently unreachable.
@@ -84,7 +85,7 @@ package final class Replica {
     var backend: BackendSchedule
     var owedSnapshots: [SnapshotRequest] = []
     var snapshotRetries = SnapshotRetries()
-    /// Members whose running transfer was told to hurry.
+    /// Members whose running transfer is no longer rate-limited.
     var hurriedSnapshots: [NodeID] = []
     var installing: Installation?
     var defragmentation = Defragmentation()
@@ -342,15 +343,15 @@ extension Replica {
         raft.confState.voters == [raft.id] && raft.confState.votersOutgoing.isEmpty
     }
 
-    /// Requests that wait for an entry, for a leader or for the leader's answer.
+    /// Requests that wait for an entry, for a leader or for the leader's response.
     package var pendingRequests: Int {
         waiting.entries.count + waiting.uncertain.count + waiting.tagged.count
             + waiting.parked.count
     }
 
     /// Whether reads may be served from the applied state without a round. This holds when this member is the only
-    /// voter, leads, and has applied an entry of its term. No other member can then have acknowledged a write, and
-    /// every write acknowledged here has been applied.
+    /// voter, is the leader, and has applied an entry of its term. No other member can then have acknowledged a write,
+    /// and every write acknowledged here has been applied.
     package var canReadWithoutRound: Bool {
         hasAppliedInTerm && raft.role == .leader && raft.confState.voters.count == 1
             && raft.confState.votersOutgoing.isEmpty

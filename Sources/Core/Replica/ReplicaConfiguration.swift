@@ -11,8 +11,8 @@ package struct ReplicaConfiguration: Sendable {
     package var backendIntervalMilliseconds: UInt64 = 100
     /// Commit early after this many applied entries (`backend-batch-limit`).
     package var backendBatchRecords = 10_000
-    /// A request that has no answer after this time fails with "request timed out", in milliseconds. As in etcd: 5
-    /// s plus two election timeouts.
+    /// A request that has no response after this time fails with "request timed out", in milliseconds. As in etcd: 5 s
+    /// plus two election timeouts.
     package var requestTimeoutMilliseconds: UInt64 = 7_000
     /// Index entries examined in one step of a compaction, and deletions that make a commit due
     /// (`compaction-batch-limit`).
@@ -32,8 +32,8 @@ package struct ReplicaConfiguration: Sendable {
     package var snapshotCount: UInt64 = 10_000
     /// Entries kept in the log before the released index (`snapshot-catchup-entries`).
     package var catchUpEntries: UInt64 = 5_000
-    /// Requests waiting for their entry, for a leader or for the leader's answer; further ones are
-    /// refused (`limits.pending-proposals`).
+    /// Requests waiting for their entry, for a leader or for the leader's response; further ones are refused
+    /// (`limits.pending-proposals`).
     package var maxPendingProposals = 50_000
     /// Reads and renewals that wait for the next confirmation; further ones are refused.
     package var maxPendingReads = 65_536
@@ -41,7 +41,7 @@ package struct ReplicaConfiguration: Sendable {
     package var maxPendingBytes = 512 << 20
     /// Entries applied per hold of the store's write lock. It limits how long readers wait.
     package var maxEntriesPerApplyBatch = 256
-    /// A leader gathers new entries if a recent commit took less than this (``CommitPace``); 0: never.
+    /// A leader batches new entries if a recent commit took less than this (``CommitPace``); 0: never.
     package var quickCommitNanoseconds: UInt64 = 2_000_000
     /// Bytes of forwarded commands in one message to the leader. A single larger command is still sent.
     package var maxForwardBytes = 1 << 20
@@ -58,13 +58,13 @@ package struct ReplicaConfiguration: Sendable {
     /// Most learners at one time (etcd `max-learners`). Each one costs the leader a full log stream, although no
     /// write waits for it. The leader's setting applies.
     package var maximumLearners = 1
-    /// A proposal that takes at least this long is described to its waiter; `.max`: never. It is a fraction of
+    /// A proposal that takes at least this long is reported to its waiter; `.max`: never. It is a fraction of
     /// `log.slow-request`, because a request also spends time elsewhere.
     package var lateNanoseconds = UInt64.max
-    /// How long a new founding member waits for the other members' greetings, in milliseconds; 0: until all have
-    /// greeted it (`cluster.founding-wait`).
+    /// How long a new initial member waits for the other members' Hello messages, in milliseconds; 0: until all have
+    /// arrived (`cluster.founding-wait`).
     package var foundingWaitMilliseconds: UInt64 = 10_000
-    /// An activation of plugins fails when a member that can be reached has not answered after this time.
+    /// An activation of plugins fails when a member that can be reached has not responded after this time.
     package var activationTimeoutMilliseconds: UInt64 = 60_000
     /// The cluster version that a leader proposes.
     package var clusterVersion = ""

@@ -16,7 +16,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case leaseTTLTooLarge
     case noSpace
     case corrupt
-    /// A plugin requires something that is not so. `ApplyResult.unmet` says which requirement it was.
+    /// A plugin's requirement is not met. `ApplyResult.unmet` says which one.
     case requirementNotMet
     // The request conflicts with the membership.
     case memberNotFound
@@ -54,10 +54,10 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case nameTooLong
     case tooManyAlarms
     case tooManyMembers
-    /// The transaction was applied, but its reply exceeds the size limit.
+    /// The transaction was applied, but its response exceeds the size limit.
     case replyTooLarge
     // The request conflicts with the cluster's plugins.
-    /// The request was judged by plugins that are no longer in force. The member that proposed it judges it again.
+    /// The request was evaluated by plugins that are no longer active. The member that proposed it evaluates it again.
     case pluginsChanged
     case pluginsTooLarge
     case pluginPackageMissing
@@ -68,7 +68,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case unknownCommand
     case malformed
 
-    /// The text that clients see. It is etcd's text where etcd has the same error (api/v3rpc/rpctypes/error.go).
+    /// The message that clients see. It is etcd's message where etcd has the same error (api/v3rpc/rpctypes/error.go).
     /// Clients match on it, so it is part of the protocol.
     package var text: String {
         switch self {

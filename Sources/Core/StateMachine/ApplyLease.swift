@@ -4,7 +4,7 @@ import KVCodec
 import MVCC
 
 extension StateMachine {
-    /// - Parameter owner: the user who asks for the lease; empty while authentication is off.
+    /// - Parameter owner: the user who requests the lease; empty while authentication is off.
     func applyLeaseGrant(_ body: UnsafeRawBufferPointer, owner: AuthName, now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
@@ -102,7 +102,7 @@ extension StateMachine {
         lessor.status(id, now: now, withKeys: withKeys)
     }
 
-    /// The leases that end next, at most `limit`. Nil unless this member leads.
+    /// The leases that expire next, at most `limit`. Nil unless this member leads.
     package func nextLeases(_ limit: Int, now: LeaseTime) -> [EndingLease]? { lessor.next(limit, now: now) }
 
     /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
@@ -113,10 +113,10 @@ extension StateMachine {
     /// The ids of all leases, by expiry, then in the order of their grants.
     package func leaseIDs() -> [Int64] { lessor.idsByExpiry }
 
-    /// The same for a user. As in etcd, the user must have the right to read every key of every lease.
+    /// The same for a user. As in etcd, the user must have permission to read every key of every lease.
     ///
     /// - Parameter user: nil while authentication is off.
-    /// - Returns: nil without the right.
+    /// - Returns: nil without that permission.
     package func leaseIDs(for user: AuthName?) -> [Int64]? {
         guard auth.isEnabled, let user else { return leaseIDs() }
         guard let rights = auth.rights(of: user) else { return nil }

@@ -2,7 +2,7 @@
 // remove and promote members; their context is a `MembershipChange`. Ordinary commands set a member's name, client
 // URLs and peer URLs.
 //
-// The rules in this file only use replicated state, so every member gives the same answer. The leader checks before
+// The rules in this file only use replicated state, so every member reaches the same decision. The leader checks before
 // it proposes a change whether that would put the quorum at risk.
 
 import KVCodec
@@ -111,7 +111,7 @@ extension StateMachine {
             revision: store.currentRevision, effect: .memberUpdated(id: member.id))
     }
 
-    /// Changes a member's peer URLs and nothing else. The reply lists the members as field 2.
+    /// Changes a member's peer URLs and nothing else. The response lists the members as field 2.
     func applyMemberURLs(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let asked = try Member(body)
         if asked.peerURLs.isEmpty { throw .malformed }

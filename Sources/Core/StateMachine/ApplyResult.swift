@@ -1,6 +1,6 @@
 import MVCC
 
-/// The effect of one log entry, and the answer to its request.
+/// The effect of one log entry, and the response to its request.
 package struct ApplyResult: Sendable {
     /// Set when the command was refused. With `noSpace` and `replyTooLarge` the change may still have happened
     /// (etcd server/etcdserver/apply/quota.go); `events` and `effect` are then set as well.
@@ -11,9 +11,9 @@ package struct ApplyResult: Sendable {
         get { details?.unmet ?? [] }
         set { details = Details(unmet: newValue, body: body, effect: effect) }
     }
-    /// The store's revision after the command, for the header of the reply.
+    /// The store's revision after the command, for the header of the response.
     package var revision: Int64
-    /// The fields of the reply message after `header`; empty for a plain put and after an error.
+    /// The fields of the response message after `header`; empty for a plain put and after an error.
     package var body: [UInt8] { details?.body ?? [] }
     /// The changes to keys; nil when the revision did not advance.
     package var events: EventBatch?
@@ -51,16 +51,16 @@ package struct ApplyResult: Sendable {
 /// A change that is not a change of keys.
 package enum ApplyEffect: Equatable, Sendable {
     case none
-    /// From now on the store answers reads below `revision` with "compacted". Its records are deleted in steps.
+    /// From now on the store fails reads below `revision` with "compacted". Its records are deleted in steps.
     /// `physical`: the caller waits until they are gone.
     case compactionStarted(revision: Int64, physical: Bool)
     case leaseGranted(id: Int64, ttlSeconds: Int64)
     case leaseRevoked(id: Int64, expired: Bool, keys: Int)
     case leasesCheckpointed(count: Int)
     case alarmChanged(member: UInt64, type: AlarmType, active: Bool)
-    /// Records have moved in from another cluster. Nobody can read them yet.
+    /// Records have been imported from another cluster. They cannot be read yet.
     case imported(bytes: Int)
-    /// Users and roles have moved in.
+    /// Users and roles have been imported.
     case usersImported
     /// Clients can read the imported data. Watchers and feeds must read the store again.
     case importEnded
@@ -68,13 +68,13 @@ package enum ApplyEffect: Equatable, Sendable {
     case memberUpdated(id: UInt64)
     case membershipChanged([MembershipChange])
     case clusterVersionChanged(String)
-    /// Users, roles, or whether they are checked.
+    /// Users or roles have changed, or authentication was enabled or disabled.
     indirect case authChanged(AuthChange)
-    /// The cluster's packages or sets of plugins, or the answers of members to an activation.
+    /// The cluster's packages or sets of plugins, or the responses of members to an activation.
     case pluginsStored
     /// An activation begins: members check and load the set.
     indirect case pluginsProposed(PluginActivation)
-    /// An activation has ended. Without a reason in it, its set is in force for all entries that follow.
+    /// An activation has ended. Unless it has a failure reason, its set is active for all entries that follow.
     indirect case pluginsDecided(PluginActivation)
     /// A user has logged in. All members accept the token from now on.
     indirect case authenticated(user: AuthName, token: String)

@@ -2,7 +2,7 @@
 //
 // A transaction runs in three passes. After the first write nothing can fail any more.
 // 1. Evaluate all comparisons against the state before the transaction, including those of nested transactions that
-//    will run. The result is the path: one answer for each transaction that runs, in order.
+//    will run. The result is the path: one result for each transaction that runs, in order.
 // 2. Check the operations on the path against the same state: revisions of ranges, leases, and keys that a put
 //    expects to exist. A range at a compacted revision fails here, before any write (etcd issue 18667).
 // 3. Run the operations in order. Each one sees the writes before it, and all of them share one revision.
@@ -39,7 +39,7 @@ extension StateMachine {
         carryOut(request, &rest, into: &writer)
         let events = store.commit(reason: reason(for: origin, otherwise: .transaction))
         if writer.count > configuration.maximumReplyBytes {
-            // The writes have happened; only the reply is dropped.
+            // The writes have happened; only the response is dropped.
             return ApplyResult(
                 error: .replyTooLarge, revision: store.currentRevision, events: events)
         }
@@ -135,7 +135,7 @@ extension StateMachine {
             let start = writer.count
             switch operation {
             case .range(let range):
-                // Stop reading once the reply is too large. Otherwise a transaction with many wide ranges would
+                // Stop reading once the response is too large. Otherwise a transaction with many wide ranges would
                 // exhaust memory, and do so again at every replay of the log.
                 if writer.count > configuration.maximumReplyBytes { continue }
                 carryOut(range, into: &writer)
@@ -185,7 +185,7 @@ extension StateMachine {
 }
 
 extension TxnRequestView {
-    /// The operations of the branch that the first answer in `path` selects. Removes that answer.
+    /// The operations of the branch that the first result in `path` selects. Removes that result.
     func taken(_ path: inout ArraySlice<Bool>) -> [RequestOpView] {
         guard let succeeded = path.popFirst() else {
             preconditionFailure("path of a transaction is too short")

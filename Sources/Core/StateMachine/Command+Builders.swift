@@ -33,7 +33,7 @@ extension Command {
         _ checkpoints: [(id: Int64, remainingSeconds: Int64)], clockMilliseconds: Int64 = 0
     ) -> [UInt8] {
         build(.leaseCheckpoint, .core) { writer in
-            // The clock comes first, so that it is right for the leases that follow.
+            // The clock comes first, so that it is correct for the leases that follow.
             if clockMilliseconds > 0 { writer.nested(1) { $0.int64(2, clockMilliseconds) } }
             for checkpoint in checkpoints {
                 writer.nested(1) {

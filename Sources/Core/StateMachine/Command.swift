@@ -6,9 +6,9 @@
 //   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that requirements follow, bit 3
 //            that the id of an activation follows, the others are 0
 //   then     with bit 0: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
-//   then     with bit 3: 8 bytes little endian: the activation whose plugins judged the request
+//   then     with bit 3: 8 bytes little endian: the activation whose plugins evaluated the request
 //            (Plugins/PluginState.swift); without it, 0
-//   then     with bit 1: who asks for it (Auth/Caller.swift)
+//   then     with bit 1: the caller (Auth/Caller.swift)
 //   then     with bit 2: a varint with their length, and the requirements (Requirements/Requirement.swift)
 //   then     the body: one protobuf message, or the bytes of a string
 //
@@ -20,7 +20,7 @@
 //   5     etcdserverpb.LeaseGrantRequest {1 TTL, 2 ID}, the ID already chosen
 //   6     etcdserverpb.LeaseRevokeRequest {1 ID}; origin core means that the lease expired
 //   7     etcdserverpb.LeaseCheckpointRequest {1 checkpoints* {1 ID, 2 remaining_TTL}}; ID 0 is no lease: it carries
-//         the lease clock forward by that many milliseconds. Version 0.2 passes over it
+//         the lease clock forward by that many milliseconds. Version 0.2 ignores it
 //   8     etcdserverpb.AlarmRequest {1 action, 2 memberID, 3 alarm}, the member already resolved
 //   9     etcdserverpb.Member {1 ID, 2 name, 3 peerURLs*, 4 clientURLs*, 5 isLearner}: a member publishes
 //         its name and client URLs
@@ -41,16 +41,16 @@
 //   23    etcdserverpb.InternalAuthenticateRequest {1 name, 3 simple_token}, and 4 the auth revision at which the
 //         password was checked
 //   24    no command. A member that knows this number knows requirements
-//   25    moonraftpb.PluginPutPieceRequest {1 digest, 2 index, 3 count, 4 data}: a piece of a package
+//   25    moonraftpb.PluginPutPieceRequest {1 digest, 2 index, 3 count, 4 data}: a chunk of a package
 //   26    moonraftpb.PluginPutSetRequest {1 set, 2 base, 3 anyBase}
 //   27    moonraftpb.PluginActivateRequest {1 set, 2 target}
 //   28    {1 activation, 2 member, 3 refusal}: a member has checked a set of plugins
 //   29    {1 activation, 2 absent*, 3 member, 4 refusal}: the leader ends an activation
-//   30    data that moves in from etcd (Import/ImportStep.swift)
+//   30    data imported from etcd (Import/ImportStep.swift)
 //
-// The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have
-// changed them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry is
-// answered with an error, the same one on every member and after every restart. It never stops the process.
+// The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have changed
+// them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
+// the same one on every member and after every restart. It never stops the process.
 
 import KVCodec
 
@@ -101,11 +101,11 @@ package enum Command {
         case pluginConclude = 29
         case importData = 30
 
-        /// Stands for requirements where members tell each other what they know. No command has this number.
+        /// Represents requirements when members report which commands they support. No command has this number.
         package static let requirements: UInt8 = 24
-        /// The number of the newest command that this version knows. Members tell it to each other.
+        /// The number of the newest command that this version supports. Members report it to each other.
         package static var newest: UInt8 { importData.rawValue }
-        /// The newest command that all versions know with which this one works together.
+        /// The newest command that all compatible versions support.
         package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
     }
 
@@ -119,7 +119,7 @@ package enum Command {
     /// Encodes an entry with one allocation.
     ///
     /// - Parameters:
-    ///   - caller: who asks for it; nil while authentication is off.
+    ///   - caller: the user who issues it; nil while authentication is off.
     ///   - activation: the activation whose plugins judged the request; 0 for none.
     package static func encode(
         kind: Kind, origin: Origin = .client, body: UnsafeRawBufferPointer, caller: Caller? = nil,
@@ -256,7 +256,7 @@ package enum Command {
         return marked.bytes
     }
 
-    /// What a member must know to apply an entry, as a number of `Kind.newest`.
+    /// The command version that a member must support to apply an entry, as a number of `Kind.newest`.
     package static func knowledge(for entry: [UInt8]) -> UInt8 {
         guard entry.count >= headerSize else { return 0 }
         return entry[3] & requirementsFlag == 0 ? entry[1] : max(entry[1], Kind.requirements)

@@ -18,12 +18,13 @@ package enum EtcdRecords {
         writer.int64(1, lease.id)
         writer.int64(2, lease.ttlSeconds)
         writer.int64(3, remaining)
-        // etcd has no field 5 and passes over it.
+        // etcd has no field 5 and ignores it.
         writer.string(5, lease.owner.text)
         return writer.bytes
     }
 
-    /// A user of etcd with the roles in our order, which is etcd's too, but etcd does not check what it reads.
+    /// A user from etcd, with the roles sorted. etcd sorts them the same way, but does not check the order when it
+    /// reads them.
     package static func user(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
         guard var user = try? AuthUser(record) else { return nil }
         user.roles = Set(user.roles).sorted()

@@ -18,11 +18,11 @@ final class Lease {
     var checkpointedAt: Int64
     /// Keys whose newest record refers to this lease.
     var keys: Set<LeaseKey> = []
-    /// A user who may write all keys by the rights of this auth revision, as last found out. It saves a look at every key
-    /// for each key that the user adds.
+    /// A user who was last found to have write permission for all keys, at this auth revision. It avoids checking every
+    /// key for each key that the user adds.
     var writer: (user: AuthName, authRevision: UInt64)?
 
-    /// When the promised time ends; `never` unless this member leads.
+    /// When the lease expires; `never` unless this member leads.
     var expiry = LeaseTime.never
     /// The lease's position in the expiry queue. A renewal only changes `expiry`, so it costs no queue operation.
     /// The lease is queued again when its old position comes up.

@@ -5,7 +5,7 @@ package struct LeaseTime: Comparable, Hashable, Sendable {
 
     package init(milliseconds: Int64) { self.milliseconds = milliseconds }
 
-    /// Later than every other time: the expiry of a lease that nobody watches.
+    /// Later than every other time: the expiry of a lease on a member that is not the leader.
     package static let never = LeaseTime(milliseconds: .max)
 
     package static func < (left: LeaseTime, right: LeaseTime) -> Bool {

@@ -5,9 +5,9 @@
 // leader therefore writes one checkpoint with its remaining seconds. After that only `clock` advances. It is a
 // single number for all leases, and each checkpoint command advances it, whether or not it lists further leases.
 //
-// A renewal voids the checkpoint, and a new leader must know this before the client gets its answer. The renewal
-// therefore proposes a checkpoint of 0 first and is answered after that has been applied. A client that renews in
-// time never gets a checkpoint, so its renewals never wait for the log.
+// A renewal voids the checkpoint, and a new leader must know this before the client gets its response. The renewal
+// therefore proposes a checkpoint of 0 first and completes after that has been applied. A client that renews in time
+// never gets a checkpoint, so its renewals never wait for the log.
 //
 //   t =  0 s   grant of 60 s          checkpoint: none
 //   t =  1 s   silent for a second    checkpoint: 59 s at clock 0

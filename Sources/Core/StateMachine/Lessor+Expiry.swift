@@ -1,8 +1,8 @@
-// The leader's clockwork for leases: renewals, and which leases to revoke now.
+// The leader's lease timing: renewals, and which leases to revoke now.
 //
-// A lease is revoked shortly after its time has ended. etcd does the same, because it looks for expired leases
-// twice a second, and some clients rely on it by renewing at the last moment. A lease can be renewed until its
-// revocation is proposed.
+// A lease is revoked shortly after it has expired. etcd does the same, because it looks for expired leases twice a
+// second, and some clients rely on it by renewing at the last moment. A lease can be renewed until its revocation is
+// proposed.
 
 import HeapModule
 
@@ -26,7 +26,8 @@ extension Lessor {
 
     func status(_ id: Int64, now: LeaseTime, withKeys: Bool) -> LeaseStatus? {
         guard let lease = lease(id) else { return nil }
-        // After a change of leader a lease may last longer than it was granted for. Clients are not told so.
+        // After a change of leader a lease may last longer than it was granted for. The reported time is capped at the
+        // TTL.
         let left = min(lease.expiry.milliseconds(since: now) / 1000, lease.ttlSeconds)
         return LeaseStatus(
             grantedTTLSeconds: lease.ttlSeconds,
@@ -34,7 +35,7 @@ extension Lessor {
             keys: withKeys ? lease.sortedKeys : [])
     }
 
-    /// The leases that end next unless they are renewed, and their remaining time. Nil unless this member leads.
+    /// The leases that expire next unless they are renewed, and their remaining time. Nil unless this member leads.
     ///
     /// The queue does not know of renewals, so this looks at ``mostNextVisits`` leases at most. If more of them have been
     /// renewed, it can miss one.
@@ -146,10 +147,10 @@ package enum LeaseRenewal: Equatable, Sendable {
     case renewed(ttlSeconds: Int64)
     /// Not renewed yet. Propose this command, and renew again once it has been applied.
     case checkpointFirst([UInt8])
-    /// The lease does not exist. Answer with TTL 0.
+    /// The lease does not exist. Respond with TTL 0.
     case notFound
-    /// The lease has expired and its revocation has been proposed, so it can no longer be renewed. Answer with TTL
-    /// 0, preferably after the revocation has been applied.
+    /// The lease has expired and its revocation has been proposed, so it can no longer be renewed. Respond with TTL 0,
+    /// preferably after the revocation has been applied.
     case expired
     /// This member does not lead, so it cannot renew leases.
     case notLeader
@@ -162,7 +163,7 @@ package struct LeaseKeys: Equatable, Sendable {
     package var keys: [[UInt8]]
 }
 
-/// A lease that ends soon unless it is renewed.
+/// A lease that expires soon unless it is renewed.
 package struct EndingLease: Equatable, Sendable {
     package var id: Int64
     package var grantedTTLSeconds: Int64

@@ -11,7 +11,7 @@
 //   meta             forcedMembershipIndex            8 bytes big endian; only after `--force-new-cluster`
 //   meta             newestCommand                    1 byte: what a member must know to apply the log (Command.swift);
 //                                                     absent while every release does
-//   meta             import                           24 bytes (Import/ImportState.swift); only while data moves in
+//   meta             import                           24 bytes (Import/ImportState.swift); only during an import
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
 //                                                     4 the lease clock at the last checkpoint, 5 the owner
 //   alarm            etcdserverpb.AlarmMember         empty
@@ -57,7 +57,7 @@ package enum StateKey {
     /// `lease` refers to it.
     package static let leaseClock = "leaseClock"
     package static let newestCommand = "newestCommand"
-    /// Where a migration from etcd stands.
+    /// The state of a migration from etcd.
     package static let importing = "import"
     package static let importedFrom = "importedFrom"
 }

@@ -1,8 +1,8 @@
 // The replicated state. It only changes when log entries are applied, in log order.
 //
-// It is deterministic: the same entries give the same state and the same answers on every member and after every
-// restart. Time is an argument. It only decides when the leader *proposes* a revocation or a checkpoint, never what
-// an entry does.
+// It is deterministic: the same entries give the same state and the same responses on every member and after every
+// restart. Time is an argument. It only decides when the leader *proposes* a revocation or a checkpoint, never what an
+// entry does.
 
 import KVCodec
 import MVCC
@@ -18,13 +18,13 @@ package final class StateMachine {
 
     var alarmSet = AlarmSet()
     var memberByID: [UInt64: Member] = [:]
-    /// Ids of removed members. Ids are never taken off this list, because a removed member must not come back.
+    /// Ids of removed members. Ids are never removed from this list, because a removed member must not come back.
     var removedIDs: Set<UInt64> = []
     /// The version that the cluster has agreed on, such as "3.6.0"; nil before the first agreement.
     package internal(set) var clusterVersion: String?
 
-    /// What a member must know to apply the log up to here, as a number of `Command.Kind.newest`; 0 if every release
-    /// does. Users and roles do not count here, see `newestCommandInUse`.
+    /// The command version that a member must support to apply the log up to here, as a number of
+    /// `Command.Kind.newest`; 0 if every release does. Users and roles do not count here, see `newestCommandInUse`.
     package internal(set) var newestCommand: UInt8 = 0
 
     /// Users and roles.
@@ -32,17 +32,17 @@ package final class StateMachine {
     /// The plugins that all members share.
     package internal(set) var plugins = PluginState()
 
-    /// Nil unless data is moving in from etcd.
+    /// Nil unless data is being imported from etcd.
     package internal(set) var importing: ImportState?
-    /// The id of the cluster whose data has moved in; 0 if there is none.
+    /// The id of the cluster whose data was imported; 0 if there is none.
     package internal(set) var importedFrom: UInt64 = 0
 
     /// Index and term of the last applied entry.
     package internal(set) var appliedIndex: UInt64 = 0
     package internal(set) var appliedTerm: UInt64 = 0
 
-    /// Size of the backend in bytes, as last reported by the storage layer. It decides whether a write is answered
-    /// with `noSpace`, never whether the write happens.
+    /// Size of the backend in bytes, as last reported by the storage layer. It decides whether a write returns
+    /// `noSpace`, never whether the write happens.
     package var storageBytes: Int64 = 0
 
     /// Raft's membership as encoded by the replica. It is stored together with the applied index.
@@ -156,7 +156,7 @@ package final class StateMachine {
         if alarmSet.noSpace && cost > 0 { throw .noSpace }
     }
 
-    /// Whether a write of this cost fits into the quota. Call it before the write; the result decides the answer
+    /// Whether a write of this cost fits into the quota. Call it before the write; the result decides the response
     /// after it.
     @inline(__always) func fitsQuota(cost: Int64) -> Bool {
         guard cost > 0, let quota = configuration.effectiveQuotaBytes else { return true }

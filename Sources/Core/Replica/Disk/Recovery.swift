@@ -1,10 +1,10 @@
 // Builds a replica from what is on disk. The node runs this over LMDB and files, the simulator over its models of
 // them.
 //
-// The backend holds the state after some entry, and the log holds at least the entries after it. Replay is not
-// enough after two kinds of crash. If the crash came before the founding state reached the backend, the log holds
-// only its base entry. If it came between a received snapshot's marker in the log and its state in the backend, the
-// snapshot's file still holds that state.
+// The backend holds the state after some entry, and the log holds at least the entries after it. Replay is not enough
+// after two kinds of crash. If the crash came before the bootstrap state reached the backend, the log holds only its
+// base entry. If it came between a received snapshot's marker in the log and its state in the backend, the snapshot's
+// file still holds that state.
 
 import DequeModule
 import MVCC
@@ -25,7 +25,7 @@ package protocol RecoveryHost {
 package struct RecoveryOptions {
     /// What to do when the data directory has no log.
     package enum Beginning {
-        /// Found a cluster with these members. All founding members get the same list.
+        /// Bootstrap a cluster with these members. All initial members get the same list.
         case found([Member])
         /// Join a running cluster to which this member was added. It gets its state from there.
         case join
@@ -38,7 +38,7 @@ package struct RecoveryOptions {
     /// What this member publishes about itself. Recovery sets its id.
     package var member: Member
     package var walDirectory: String
-    /// The directory of the roster.
+    /// The directory of the incarnation table.
     package var memberDirectory = "/"
     package var wal = WALConfiguration()
     package var raft: RaftConfiguration
@@ -120,7 +120,7 @@ package struct Recovered {
         if machine.appliedIndex == 0, marker.index == base.snapshotIndex,
             case .found(let members) = options.beginning
         {
-            // Without a list of members this one would found a cluster of its own.
+            // Without a list of members this one would bootstrap a cluster of its own.
             guard !members.isEmpty else {
                 throw RecoveryError(
                     description: """
@@ -180,7 +180,7 @@ package struct Recovered {
             base: start)
     }
 
-    /// Stores the founding membership at index 1, as if it came from a snapshot (`RaftLog.founding`). A member that
+    /// Stores the initial membership at index 1, as if it came from a snapshot (`RaftLog.founding`). A member that
     /// joins later therefore gets it in its own snapshot. The backend holds this state before the log exists.
     private static func found(
         _ machine: StateMachine, _ members: [Member], host: some RecoveryHost

@@ -1,9 +1,9 @@
-// The roster on disk: `DATA/member/roster`, with the same field 1 as in the handshake.
+// The incarnation table on disk: `DATA/member/roster`, with the same field 1 as in the handshake.
 
 import KVCodec
 import Storage
 
-/// Reads and writes the roster. The host saves it when the replica returns `HandshakeEffect.record`.
+/// Reads and writes the incarnation table. The host saves it when the replica returns `HandshakeEffect.record`.
 package struct RosterStore {
     private let file: SmallFile
 
@@ -30,7 +30,7 @@ package struct RosterStore {
         return roster
     }
 
-    /// Replaces the stored roster. Returns once the new one is durable.
+    /// Replaces the stored table. Returns once the new one is durable.
     package func save(_ roster: Roster) throws(DiskError) {
         var writer = ByteWriter(capacity: 128)
         roster.encode(into: &writer, field: 1)

@@ -54,7 +54,7 @@ package struct Effects: Sendable {
     /// Peers that need a snapshot. Send each the backend in its state after `commit`, and report `snapshotSent`
     /// whether that succeeds or not.
     package var snapshots: [SnapshotRequest] = []
-    /// Stop rate-limiting the running transfers to these peers: the log is about to outrun them.
+    /// Stop rate-limiting the running transfers to these peers: the log is about to be compacted past their snapshots.
     package var hurriedSnapshots: [NodeID] = []
     /// This snapshot's marker is durable in the log. Put its file in the backend's place, then report
     /// `snapshotInstalled`.
@@ -66,7 +66,7 @@ package struct Effects: Sendable {
     package var restoredRevision: Int64?
     /// Compute the hash of the store at this compaction and report `compactionHashed`.
     package var hashCompaction: Int64?
-    /// Facts for the operator, in the order in which they happened.
+    /// Log events for the operator, in the order in which they happened.
     package var facts: [NodeFact] = []
     /// How far the followers are behind, while this member leads. Set when it has changed; empty after this member
     /// stops leading.
@@ -75,14 +75,14 @@ package struct Effects: Sendable {
     package var complaint: String?
     /// Why this process must stop at once. The host must not carry out any other effect.
     package var fatal: String?
-    /// The host may stop: leadership has been handed over, or no other member could take it.
+    /// The host may stop: leadership has been transferred, or no other member could take it.
     package var isStopped = false
     /// The host must stop: this member was removed from the cluster some election timeouts ago.
     package var isRemoved = false
 
     package init() {}
 
-    /// Whether there is anything to do. It is `mutating` only to spare the replica a copy of all effects.
+    /// Whether there is anything to do. It is `mutating` only to avoid copying all effects.
     var hasAny: Bool {
         mutating get {
             !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !answers.isEmpty

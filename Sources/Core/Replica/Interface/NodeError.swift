@@ -1,6 +1,6 @@
 import StateMachine
 
-/// Why the node refused a request. The API turns each case into etcd's text and code (etcd
+/// Why the node refused a request. The API turns each case into etcd's message and code (etcd
 /// api/v3rpc/rpctypes/error.go). The raw values are part of the peer protocol.
 package enum NodeError: UInt8, Error, Sendable, Equatable, CaseIterable {
     case noLeader = 1
@@ -25,7 +25,7 @@ package enum NodeError: UInt8, Error, Sendable, Equatable, CaseIterable {
     case peerURLExists = 16
     case notLearner = 17
     case tooManyLearners = 18
-    /// A member has not told this one yet that it knows the command.
+    /// A member has not yet reported that it supports the command.
     case notCapable = 19
 }
 

@@ -1,6 +1,6 @@
-// Facts for the operator, as values.
+// Log events for the operator, as values.
 //
-// The replica returns facts among its effects. The disk threads, the transport and the API report theirs directly.
+// The replica returns log events among its effects. The disk threads, the transport and the API report theirs directly.
 // `FactLine` turns them into log lines (Node/Facts/FactLine.swift), and metrics may count them. Durations are in
 // nanoseconds.
 
@@ -39,13 +39,13 @@ package enum NodeFact: Sendable, Equatable {
     case snapshotReceived(from: MemberName, index: LogIndex, bytes: UInt64, took: UInt64)
 
     // Scheduled backups.
-    /// `removed`: how many old backups made room.
+    /// `removed`: how many old backups were deleted.
     case backupSaved(file: String, revision: Int64, bytes: UInt64, took: UInt64, removed: Int)
     case backupFailed(folder: String, reason: String)
     /// `newest`: the file with the highest revision.
     case backupsOfOtherData(folder: String, count: Int, newest: String)
 
-    // What is slow.
+    // Slow operations.
     case slowSync(took: UInt64, limit: UInt64)
     case slowCommit(took: UInt64, limit: UInt64)
     case slowApply(entries: Int, through: LogIndex, took: UInt64, limit: UInt64)
@@ -56,11 +56,11 @@ package enum NodeFact: Sendable, Equatable {
 
     // Other members.
     case peerLost(MemberName, reason: String)
-    /// This member has never reached the peer since it knows of it.
+    /// This member has never reached the peer since it learned of it.
     case peerMissing(MemberName, reason: String, since: UInt64)
     case peerBack(MemberName, after: UInt64)
 
-    // The start.
+    // Startup.
     case unfinishedWriteCut(at: String)
     case slowRecovery(took: UInt64, entries: Int, revision: Int64)
 
@@ -69,8 +69,8 @@ package enum NodeFact: Sendable, Equatable {
 }
 
 extension NodeFact {
-    /// The key by which repeated facts are counted. Good and bad news about the same thing share a topic, so its
-    /// newest fact is always the current state.
+    /// The key by which repeated events are counted. A failure and its recovery share a topic, so the newest event of a
+    /// topic is always the current state.
     package struct Topic: Hashable, Sendable {
         package enum Kind: Sendable {
             case leadership, pause, alarm, membership, compaction, snapshot, slowSync, slowCommit, slowApply,
@@ -78,7 +78,7 @@ extension NodeFact {
         }
 
         package var kind: Kind
-        /// A member, or something else that separates facts that must not share a count.
+        /// A member, or something else that separates events that must not share a count.
         package var subject: UInt64 = 0
     }
 
@@ -115,7 +115,7 @@ extension NodeFact {
 /// The severity of a note.
 package enum NoteLevel: Sendable { case info, warning, error }
 
-/// Takes facts on any thread; never blocks.
+/// Receives events on any thread; never blocks.
 package typealias FactHandler = @Sendable (NodeFact) -> Void
 
 /// A member's id and name. The name is empty until the member has published itself.
@@ -139,7 +139,7 @@ package enum LeaderLoss: Sendable, Equatable {
     case noMajority(electionTimeout: UInt64)
     /// This leader gave up because its log had not become durable for this long.
     case diskStalled(UInt64)
-    /// This leader handed over, because it was about to stop or was asked to.
+    /// This leader transferred leadership, because it was about to stop or on request.
     case handedOver(to: MemberName)
     /// This leader was removed from the cluster.
     case removed
@@ -198,7 +198,7 @@ package struct SlowRequest: Sendable, Equatable {
     package init() {}
 }
 
-/// A request to which its user has no right.
+/// A request for which the user lacks permission.
 package struct RefusedRequest: Sendable, Equatable {
     package var method: String
     /// Empty if the client is not known.
@@ -206,7 +206,7 @@ package struct RefusedRequest: Sendable, Equatable {
     /// The first key and the end of the range.
     package var key: [UInt8]
     package var rangeEnd: [UInt8]
-    /// What the request would have needed.
+    /// The permission that the request needed.
     package var rule: String
     package var client: String
 
@@ -220,7 +220,7 @@ package struct RefusedRequest: Sendable, Equatable {
     }
 }
 
-/// What the replica knows about a proposal that was answered late.
+/// What the replica knows about a proposal that completed late.
 package struct SlowProposal: Sendable {
     /// The encoded command.
     package var entry: [UInt8]

@@ -1,13 +1,13 @@
 import RaftCore
 import StateMachine
 
-/// Receives the replica's answer to a request. Called exactly once, on the event loop with `loopIndex`.
+/// Receives the replica's response to a request. Called exactly once, on the event loop with `loopIndex`.
 package protocol ReplyWaiter: AnyObject, Sendable {
     var loopIndex: Int { get }
     func replicaAnswered(_ answer: ReplicaAnswer)
     /// The client's address for the log; nil when it is not needed. Any thread.
     var asker: String? { get }
-    /// Called before the answer if the answer is late. Runs on the thread that runs the replica's turn.
+    /// Called before the response if the response is late. Runs on the thread that runs the replica's turn.
     func isLate(_ proposal: SlowProposal)
 }
 
@@ -16,7 +16,6 @@ extension ReplyWaiter {
     package func isLate(_ proposal: SlowProposal) {}
 }
 
-/// An answer of the replica.
 package enum ReplicaAnswer: Sendable {
     /// The proposal was applied. The result may still be an error of the state machine.
     case applied(ApplyResult, index: LogIndex, term: Term)
@@ -29,7 +28,7 @@ package enum ReplicaAnswer: Sendable {
     /// Nil when the lease does not exist.
     case leaseKeys(LeaseKeys?)
     case leaseAccess(isAllowed: Bool)
-    /// Nil when the user has no right to the list.
+    /// Nil when the user lacks permission to list them.
     case leases([Int64]?)
     /// Nil unless this member leads.
     case nextLeases([EndingLease]?)
@@ -44,7 +43,7 @@ package enum ReplicaAnswer: Sendable {
     case defragmented(failure: String?)
 }
 
-/// An answer that is delivered to its event loop at the end of the turn.
+/// A response that is delivered to its event loop at the end of the turn.
 package struct PendingAnswer: Sendable {
     package let waiter: any ReplyWaiter
     package let answer: ReplicaAnswer

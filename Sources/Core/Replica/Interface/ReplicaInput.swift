@@ -1,4 +1,4 @@
-// The replica's inputs and answers. The node feeds them from its mailbox, the simulator from its event queue.
+// The replica's inputs and responses. The node feeds them from its mailbox, the simulator from its event queue.
 
 import MVCC
 import RaftCore
@@ -14,22 +14,22 @@ package enum ReplicaInput: Sendable {
     case leaseKeys(Int64, atMost: Int, any ReplyWaiter)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
     case leaseAccess(Int64, user: AuthName, any ReplyWaiter)
-    /// The ids of all leases, for a user or, while authentication is off, for nobody in particular.
+    /// The ids of all leases. The user is nil while authentication is off.
     case leases(for: AuthName?, any ReplyWaiter)
-    /// The leases that end next, as this member knows them.
+    /// The leases that expire next, as this member knows them.
     case nextLeases(Int, any ReplyWaiter)
     case members(any ReplyWaiter)
     case alarms(any ReplyWaiter)
     /// The changes take effect together, through a joint configuration, or not at all.
     case changeMembership([MembershipChange], any ReplyWaiter)
     case transferLeadership(to: NodeID, any ReplyWaiter)
-    /// Answered once everything applied is in the backend (etcd server/storage/backend, ForceCommit).
+    /// Completes once everything applied is in the backend (etcd server/storage/backend, ForceCommit).
     case commitToBackend(any ReplyWaiter)
-    /// Answered once the backend's free pages have been returned to the file system.
+    /// Completes once the backend's free pages have been returned to the file system.
     case defragment(any ReplyWaiter)
     /// A message from a peer. The transport has authenticated the sender.
     case received(PeerMessage)
-    /// A peer has introduced itself or answered this member's greeting.
+    /// A peer has sent its Hello, or has responded to this member's Hello.
     case greeted(PeerGreeting)
     /// A peer can be reached again.
     case reachable(NodeID)
@@ -50,7 +50,7 @@ package enum ReplicaInput: Sendable {
     case defragmented(DefragmentationOutcome)
     /// The hash requested by `Effects.hashCompaction`.
     case compactionHashed(compactRevision: Int64, hash: UInt32)
-    /// Hand leadership over, then report `Effects.isStopped`.
+    /// Transfer leadership, then report `Effects.isStopped`.
     case stop
 }
 

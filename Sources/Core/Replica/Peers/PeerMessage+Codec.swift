@@ -32,7 +32,7 @@
 //   18 renew lease        n id
 //   19 lease time to live n id, b withKeys
 //
-//   Replies begin with n run, n number, n count:
+//   Responses begin with n run, n number, n count:
 //   24 refused            byte error (NodeError)
 //   25 lease renewed      b isKnown, n time to live in seconds when known
 //   26 lease time to live b isKnown; when known: n granted, b isPrimary, n remaining when primary, data* keys

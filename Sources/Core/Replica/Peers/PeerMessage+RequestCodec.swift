@@ -1,4 +1,4 @@
-// The bodies of a follower's requests and the leader's replies. PeerMessage+Codec.swift lists their bytes.
+// The bodies of a follower's requests and the leader's responses. PeerMessage+Codec.swift lists their bytes.
 
 import RaftCore
 import StateMachine

@@ -1,8 +1,8 @@
-// Messages between members: Raft's own messages, and requests that only the leader can answer.
+// Messages between members: Raft's own messages, and requests that only the leader can serve.
 //
 // The sender numbers its requests within its run. A leader accepts each (run, number) at most once, and only in the
-// term that the sender named, so a repeated or delayed message never becomes a second log entry. The leader sends
-// back refusals only. The sender learns that a forwarded proposal succeeded when it applies the entry itself
+// term that the sender named, so a repeated or delayed message never becomes a second log entry. The leader responds
+// only with rejections. The sender learns that a forwarded proposal succeeded when it applies the entry itself
 // (EntryTag.swift).
 
 import RaftCore
@@ -38,7 +38,7 @@ package enum PeerMessage: Sendable, Equatable {
 package struct PeerRequest: Sendable, Equatable {
     package var from: NodeID
     package var to: NodeID
-    /// The term in which the sender believes that `to` leads. A leader of another term refuses the request.
+    /// The term in which the sender believes that `to` is the leader. A leader of another term refuses the request.
     package var term: Term
     /// The sender's run; different in every run.
     package var run: UInt64
@@ -67,7 +67,7 @@ package struct PeerRequest: Sendable, Equatable {
     }
 }
 
-/// The leader's answer to requests `number ..< number + count` of `run`.
+/// The leader's response to requests `number ..< number + count` of `run`.
 package struct PeerReply: Sendable, Equatable {
     package var from: NodeID
     package var to: NodeID

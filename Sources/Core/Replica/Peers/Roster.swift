@@ -1,26 +1,25 @@
 // Records which data directory belongs to each member id.
 //
-// A member's votes and acknowledgements bind it for ever. A member that has lost its disk has forgotten them and
-// could help to elect a leader that lacks writes it once acknowledged. Every data directory therefore has a random
-// number, its instance, and every member stores the instances of the others on its disk. Members exchange these
-// lists at the handshake, and a peer is on the list before its first message reaches Raft. An instance never changes:
-// a member that has lost its disk gets a new id.
+// A member's votes and acknowledgements bind it for ever. A member that has lost its disk has forgotten them and could
+// help to elect a leader that lacks writes it once acknowledged. Every data directory therefore has a random number,
+// its incarnation, and every member stores the incarnations of the others on its disk. Members exchange these tables at
+// the handshake, and a peer is in the table before its first message reaches Raft. An incarnation never changes: a
+// member that has lost its disk gets a new id.
 
 import KVCodec
 import RaftCore
 import StateMachine
 
-/// The known instances, by member.
+/// The known incarnations, by member.
 package struct Roster: Equatable, Sendable {
     package struct Entry: Equatable, Sendable {
         package var id: NodeID
         package var instance: UInt64
-        /// The newest command that the member knew when it was last met.
+        /// The newest command that the member supported at its last handshake.
         package var newestCommand = Command.Kind.newestKnownToAll
     }
 
-    /// Most entries; far more than a cluster has members. Removed members are dropped. A longer roster is
-    /// malformed.
+    /// Most entries; far more than a cluster has members. Removed members are dropped. A longer table is malformed.
     static let maxEntries = 256
 
     /// Ascending by id.
@@ -30,14 +29,14 @@ package struct Roster: Equatable, Sendable {
 
     package subscript(id: NodeID) -> UInt64? { entries.first { $0.id == id }?.instance }
 
-    /// Adds a member that is not on the roster yet.
+    /// Adds a member that is not in the table yet.
     mutating func add(_ id: NodeID, _ instance: UInt64) {
         precondition(self[id] == nil, "member \(id) is on the roster already")
         let position = entries.firstIndex { $0.id > id } ?? entries.endIndex
         entries.insert(Entry(id: id, instance: instance), at: position)
     }
 
-    /// Records the newest command that a member on the roster knows.
+    /// Records the newest command that a member in the table supports.
     mutating func note(_ id: NodeID, newestCommand: UInt8) {
         guard let position = entries.firstIndex(where: { $0.id == id }) else { return }
         entries[position].newestCommand = newestCommand
@@ -46,15 +45,15 @@ package struct Roster: Equatable, Sendable {
     /// Removes members. Their ids are never used again.
     mutating func remove(where isGone: (NodeID) -> Bool) { entries.removeAll { isGone($0.id) } }
 
-    /// A member for which the two rosters have different instances; nil when they agree.
+    /// A member for which the two tables have different incarnations; nil when they agree.
     package func conflict(with other: Roster) -> NodeID? {
         entries.first { entry in other[entry.id].map { $0 != entry.instance } ?? false }?.id
     }
 }
 
 extension Roster {
-    /// Writes the roster as repeated field `field`: {1 member id, 2 instance, 3 newest command}. Field 3 is absent while
-    /// it says nothing.
+    /// Writes the table as repeated field `field`: {1 member id, 2 incarnation, 3 newest command}. Field 3 is absent
+    /// while it has its default value.
     package func encode(into writer: inout ByteWriter, field: UInt32) {
         for entry in entries {
             writer.nested(field) {
@@ -87,14 +86,14 @@ extension Roster {
     }
 }
 
-/// What a member tells its peers about its data at each handshake.
+/// What a member reports to its peers about its data in each handshake.
 package struct Standing: Equatable, Sendable {
-    /// The instance of its data directory; 0 for a version before 0.3, which has none.
+    /// The incarnation of its data directory; 0 for a version before 0.3, which has none.
     package var instance: UInt64 = 0
-    /// Whether the member is new, holds nothing, and waits for the other members' greetings before it takes part.
+    /// Whether the member is new, has no data, and waits for the other members' Hello messages before it participates.
     package var isWaiting = false
     package var roster = Roster()
-    /// The number of the newest command that the member knows. Versions before 0.4 do not say.
+    /// The number of the newest command that the member supports. Versions before 0.4 do not send it.
     package var newestCommand = Command.Kind.newestKnownToAll
     /// The log index up to which the member knows the membership; 0 before it has received the log, and for versions
     /// before 0.4.
@@ -105,8 +104,8 @@ package struct Standing: Equatable, Sendable {
     /// Whether this membership is later than that of `other`. It may then have members that `other` does not know yet.
     package func knowsLaterMembership(than other: Standing) -> Bool { membershipIndex > other.membershipIndex }
 
-    /// The instance of a data directory. It is derived from the random number in the log, so that older directories
-    /// have one too. That number protects the log and cannot be derived from the instance.
+    /// The incarnation of a data directory. It is derived from the random number in the log, so that older directories
+    /// have one too. That number protects the log and cannot be derived from the incarnation.
     static func instance(ofLog salt: UInt64) -> UInt64 {
         var mixed = salt &+ 0x9E37_79B9_7F4A_7C15
         mixed = (mixed ^ mixed >> 30) &* 0xBF58_476D_1CE4_E5B9
@@ -115,11 +114,11 @@ package struct Standing: Equatable, Sendable {
     }
 }
 
-/// A peer's greeting, or its answer to this member's greeting.
+/// A peer's Hello, or its response to this member's Hello.
 package struct PeerGreeting: Equatable, Sendable {
     package var peer: NodeID
     package var standing: Standing
-    /// Identifies the handshake that waits for an answer; nil when this is an answer to this member's own greeting.
+    /// Identifies the handshake that waits for a response; nil when this is a response to this member's own Hello.
     package var handshake: UInt64?
 
     package init(peer: NodeID, standing: Standing, handshake: UInt64?) {
@@ -132,11 +131,11 @@ package struct PeerGreeting: Equatable, Sendable {
 /// Why two members must not exchange messages.
 package struct HandshakeRefusal: Equatable, Sendable {
     package enum Reason: Sendable {
-        /// One of them has a different data directory from the one that took part under its id.
+        /// One of them has a different data directory from the one that participated under its id.
         case otherFolder
         /// They know different data directories for a third member.
         case otherHistory
-        /// The peer's release does not know commands that the cluster uses.
+        /// The peer's release does not support commands that the cluster uses.
         case oldRelease
         /// One of them does not take part yet. This is normal.
         case waiting
@@ -153,11 +152,11 @@ package struct HandshakeRefusal: Equatable, Sendable {
 
 /// What the host must do for handshakes. It does this in order, before all other effects of the turn.
 package enum HandshakeEffect: Sendable {
-    /// Make this roster durable before anything else.
+    /// Make this table durable before anything else.
     case record(Roster)
-    /// Introduce this member in this way from now on.
+    /// Send this peer information in every Hello from now on.
     case greetAs(Standing)
-    /// Answer a greeting. Without a refusal the peer may send messages.
+    /// Respond to a Hello. Unless it is rejected, the peer may send messages.
     case answer(handshake: UInt64, HandshakeRefusal?)
     /// This member's data directory does not belong to its id. The process must end and must not be restarted.
     case leave(String)

@@ -1,9 +1,9 @@
 import RaftCore
 
 /// Measures whether a leader's entries are committed quickly. Only then may new entries wait for earlier ones
-/// (`RaftCore.gathersEntries`). Over a slow network or with slow disks they must travel side by side.
+/// (`RaftCore.gathersEntries`). Over a slow network or with slow disks they must be pipelined.
 struct CommitPace {
-    /// One quick commit counts this long. Under load most commits are slower, and gathering helps most there.
+    /// One quick commit is remembered this long. Under load most commits are slower, and batching helps most there.
     private static let memoryNanoseconds: UInt64 = 1_000_000_000
 
     /// The entry that is being measured, and when it was handed out.

@@ -1,7 +1,7 @@
 /// The requests that wait for a rebuild.
 struct Defragmentation {
-    /// Answered after the next rebuild.
+    /// Completed after the next rebuild.
     var waiting: [any ReplyWaiter] = []
-    /// Answered after the running rebuild; nil when none is running.
+    /// Completed after the running rebuild; nil when none is running.
     var underWay: [any ReplyWaiter]?
 }

@@ -5,7 +5,7 @@ struct Handshakes {
     var standing: Standing
     /// The newest command that each peer knows.
     var newestCommands: [NodeID: UInt8] = [:]
-    /// Members that have not greeted this one yet; empty once this member takes part.
+    /// Members whose Hello has not arrived yet; empty once this member participates.
     var awaited: [NodeID] = []
     var waitingSince: UInt64
     /// Whether the wait has been reported to the operator.

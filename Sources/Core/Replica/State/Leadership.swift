@@ -7,7 +7,7 @@ struct Leadership {
     private var leader: NodeID?
     private var term: Term = 0
     private var leaderlessSince: UInt64
-    /// The member whose message raised the term, and the member to which this leader was then handing over.
+    /// The member whose message raised the term, and the member to which this leader was then transferring leadership.
     private var termRaised: (by: NodeID, target: NodeID?)?
     /// When the leader was last heard. Saved before its connection was lost.
     var heardAt: UInt64?
@@ -21,7 +21,7 @@ struct Leadership {
         termRaised = (peer, target)
     }
 
-    /// Returns the facts that a new state brings.
+    /// Returns the log events for a new state.
     ///
     /// - Parameters:
     ///   - own: this member.

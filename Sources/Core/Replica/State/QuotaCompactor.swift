@@ -39,8 +39,8 @@ package struct QuotaCompactor {
             Double(usedBytes) * 100 >= Double(quotaBytes) * Double(mode.percent)
         else { return nil }
         let target = currentRevision - mode.retention
-        // Every compaction visits all keys. If the keys themselves fill the quota, compact only when enough
-        // revisions can go.
+        // Every compaction visits all keys. If the keys themselves fill the quota, compact only when enough revisions
+        // can be deleted.
         guard target > 0, target - max(0, compactRevision) > mode.retention / 10 else { return nil }
         next = now &+ Self.pause
         return target

@@ -10,7 +10,7 @@ struct SnapshotRetries {
         let peer: NodeID
         /// Failures in a row.
         var count: Int
-        /// Nil once Raft has been told.
+        /// Nil once Raft has been notified.
         var retryAt: UInt64?
     }
 

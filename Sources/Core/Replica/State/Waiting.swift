@@ -1,5 +1,5 @@
-// The requests that wait for something. `ReplicaConfiguration.maxPendingProposals` limits them together. Every
-// request gets an answer: when the event it waits for happens, or when it times out.
+// The requests that wait for something. `ReplicaConfiguration.maxPendingProposals` limits them together. Every request
+// gets a response: when the event it waits for happens, or when it times out.
 
 import DequeModule
 import RaftCore
@@ -11,7 +11,7 @@ enum Requester {
     case peer(NodeID, run: UInt64, number: UInt64)
 }
 
-/// A question that only a leader may answer, after it has confirmed its leadership.
+/// A request that only a leader may serve, after it has confirmed its leadership.
 enum LeaderQuestion {
     case renew(Int64)
     case timeToLive(Int64, withKeys: Bool)
@@ -70,14 +70,14 @@ struct Waiting {
     var taggedOrder: Deque<UInt64> = []
     /// Requests without a leader, in order of arrival.
     var parked: [Parked] = []
-    /// Requests whose confirmation is under way, by read context. Contexts ascend with time.
+    /// Requests whose confirmation is in flight, by read context. Contexts ascend with time.
     var confirming: [(context: UInt64, batch: [Confirmable])] = []
     /// When the last leader was lost; 0 for never.
     var leaderLostAt: UInt64 = 0
     /// The leader of this term has refused requests. Parked requests go to it again at the next tick, not at once.
-    /// Otherwise both members would be busy with refusals until a new leader is found.
+    /// Otherwise both members would be busy with rejections until a new leader is found.
     var refusal: (term: Term, until: UInt64) = (0, 0)
-    /// The last term in which unanswered questions to earlier leaders were taken back.
+    /// The last term in which pending requests to earlier leaders were withdrawn.
     var questionsTerm: Term = 0
 
     struct Tagged {
@@ -139,7 +139,7 @@ final class RenewalAfterCheckpoint: ReplyWaiter {
     let requester: Box
     let since: UInt64
 
-    /// Lets the requester travel with a Sendable waiter. Only the replica uses it.
+    /// Lets a Sendable waiter hold the requester. Only the replica uses it.
     struct Box: @unchecked Sendable {
         let value: Requester
     }

@@ -9,13 +9,13 @@ struct Requester {
 }
 
 extension StateMachine {
-    /// Refuses a client's command while authentication is on if its caller has no right to it. Commands of members
-    /// and plugins always pass.
+    /// Refuses a client's command while authentication is on if its caller lacks permission. Commands of members and
+    /// plugins always pass.
     ///
-    /// The rights are only checked again if users or roles have changed since the caller was checked. Leases are
-    /// always judged here, because their keys change with every entry.
+    /// The permissions are only checked again if users or roles have changed since the caller was checked. Leases are
+    /// always checked here, because their keys change with every entry.
     ///
-    /// - Returns: the caller, to judge leases by; nil when nothing needs to be judged.
+    /// - Returns: the caller, for the lease checks; nil when nothing needs to be checked.
     /// - Throws: `userNameEmpty` without a caller, `sessionEnded`, `permissionDenied`.
     func admit(_ command: Command.Parts) throws(ApplyError) -> Requester? {
         guard auth.isEnabled, command.origin == .client, command.kind.neededRight != .none else { return nil }
@@ -34,8 +34,8 @@ extension StateMachine {
     // MARK: Leases
 
     /// Whether a user may add keys to a lease, revoke it, renew it, and list its keys: root, the user to whom it was
-    /// granted, and everyone who may write all its keys. A lease that does not exist is free for everyone, because
-    /// the request itself then gives the right error.
+    /// granted, and everyone who may write all its keys. A lease that does not exist is allowed for everyone, because
+    /// the request itself then returns the correct error.
     package func mayUse(lease id: Int64, by user: AuthName) -> Bool {
         guard auth.isEnabled else { return true }
         guard let rights = auth.rights(of: user) else { return false }
@@ -93,14 +93,14 @@ extension StateMachine {
 
     func applyAuth(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let change = try auth.apply(kind, body)
-        // A new user of the same name is somebody else.
+        // A new user of the same name is a different user.
         if let change, kind == .userDelete { lessor.disown(change.name) }
         return ApplyResult(
             revision: store.currentRevision,
             effect: change.map(ApplyEffect.authChanged) ?? .none)
     }
 
-    /// The reply is AuthenticateResponse {2 token}.
+    /// The response is AuthenticateResponse {2 token}.
     func applyAuthenticate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let (user, token) = try auth.authenticate(body)
         var reply = ByteWriter(capacity: 64)

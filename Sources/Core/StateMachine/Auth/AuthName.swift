@@ -1,5 +1,5 @@
-/// The name of a user or role. As in etcd, two names are equal only if their bytes are. Strings in Swift are also equal if
-/// they encode the same character in two ways, and so one user could pass for another.
+/// The name of a user or role. As in etcd, two names are equal only if their bytes are. Strings in Swift are also equal
+/// if they encode the same character in two ways, and so one user could impersonate another.
 package struct AuthName: Hashable, Comparable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
     package let text: String
 

@@ -3,12 +3,12 @@
 import KVCodec
 
 extension AuthState {
-    /// The longest name of a user or role in bytes. The backend takes no longer keys.
+    /// The longest name of a user or role in bytes. The backend does not accept longer keys.
     package static let maximumNameBytes = 511
 
     /// Carries out a command that changes users and roles. An error changes nothing.
     ///
-    /// - Returns: nil when the command asks for what is already so.
+    /// - Returns: nil when the command changes nothing.
     mutating func apply(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> AuthChange? {
         let request = try AuthRequest(kind, body)
         if try !change(kind, request) { return nil }

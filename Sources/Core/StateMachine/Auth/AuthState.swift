@@ -8,14 +8,14 @@ package struct AuthState: Sendable, Equatable {
     /// The name of the user and the role that administrate the cluster.
     package static let root = AuthRole.root
 
-    /// Whether requests need a user with the right to make them.
+    /// Whether requests need a user with permission to make them.
     package internal(set) var isEnabled = false
     /// etcd's auth revision. Grows with every change of users and roles and when authentication is switched off, not
     /// when it is switched on.
     package internal(set) var revision: UInt64 = 1
     package private(set) var users: [AuthName: AuthUser] = [:]
     package private(set) var roles: [AuthName: AuthRole] = [:]
-    /// The rights that follow from `users` and `roles`.
+    /// The permissions that follow from `users` and `roles`.
     private var rightsByUser: [AuthName: UserRights] = [:]
 
     package init() {}

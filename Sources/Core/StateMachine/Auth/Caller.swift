@@ -1,6 +1,6 @@
-// Who asks for a command. While authentication is on, the member that proposes a client's command writes the user into
-// the log entry, with the auth revision at which it checked the user's rights. If users and roles are still the same
-// when the entry is applied, that check counts; otherwise every member checks again.
+// The caller of a command. While authentication is on, the member that proposes a client's command writes the user into
+// the log entry, with the auth revision at which it checked the user's permissions. If users and roles are still the
+// same when the entry is applied, that check counts; otherwise every member checks again.
 //
 //   varint   the auth revision
 //   varint   the length of the name
@@ -8,10 +8,10 @@
 
 import KVCodec
 
-/// The user who asks for a command.
+/// The user who issues a command.
 package struct Caller: Hashable, Sendable {
     package var user: AuthName
-    /// The auth revision at which the user's rights were checked.
+    /// The auth revision at which the user's permissions were checked.
     package var revision: UInt64
 
     package init(user: AuthName, revision: UInt64) {

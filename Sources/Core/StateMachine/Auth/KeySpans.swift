@@ -1,6 +1,6 @@
 // A set of keys, as the bounds of disjoint ranges that do not touch: start, end, start, end and so on, ascending. A key
 // belongs to the set if the number of bounds at or before it is odd. The last range has no end if the number of bounds
-// is odd. All bounds stand in one block of memory, so a lookup allocates nothing.
+// is odd. All bounds are in one block of memory, so a lookup allocates nothing.
 
 import KVCodec
 

@@ -3,7 +3,7 @@
 
 import KVCodec
 
-/// The rights of a user: the union of all roles.
+/// The permissions of a user: the union of all roles.
 package struct UserRights: Sendable, Equatable {
     /// The user has the role `root`, which allows everything.
     package let isRoot: Bool
@@ -24,8 +24,8 @@ package struct UserRights: Sendable, Equatable {
         isRoot || (access == .read ? readable : writable).covers(key, rangeEnd)
     }
 
-    /// Checks a command before it is proposed, and when it is applied. The right that a command needs is decided only in
-    /// `Command.Kind.neededRight`.
+    /// Checks a command before it is proposed, and when it is applied. The permission that a command needs is decided
+    /// only in `Command.Kind.neededRight`.
     ///
     /// Whether the user may use a lease is not checked here, because it depends on the keys of the lease; see
     /// `StateMachine.mayUse`.
@@ -51,7 +51,7 @@ package struct UserRights: Sendable, Equatable {
         try need(.read, range.key, range.rangeEnd)
     }
 
-    /// Reading is needed too if the reply contains the previous value.
+    /// Reading is needed too if the response contains the previous value.
     ///
     /// - Throws: `permissionDenied`.
     package func check(_ put: PutRequestView) throws(ApplyError) {
@@ -60,7 +60,7 @@ package struct UserRights: Sendable, Equatable {
         if put.prevKV { try need(.read, put.key, single) }
     }
 
-    /// Reading is needed too if the reply contains the previous values.
+    /// Reading is needed too if the response contains the previous values.
     ///
     /// - Throws: `permissionDenied`.
     package func check(_ range: DeleteRangeRequestView) throws(ApplyError) {
@@ -97,10 +97,10 @@ package struct UserRights: Sendable, Equatable {
 extension Command.Kind {
     /// What a client's command needs while authentication is on.
     package enum NeededRight: Sendable {
-        /// Nothing, not even a user.
+        /// No permission and no user.
         case none
         case anyUser
-        /// Access to the keys in the message. Leases of its puts are judged like `lease`.
+        /// Access to the keys in the message. Leases of its puts are checked like `lease`.
         case keys
         /// The caller owns the lease, or may write all its keys.
         case lease
@@ -109,7 +109,7 @@ extension Command.Kind {
         case root
     }
 
-    /// The one place that decides it, for the API and for apply.
+    /// The single definition for both the API and apply.
     package var neededRight: NeededRight {
         switch self {
         case .authenticate: .none

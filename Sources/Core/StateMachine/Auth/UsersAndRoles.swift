@@ -9,7 +9,8 @@ package struct AuthUser: Hashable, Sendable {
     package var passwordHash: String
     /// Sorted. May contain `root`, which needs no record of its own.
     package var roles: [AuthName]
-    /// The auth revision at which the user was made or got its present password. Sessions that began earlier have ended.
+    /// The auth revision at which the user was created or got its present password. Sessions that began earlier have
+    /// ended.
     package internal(set) var sessionsSince: UInt64 = 0
 
     package init(name: AuthName, passwordHash: String = "", roles: [AuthName] = []) {

@@ -1,12 +1,13 @@
-// Data moves in from a running etcd. The cluster must be empty at the beginning, and serves no clients until the end. So
-// it never holds anything that etcd does not have, and nobody can read what etcd would refuse. `moonctl migrate` sends
-// the steps: users and roles come before the records, and from then on only a user with role root can send more.
+// Imports data from a running etcd. The cluster must be empty at the start, and serves no clients until the end. It
+// therefore never holds anything that etcd does not have, and no client can read what etcd would deny it.
+// `moonctl migrate` sends the steps: users and roles come before the records, and from then on only a user with role
+// root can send more.
 
 import KVCodec
 import MVCC
 
 extension StateMachine {
-    /// - Throws: changes nothing then.
+    /// - Throws: without changing anything.
     func applyImport(_ body: UnsafeRawBufferPointer, now: LeaseTime) throws(ApplyError) -> ApplyResult {
         let step = try ImportStep(body)
         if step.action == .ask { return importResult() }
@@ -47,7 +48,7 @@ extension StateMachine {
     private func begin(_ step: ImportStep) throws(ApplyError) {
         guard step.source != 0, step.run != 0 else { throw .malformed }
         if let state = importing {
-            // The sender goes on after a break, or another one takes its place.
+            // The sender resumes after an interruption, or another sender replaces it.
             guard state.source == step.source else { throw .importing }
             importing?.run = step.run
             return
@@ -143,13 +144,13 @@ extension StateMachine {
         }
     }
 
-    /// etcd allows longer names than the backend takes as keys.
+    /// etcd allows longer names than the backend accepts as keys.
     private func checkImported(_ name: AuthName) throws(ApplyError) {
         if name.isEmpty { throw .malformed }
         if name.text.utf8.count > AuthState.maximumNameBytes { throw .nameTooLong }
     }
 
-    /// The cluster belongs to its clients from here on.
+    /// From here on the cluster serves clients.
     private func finishImport(now: LeaseTime) {
         importedFrom = importing?.source ?? 0
         importing = nil
@@ -157,7 +158,7 @@ extension StateMachine {
         store.forEachLiveKey { key, metadata in
             if metadata.lease != 0 { lessor.attach(key, to: metadata.lease) }
         }
-        // The time of the leases begins now, with what was left of it in etcd.
+        // The leases start now, with the time that remained in etcd.
         if lessor.isPrimary { lessor.promote(now: now, extendMilliseconds: 0) }
     }
 }

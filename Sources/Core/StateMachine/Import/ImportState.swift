@@ -5,8 +5,8 @@ import MVCC
 package struct ImportState: Equatable, Sendable {
     /// The id of the cluster that the data comes from.
     package var source: UInt64
-    /// The run of `moonctl migrate` that may send steps. What an earlier run has sent counts no more, however late it
-    /// arrives.
+    /// The run of `moonctl migrate` that may send steps. Steps from an earlier run no longer count, however late they
+    /// arrive.
     package var run: UInt64
     /// The newest record that has arrived. The next one must follow it.
     package var last: Revision
@@ -38,7 +38,8 @@ package struct ImportState: Equatable, Sendable {
 }
 
 extension Command.Kind {
-    /// Whether the command changes what a migration brings. Members, alarms and the cluster's version are its own.
+    /// Whether the command changes state that a migration imports. Members, alarms and the cluster version are not
+    /// imported.
     var isStoppedByImport: Bool {
         switch self {
         case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseCheckpoint, .authEnable, .authDisable,

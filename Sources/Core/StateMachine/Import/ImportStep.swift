@@ -1,4 +1,4 @@
-// One step of a migration from etcd: the body of command 30, and of the call with which `moonctl migrate` asks for it.
+// One step of a migration from etcd: the body of command 30, and of the call with which `moonctl migrate` submits it.
 //
 //   1 action      0 ask, 1 begin, 2 records, 3 accounts, 4 leases, 5 compact, 6 finish
 //   2 source      the id of the cluster that the data comes from
@@ -11,9 +11,10 @@
 //   9 isFirst     of several steps with accounts or leases; it removes those that came earlier
 //   10 enablesAuth  with the last accounts: authentication is on in etcd
 //
-// A step can be sent again when its answer was lost: records that have arrived are passed over.
+// A step can be sent again when its response was lost: records that have arrived are skipped.
 //
-// The answer: 2 main and 3 sub of the newest record, 4 source, 5 the number of keys; 0 when no migration is under way.
+// The response: 2 main and 3 sub of the newest record, 4 source, 5 the number of keys; 0 when no migration is under
+// way.
 
 import KVCodec
 import MVCC
@@ -30,7 +31,7 @@ package struct ImportStep {
         case finish = 6
     }
 
-    /// More than what surrounds the key and the value of a single record.
+    /// An upper bound for the bytes around the key and the value of a single record.
     package static let overheadBytes = 1024
 
     package var action = Action.ask

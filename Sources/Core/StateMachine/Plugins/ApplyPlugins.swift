@@ -1,10 +1,11 @@
-// The commands that change the cluster's plugins, and the check that a write was judged by those in force.
+// The commands that change the cluster's plugins, and the check that a write was evaluated by the active ones.
 
 import KVCodec
 
 extension Command.Kind {
-    /// Whether a request must have been judged by the plugins that are in force where it stands in the log. The body of
-    /// these commands is the request itself, so it can be judged again. Other requests are judged when they arrive.
+    /// Whether a request must have been evaluated by the plugins that are active at its position in the log. The body
+    /// of these commands is the request itself, so it can be evaluated again. Other requests are evaluated when they
+    /// arrive.
     var isBoundToActivation: Bool {
         switch self {
         case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke: true
@@ -14,7 +15,7 @@ extension Command.Kind {
 }
 
 extension StateMachine {
-    /// Refuses a client's request that was judged by other plugins than those in force.
+    /// Refuses a client's request that was judged by plugins other than the active ones.
     ///
     /// - Throws: `pluginsChanged`.
     func checkActivation(_ command: Command.Parts) throws(ApplyError) {
@@ -129,7 +130,7 @@ extension Command {
         }
     }
 
-    /// A member's answer to an activation.
+    /// A member's response to an activation.
     ///
     /// - Parameter refusal: why the member cannot load the set; empty if it has.
     package static func pluginVote(_ activation: UInt64, by member: UInt64, refusal: String = "") -> [UInt8] {
@@ -143,7 +144,7 @@ extension Command {
     /// The leader's decision about an activation.
     ///
     /// - Parameters:
-    ///   - absent: members that cannot be reached. The set takes effect without their answer.
+    ///   - absent: members that cannot be reached. The set takes effect without their response.
     ///   - refusal: why the activation fails, because of `member`; empty if the set takes effect.
     package static func pluginConclude(
         _ activation: UInt64, absent: [UInt64], member: UInt64 = 0, refusal: String = ""

@@ -75,9 +75,9 @@ package struct PluginSetRecord: Hashable, Sendable {
     }
 }
 
-/// The files of a package. They arrive in pieces, because a package can be larger than a request.
+/// The files of a package. They arrive in chunks, because a package can be larger than a request.
 package struct StoredPackage: Sendable {
-    /// Nil where a piece has not arrived yet.
+    /// Nil where a chunk has not arrived yet.
     package internal(set) var pieces: [[UInt8]?]
     /// Grows with every new package, to find the oldest.
     var order: UInt64
@@ -85,12 +85,12 @@ package struct StoredPackage: Sendable {
     package var isComplete: Bool { pieces.allSatisfy { $0 != nil } }
     var size: Int { pieces.reduce(0) { $0 + ($1?.count ?? 0) } }
 
-    /// All pieces in one; nil while some are missing.
+    /// All chunks joined; nil while some are missing.
     package var bytes: [UInt8]? { isComplete ? pieces.flatMap { $0 ?? [] } : nil }
 }
 
-/// An attempt to put a set in force: moonraftpb.PluginActivation {1 id, 2 set, 3 rollback, 4 agreed*, 5 member, 6 reason,
-/// 7 revision}.
+/// An attempt to activate a set: moonraftpb.PluginActivation {1 id, 2 set, 3 rollback, 4 agreed*, 5 member, 6 reason, 7
+/// revision}.
 package struct PluginActivation: Hashable, Sendable {
     /// Ids ascend from 1.
     package internal(set) var id: UInt64

@@ -3,7 +3,7 @@
 //   key                        value
 //   numbers                    `PluginState.encodeNumbers`
 //   set/NUMBER                 moonraftpb.PluginSet; 16 hexadecimal digits
-//   piece/DIGEST/INDEX/COUNT   {1 order, 2 data}; two hexadecimal digits each
+//   chunk/DIGEST/INDEX/COUNT   {1 order, 2 data}; two hexadecimal digits each
 
 import KVCodec
 
@@ -27,7 +27,7 @@ extension PluginState {
         add(Self.numbersKey, encodeNumbers)
         for digest in Set(old.packages.keys).union(packages.keys).sorted() {
             let (was, now) = (old.packages[digest], packages[digest])
-            // With the same order it is the same upload, to which pieces were added.
+            // With the same order it is the same upload, to which chunks were added.
             let known = was.map { Self.keys(of: $0, digest) } ?? [:]
             let wanted = now.map { Self.keys(of: $0, digest) } ?? [:]
             for key in Set(known.keys).union(wanted.keys).sorted() {
@@ -48,7 +48,7 @@ extension PluginState {
         return written
     }
 
-    /// The keys of the pieces that have arrived, with their indexes.
+    /// The keys of the chunks that have arrived, with their indexes.
     private static func keys(of package: StoredPackage, _ digest: String) -> [String: Int] {
         var keys: [String: Int] = [:]
         for (index, piece) in package.pieces.enumerated() where piece != nil {

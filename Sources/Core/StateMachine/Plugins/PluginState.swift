@@ -1,7 +1,7 @@
-// The plugins that the cluster shares: packages, numbered sets of bindings, and which set is in force.
+// The plugins that the cluster shares: packages, numbered sets of bindings, and which set is active.
 //
-// A set takes effect at one place in the log. Every activation has an id, and a client's write carries the id of the
-// activation whose plugins judged it. When the write is applied and another one is in force by then, all members refuse
+// A set takes effect at one position in the log. Every activation has an id, and a client's write carries the id of the
+// activation whose plugins judged it. When the write is applied and another one is active by then, all members refuse
 // it alike, and the member that proposed it judges it again.
 
 import DequeModule
@@ -12,7 +12,7 @@ package struct PluginState: Sendable {
     // Limits. Replicated: they are constants of the product.
     /// The most bytes of all packages together.
     package static let maximumBytes = 32 << 20
-    /// The most bytes in one piece of a package.
+    /// The most bytes in one chunk of a package.
     package static let maximumPieceBytes = 1 << 20
     package static let maximumPieces = 64
     package static let maximumBindingBytes = 256 << 10
@@ -29,11 +29,11 @@ package struct PluginState: Sendable {
     package private(set) var packages: [String: StoredPackage] = [:]
     /// The set that was pushed or activated last. The next push builds on it.
     package private(set) var head: UInt64 = 0
-    /// The set in force; 0 for none.
+    /// The active set; 0 for none.
     package private(set) var active: UInt64 = 0
-    /// The id of the activation that put `active` in force; 0 before the first one.
+    /// The id of the activation that activated `active`; 0 before the first one.
     package private(set) var activation: UInt64 = 0
-    /// The sets that were in force before, oldest first.
+    /// The sets that were active before, oldest first.
     package private(set) var history: Deque<UInt64> = []
     /// The activation under way.
     package private(set) var pending: PluginActivation?
@@ -53,7 +53,7 @@ package struct PluginState: Sendable {
 
     // MARK: Commands. An error changes nothing.
 
-    /// Stores a piece of a package. A piece that is there already stays as it is.
+    /// Stores a chunk of a package. A chunk that is there already stays as it is.
     mutating func add(piece data: [UInt8], _ index: Int, of count: Int, digest: String) throws(ApplyError) {
         guard Self.isDigest(digest), (1...Self.maximumPieces).contains(count), (0..<count).contains(index),
             (1...Self.maximumPieceBytes).contains(data.count)
@@ -61,7 +61,7 @@ package struct PluginState: Sendable {
         if let known = packages[digest], known.pieces.count == count, known.pieces[index] != nil { return }
         var room = Self.maximumBytes - data.count
         for package in packages.values { room -= package.size }
-        // An upload that was given up, or whose sets are gone, makes room for a new one.
+        // An upload that was abandoned, or whose sets are gone, makes room for a new one.
         let used = Set(sets.values.flatMap { $0.packages.map(\.digest) })
         let unused = packages.filter { !used.contains($0.key) && $0.key != digest }
             .sorted { $0.value.order < $1.value.order }
@@ -72,7 +72,7 @@ package struct PluginState: Sendable {
         }
         if room < 0 || packages.count - dropped.count >= 2 * Self.maximumPackages { throw .pluginsTooLarge }
         for key in dropped { packages[key] = nil }
-        // Another count means that another client cuts the same files in another way.
+        // A different count means that another client splits the same files differently.
         if packages[digest]?.pieces.count != count {
             lastOrder += 1
             packages[digest] = StoredPackage(pieces: Array(repeating: nil, count: count), order: lastOrder)
@@ -102,7 +102,7 @@ package struct PluginState: Sendable {
         return lastSet
     }
 
-    /// What an activation is asked for.
+    /// The target of an activation.
     package enum Target: Equatable, Sendable {
         case set(UInt64)
         case head
@@ -112,7 +112,7 @@ package struct PluginState: Sendable {
 
     /// Begins an activation.
     ///
-    /// - Returns: the activation. It is the one in force if the set is active already.
+    /// - Returns: the activation. It is the current one if the set is active already.
     mutating func activate(_ target: Target) throws(ApplyError) -> PluginActivation {
         if pending != nil { throw .pluginActivationUnderWay }
         let number: UInt64
@@ -127,7 +127,7 @@ package struct PluginState: Sendable {
         if target == .head && head == 0 || number != 0 && sets[number] == nil { throw .pluginSetNotFound }
         if number == active {
             var present = outcomes.last { $0.id == activation } ?? PluginActivation(id: activation, set: number)
-            // Tells that there is nothing to wait for.
+            // Signals that there is nothing to wait for.
             present.revision = max(1, present.revision)
             return present
         }
@@ -138,7 +138,7 @@ package struct PluginState: Sendable {
         return new
     }
 
-    /// Counts the answer of a member. A reason ends the activation.
+    /// Counts the response of a member. A reason ends the activation.
     ///
     /// - Returns: the activation if it has ended.
     mutating func vote(_ id: UInt64, by member: UInt64, refusal: String) throws(ApplyError) -> PluginActivation? {
@@ -152,7 +152,7 @@ package struct PluginState: Sendable {
         return nil
     }
 
-    /// Puts the pending set in force if all members agree except `absent`. They load it when they return.
+    /// Activates the pending set if all members agree except `absent`. They load it when they return.
     ///
     /// - Returns: the activation if it has ended.
     mutating func conclude(

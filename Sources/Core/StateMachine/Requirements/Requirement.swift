@@ -1,5 +1,5 @@
 // What plugins require for a command. Each member checks it when it applies the command, against the same state as all
-// others, so no write of another client can come in between. If a requirement is not met, the command changes nothing.
+// others, so no write of another client can intervene. If a requirement is not met, the command changes nothing.
 //
 // An entry has its requirements between the caller and the body (Command.swift), as a message:
 //
@@ -7,8 +7,8 @@
 //   Requirement   1 is_advisory, 2 alternatives*, of which one must hold
 //   Condition     1 kind, 2 key, 3 range_end, 4 limit, 5 operand
 //
-// The texts for clients are not in the log. The result says which requirements failed, and the member that proposed the
-// command knows what to tell its client.
+// The messages for clients are not in the log. The result says which requirements failed, and the member that proposed
+// the command has the message for its client.
 
 import KVCodec
 
@@ -58,8 +58,8 @@ package struct Condition: Equatable, Sendable {
         case bytesAtMost = 6
         /// The command deletes at most this many keys of the range.
         case deletesAtMost = 7
-        /// The key in `operand` exists before the command, and no key of the range was created earlier. It holds the lock
-        /// whose queue the range is.
+        /// The key in `operand` exists before the command, and no key of the range was created earlier. If the range is
+        /// the queue of a lock, that key holds the lock.
         case oldest = 8
         /// Each key of the range that the command puts has a lease, which was granted for at most this many seconds.
         case leaseAtMost = 9
@@ -91,7 +91,7 @@ package struct Condition: Equatable, Sendable {
     }
 }
 
-/// A condition as it stands in an entry. Its slices point into the entry.
+/// A condition as encoded in an entry. Its slices point into the entry.
 struct ConditionView {
     private(set) var kind = Condition.Kind.compare
     private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)

@@ -1,10 +1,10 @@
 // What a command will do to the number and the bytes of keys. Requirements need it before the first write, because
-// nothing can be taken back afterwards.
+// nothing can be rolled back afterwards.
 
 import KVCodec
 import MVCC
 
-/// The keys that a command puts and deletes, judged inside an open transaction of the store before its first write.
+/// The keys that a command puts and deletes, computed inside an open transaction of the store before its first write.
 struct WriteForecast {
     /// Half-open; without an end it has every key from `from` on.
     private struct Span {
