@@ -5,15 +5,15 @@
 /// cluster version.
 package struct StateMachineConfiguration: Sendable {
     /// Largest size of the backend in bytes (etcd `quota-backend-bytes`). 0 means 2 GiB; a negative number means no
-    /// limit. Above the quota a write is still applied but answered with `noSpace`, so this setting only decides
-    /// the answer, never the state.
+    /// limit. Above the quota a write is still applied but returns `noSpace`, so this setting only decides the
+    /// response, never the state.
     package var quotaBytes: Int64 = 0
     /// Shorter TTLs are raised to this value. Replicated. The proposer of a grant raises the TTL further according
     /// to the election timeout.
     package var minimumLeaseTTLSeconds: Int64 = 1
     /// Longer TTLs are refused. Replicated.
     package var maximumLeaseTTLSeconds: Int64 = 9_000_000_000
-    /// Largest reply of a transaction in bytes. Above it, further ranges are not read and the reply is an error.
+    /// Largest response of a transaction in bytes. Above it, further ranges are not read and the response is an error.
     package var maximumReplyBytes = TxnReader.maximumReplyBytes
     /// Most active alarms. Needed because a client can name any member id. Replicated.
     package var maximumAlarms = 1024
@@ -37,7 +37,7 @@ package struct StateMachineConfiguration: Sendable {
 
     package init() {}
 
-    /// The quota in force; nil when there is none.
+    /// The effective quota; nil when there is none.
     package var effectiveQuotaBytes: Int64? {
         if quotaBytes < 0 { return nil }
         return quotaBytes == 0 ? Self.defaultQuotaBytes : quotaBytes

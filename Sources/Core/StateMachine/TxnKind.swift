@@ -6,8 +6,8 @@ package func isReadOnly(_ request: TxnRequestView) -> Bool {
     request.success.allSatisfy(\.isRange) && request.failure.allSatisfy(\.isRange)
 }
 
-/// Whether this member may answer a read-only transaction from its own state, because every range in both branches
-/// is serializable (server/etcdserver/txn/txn.go, IsTxnSerializable).
+/// Whether this member may serve a read-only transaction from its own state, because every range in both branches is
+/// serializable (server/etcdserver/txn/txn.go, IsTxnSerializable).
 package func isSerializable(_ request: TxnRequestView) -> Bool {
     request.success.allSatisfy(\.isSerializableRange)
         && request.failure.allSatisfy(\.isSerializableRange)

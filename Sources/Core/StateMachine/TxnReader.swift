@@ -9,7 +9,7 @@ package enum TxnReader {
     /// How often to read in chunks, releasing the store's lock in between. After that the lock is held throughout.
     /// Another attempt is only needed when a compaction overtakes the pinned revision.
     static let chunkedAttempts = 2
-    /// Largest reply in bytes. Transactions that go through the log have the same limit.
+    /// Largest response in bytes. Transactions that go through the log have the same limit.
     static let maximumReplyBytes = 256 << 20
     /// Keys per chunk of a comparison over a range.
     static let compareChunkKeys: Int64 = 1000
@@ -26,7 +26,7 @@ package enum TxnReader {
     /// Appends fields 2 and 3 of TxnResponse.
     ///
     /// `request` must have passed `RequestCheck.txn` and be read-only (`isReadOnly`).
-    /// - Returns: the revision for the header of the reply.
+    /// - Returns: the revision for the header of the response.
     /// - Throws: `importing`, `compacted`, `futureRevision`, `replyTooLarge`, `corrupt`. The writer is then unchanged.
     package static func execute(
         _ request: TxnRequestView, store: MVCCStore, reader: RecordReader,
@@ -35,7 +35,7 @@ package enum TxnReader {
         let start = writer.count
         for _ in 0..<chunkedAttempts {
             let look = try store.withSnapshot(reader: reader) { (snapshot) throws(ApplyError) in
-                // Comparisons alone would tell something about the data, too.
+                // Comparisons alone would reveal something about the data, too.
                 if snapshot.isSealed { throw .importing }
                 return Self.look(request, &snapshot)
             }
@@ -90,7 +90,7 @@ package enum TxnReader {
         }
     }
 
-    /// Evaluates comparisons over ranges and reads the ranges, all at the revision of the look.
+    /// Evaluates comparisons over ranges and reads the ranges, all at the pinned revision.
     private static func answer(
         _ request: TxnRequestView, _ look: Look, compactRevision: Int64,
         into writer: inout ByteWriter, reading: RangeReading

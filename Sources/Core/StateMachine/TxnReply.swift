@@ -1,7 +1,7 @@
 import KVCodec
 
-// Writes the parts of a transaction's reply. As in etcd, an inner header holds only the revision, and the header of
-// a nested transaction's reply is empty.
+// Writes the parts of a transaction's response. As in etcd, an inner header holds only the revision, and the header of
+// a nested transaction's response is empty.
 extension ByteWriter {
     /// Field 1 of an inner response: ResponseHeader {3 revision}.
     mutating func innerHeader(revision: Int64) {

@@ -1,8 +1,8 @@
-// Where the replica's answers go.
+// Where the replica's responses go.
 
 import Replica
 
-/// Receives the replica's answers for one event loop. A turn calls it once with all answers of that loop, on any
+/// Receives the replica's responses for one event loop. A turn calls it once with all responses of that loop, on any
 /// thread.
 package protocol AnswerSink: AnyObject, Sendable {
     func deliver(_ answers: [PendingAnswer])

@@ -13,7 +13,7 @@ package final class ApplyDurations: Sendable {
     /// Counts a batch. The clock is read once per batch, so each entry counts with an equal share of the time.
     func observe(_ applied: [AppliedEntry], nanoseconds: UInt64) {
         let share = nanoseconds / UInt64(max(1, applied.count))
-        // By position, because a copy of an entry would count its references.
+        // By index, because copying an entry would retain its references.
         for position in applied.indices {
             guard let kind = applied[position].kind else { continue }
             self[kind, succeeded: applied[position].result.error == nil].observe(nanoseconds: share)

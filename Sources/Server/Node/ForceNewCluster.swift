@@ -37,7 +37,7 @@ package enum ForceNewCluster {
 
     /// Makes the member of this data directory the only one of its cluster.
     ///
-    /// - Returns: nil when the directory holds no member yet. The node then founds a cluster as usual.
+    /// - Returns: nil when the directory holds no member yet. The node then bootstraps a cluster as usual.
     /// - Throws: also when another process uses the directory.
     package static func run(_ options: NodeOptions) throws(NodeStartError) -> Outcome? {
         do {

@@ -3,7 +3,7 @@
 
 import Cryptography
 
-/// The ids of a cluster's founding members.
+/// The ids of a cluster's initial members.
 package enum Identity {
     /// The first eight bytes of SHA-1 over the sorted peer URLs, joined, and the cluster token.
     package static func memberID(peerURLs: [String], token: String) -> UInt64 {

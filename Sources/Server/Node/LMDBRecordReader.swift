@@ -4,7 +4,7 @@ import Glibc
 import MVCC
 import Storage
 
-/// Reads records for one thread. A read error stops the process: the mapping is then damaged, and no answer from it
+/// Reads records for one thread. A read error stops the process: the mapping is then damaged, and no response from it
 /// can be trusted.
 package final class LMDBRecordReader: RecordReader {
     private let reader: BackendReader

@@ -21,7 +21,7 @@ package final class Node: Sendable {
     package let memberID: UInt64
     package let options: NodeOptions
     package let log: LogStatistics
-    /// Reports a fact to the operator; never blocks.
+    /// Reports a log event to the operator; never blocks.
     package let report: FactHandler
     /// Log entries that were replayed at start.
     package let replayedEntries: Int
@@ -30,7 +30,7 @@ package final class Node: Sendable {
 
     /// Whether this member is the only voter, according to its data at start.
     package let isSoleVoter: Bool
-    /// How this member introduces itself to its peers until the replica says otherwise.
+    /// What this member sends in its Hello until the replica updates it.
     package let standing: Standing
 
     /// The members at start. The transport needs them before it listens, or it would refuse them.
@@ -69,7 +69,7 @@ package final class Node: Sendable {
     /// Opens the data directory and replays the log. The node is then ready to start.
     ///
     /// - Parameters:
-    ///   - report: takes facts for the operator. Called on any thread; must not block.
+    ///   - report: takes log events for the operator. Called on any thread; must not block.
     ///   - fatal: ends the process with a message. Used after opening for errors that leave no safe way to
     ///     continue (a failed sync, a damaged backend).
     package init(
@@ -150,8 +150,8 @@ package final class Node: Sendable {
     /// Starts the threads.
     ///
     /// - Parameters:
-    ///   - sinks: take the answers, one sink for each event loop, in the loops' order.
-    ///   - peers: carries messages to the other members.
+    ///   - sinks: take the responses, one sink for each event loop, in the loops' order.
+    ///   - peers: sends messages to the other members.
     ///   - loops: run the turns that follow a sync.
     ///   - pluginsChanged: gets the cluster's plugins whenever they change.
     ///   - expelled: called once with the reason when this member no longer belongs to the cluster.
@@ -210,7 +210,7 @@ package final class Node: Sendable {
         return true
     }
 
-    /// Hands leadership over, refuses the requests that still wait, makes everything applied durable and closes the
+    /// Transfers leadership, refuses the requests that still wait, makes everything applied durable and closes the
     /// files.
     package func stop() {
         turns.postReserved(.stop)
@@ -234,7 +234,7 @@ package final class Node: Sendable {
         }
     }
 
-    /// A peer has introduced itself. The replica's decision goes to `PeerLinks.answer`.
+    /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.answer`.
     package func greeted(_ greeting: PeerGreeting) { mailbox.post(.greeted(greeting)) }
 
     /// A peer can be reached again.
@@ -265,7 +265,7 @@ package final class Node: Sendable {
     /// each sync.
     package func requestTurn() { if writer.isIdle { mailbox.wakeConsumer() } }
 
-    /// Proposes a command. Returns false when the mailbox is full; the waiter then gets no answer.
+    /// Proposes a command. Returns false when the mailbox is full; the waiter then gets no response.
     package func propose(
         _ entry: [UInt8], waiter: (any ReplyWaiter)?, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
@@ -315,14 +315,14 @@ package final class Node: Sendable {
         turns.offer(.leaseAccess(id, user: user, waiter), scheduler)
     }
 
-    /// Users and roles. `status.authRevision` tells without a lock whether they have changed.
+    /// Users and roles. `status.authRevision` shows without a lock whether they have changed.
     package var auth: AuthState { status.auth }
 
     package func leases(for user: AuthName?, _ waiter: any ReplyWaiter) -> Bool {
         mailbox.offer(.leases(for: user, waiter))
     }
 
-    /// The leases that end next unless they are renewed. Only the leader knows them.
+    /// The leases that expire next unless they are renewed. Only the leader knows them.
     package func nextLeases(_ limit: Int, _ waiter: any ReplyWaiter) -> Bool {
         mailbox.offer(.nextLeases(limit, waiter))
     }
@@ -330,19 +330,19 @@ package final class Node: Sendable {
     package func members(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.members(waiter)) }
     package func alarms(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.alarms(waiter)) }
 
-    /// Adds, removes or promotes a member. The answer holds the members after the change.
+    /// Adds, removes or promotes a member. The response holds the members after the change.
     package func changeMembership(
         _ change: MembershipChange, _ waiter: any ReplyWaiter
     ) -> Bool {
         mailbox.offer(.changeMembership([change], waiter))
     }
 
-    /// Hands leadership to another voter. Only the leader can do this.
+    /// Transfers leadership to another voter. Only the leader can do this.
     package func transferLeadership(to target: UInt64, _ waiter: any ReplyWaiter) -> Bool {
         mailbox.offer(.transferLeadership(to: target, waiter))
     }
 
-    /// Answered once everything applied is in the backend.
+    /// Completes once everything applied is in the backend.
     package func commitToBackend(_ waiter: any ReplyWaiter) -> Bool {
         mailbox.offer(.commitToBackend(waiter))
     }
@@ -361,7 +361,7 @@ package final class Node: Sendable {
     }
 }
 
-/// Takes the cluster's plugins in the turn that changed them, before the turn's answers. Must not block.
+/// Takes the cluster's plugins in the turn that changed them, before the turn's responses. Must not block.
 package typealias PluginsHandler = @Sendable (PluginState) -> Void
 
 /// The data directory, which is locked while the node lives.

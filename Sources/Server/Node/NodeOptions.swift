@@ -7,7 +7,7 @@ import Storage
 package struct NodeOptions: Sendable {
     package var name = "default"
     package var dataDirectory = ""
-    /// Peer URLs of the founding members by name, including this one.
+    /// Peer URLs of the initial members by name, including this one.
     package var initialMembers: [(name: String, peerURLs: [String])] = []
     /// The peer URLs that this member advertises. It uses them to find itself in the initial cluster.
     package var ownPeerURLs: [String] = []
@@ -38,7 +38,7 @@ package struct NodeOptions: Sendable {
     package init() { replica.clusterVersion = ProductVersion.cluster }
 }
 
-/// Why a node could not be opened. The text names the file and the position where there is one.
+/// Why a node could not be opened. The message names the file and the position where there is one.
 package struct NodeStartError: Error, CustomStringConvertible {
     package let description: String
 

@@ -26,9 +26,8 @@ import Synchronization
     /// Size of the backend's file in bytes; never 0 once it is open.
     package let backendBytes = Atomic<UInt64>(0)
     package let backendBytesInUse = Atomic<UInt64>(0)
-    /// The backend thread's latest measurement of `backendBytesInUse`. It is copied there after the replica has
-    /// heard of the commit. Until then the committed bytes also count as pending, and the quota would count them
-    /// twice.
+    /// The backend thread's latest measurement of `backendBytesInUse`. It is copied there after the replica has learned
+    /// of the commit. Until then the committed bytes also count as pending, and the quota would count them twice.
     let measuredBytesInUse = Atomic<UInt64>(0)
     /// Bytes that are applied but not yet committed to the backend.
     package let pendingBytes = Atomic<UInt64>(0)
@@ -77,7 +76,7 @@ import Synchronization
     package let defragmentations = DurationHistogram(HistogramBuckets(start: 0.1, factor: 2, count: 13))
     /// Whether the cluster's state lists its version and this member's name and client URLs.
     package let isPublished = Atomic<Bool>(false)
-    /// The plugins that all members share, at least as new as every answer that this member has given.
+    /// The plugins that all members share, at least as new as every response that this member has given.
     package let plugins = Mutex(PluginState())
 
     package init() {}
@@ -116,7 +115,7 @@ import Synchronization
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
     }
 
-    /// Users and roles. They are at least as new as every answer that this member has given. Read them again when
+    /// Users and roles. They are at least as new as every response that this member has given. Read them again when
     /// `authRevision` differs from their `activeRevision`.
     package var auth: AuthState { authState.withLock { $0 } }
 

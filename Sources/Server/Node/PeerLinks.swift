@@ -10,9 +10,9 @@ import Storage
 package protocol PeerLinks: AnyObject, Sendable {
     /// Queues messages for their receivers. Drops messages when a receiver's queue is full.
     func send(_ messages: [PeerMessage])
-    /// Sets how this member introduces itself to its peers from now on.
+    /// Sets the peer information that this member sends in its Hello from now on.
     func greet(as standing: Standing)
-    /// Answers a peer's greeting. If `refusal` is nil, the peer may send messages.
+    /// Responds to a peer's Hello. If `refusal` is nil, the peer may send messages.
     func answer(handshake: UInt64, _ refusal: HandshakeRefusal?)
     /// Sets the list of peers. Connections to members that are no longer listed are closed.
     func setMembers(_ members: [Member], removed: [NodeID])

@@ -1,4 +1,4 @@
-// A start from a saved index reads neither records nor their pages. Ranges pass records on without decoding them, so
+// A start from a saved index reads neither records nor their pages. Ranges return records without decoding them, so
 // nothing else would notice that one has been damaged on the disk.
 
 import MVCC

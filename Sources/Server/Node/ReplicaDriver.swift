@@ -1,9 +1,9 @@
 // Runs the replica's turns: feeds it inputs and carries out its effects. ReplicaTurns.swift decides which thread
 // runs a turn.
 //
-// A turn takes everything from the mailbox and lets the replica decide. It then sends, persists, commits, publishes
-// and answers, with one wake-up per event loop and one call to the transport. The driver's only decision is which
-// thread writes the log.
+// A turn takes everything from the mailbox and lets the replica decide. It then sends, persists, commits, publishes and
+// responds, with one wake-up per event loop and one call to the transport. The driver's only decision is which thread
+// writes the log.
 
 import Events
 import MVCC
@@ -41,7 +41,7 @@ final class ReplicaDriver {
     private let parts: ReplicaParts
     /// Kept between turns to reuse its memory.
     private var inputs: [ReplicaInput] = []
-    /// Answers of this turn, by event loop.
+    /// Responses of this turn, by event loop.
     private var answers: [[PendingAnswer]]
     private var events: [NodeEvent] = []
     /// True after the last turn. Only `finish` may follow.
@@ -92,7 +92,7 @@ final class ReplicaDriver {
     /// Carries out effects until the replica has none left.
     private func settle(_ now: UInt64) {
         let status = parts.status
-        // The quota uses the backend's current size. That size decides only this member's answer, never the
+        // The quota uses the backend's current size. That size decides only this member's response, never the
         // replicated state.
         if !replica.isCommitting {
             replica.machine.storageBytes = Int64(clamping: status.measuredBytesInUse.load(ordering: .relaxed))
@@ -131,7 +131,7 @@ final class ReplicaDriver {
             events.append(.leader(memberID: soft.leader ?? 0, term: soft.term))
         }
         // Publish an installed snapshot before the entries applied on top of it. In the other order, watchers would
-        // take the snapshot's events for already seen.
+        // treat the snapshot's events as already seen.
         if let revision = effects.restoredRevision { restored(revision) }
         for applied in effects.applied { publish(applied) }
         if isAuthOutdated { publishAuth() }
@@ -142,7 +142,7 @@ final class ReplicaDriver {
             hasPeers = members.count > 1
         }
         queue(effects.answers)
-        // This must precede a release of the log, whose commit index may count on the batch.
+        // This must precede a release of the log, whose commit index may depend on the batch.
         if writesHere, let batch = effects.persist { persistNow(batch, now) }
         if let commit = effects.commit { parts.backend.commit(commit) }
         if effects.defragment { defragment() }
@@ -191,14 +191,14 @@ final class ReplicaDriver {
     }
 
     private func persistNow(_ batch: PersistBatch, _ now: UInt64) {
-        // Answers and events of earlier entries need not wait for this batch.
+        // Responses and events of earlier entries need not wait for this batch.
         parts.status.publish(replica)
         flushOutputs()
         parts.log.persistNow(batch)
         replica.handle(.persisted(sequence: batch.sequence), now: now)
     }
 
-    /// Queued behind the commit that is on its way, so the snapshot includes it.
+    /// Queued behind the commit in progress, so the snapshot includes it.
     private func sendSnapshots(_ requests: [SnapshotRequest]) {
         let mailbox = parts.mailbox
         parts.backend.send(requests, to: parts.peers, report: parts.report) { peer, succeeded in
@@ -206,7 +206,7 @@ final class ReplicaDriver {
         }
     }
 
-    /// Queued behind the commit that is on its way.
+    /// Queued behind the commit in progress.
     private func defragment() {
         let mailbox = parts.mailbox
         parts.backend.defragment(report: parts.report) { mailbox.post(.defragmented($0)) }
@@ -225,7 +225,7 @@ final class ReplicaDriver {
         parts.status.isInstalling.store(false, ordering: .relaxed)
         events.append(.restored(revision: revision))
         publishAlarms()
-        // The snapshot may stand for changes that ended sessions.
+        // The snapshot may include changes that ended sessions.
         parts.tokens.removeAll()
         publishAuth()
         publishPlugins()
@@ -258,7 +258,7 @@ final class ReplicaDriver {
             events.append(.auth(revision: replica.machine.auth.revision))
             isAuthOutdated = true
         case .usersImported:
-            // The passwords may be others.
+            // The passwords may have changed.
             parts.tokens.removeAll()
             events.append(.auth(revision: replica.machine.auth.revision))
             isAuthOutdated = true
@@ -279,14 +279,14 @@ final class ReplicaDriver {
         }
     }
 
-    /// Runs before the answers and events of the turn go out, so their receivers see these users and roles.
-    /// It runs after sessions have ended: an event loop that sees the new revision looks its tokens up again.
+    /// Runs before the responses and events of the turn go out, so their receivers see these users and roles. It runs
+    /// after sessions have ended: an event loop that sees the new revision looks its tokens up again.
     private func publishAuth() {
         parts.status.publish(replica.machine.auth)
         isAuthOutdated = false
     }
 
-    /// Also before the answers: the new plugins judge the next requests of their receivers.
+    /// Also runs before the responses, so the new plugins evaluate the next requests of those clients.
     private func publishPlugins() {
         let plugins = replica.machine.plugins
         parts.pluginsChanged(plugins)
@@ -333,7 +333,7 @@ final class ReplicaDriver {
 
     // MARK: Stop
 
-    /// Answers all waiting requests and commits everything applied to the backend.
+    /// Completes all waiting requests and commits everything applied to the backend.
     func finish() {
         var rest: [ReplicaInput] = []
         parts.mailbox.takeAll(into: &rest)

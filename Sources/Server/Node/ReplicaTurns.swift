@@ -1,9 +1,8 @@
 // Decides which thread runs the replica's turns.
 //
-// One thread at a time owns the replica, but not always the same one: a thread that brings input runs the turn
-// itself when no other thread is running one. A lone client's put therefore stays on its event loop from the socket
-// to the answer, and a peer's message stays on the transport's loop. Each thread that need not be woken saves 25 to
-// 35 µs.
+// One thread at a time owns the replica, but not always the same one: a thread that brings input runs the turn itself
+// when no other thread is running one. A lone client's put therefore stays on its event loop from the socket to the
+// response, and a peer's message stays on the transport's loop. Each thread that need not be woken saves 25 to 35 µs.
 //
 // If another thread is running a turn, the input stays in the mailbox, and that thread checks the mailbox again
 // before it returns. The replica's own thread runs turns that are due by the clock, inputs that take long, and
@@ -75,8 +74,8 @@ final class ReplicaTurns: Sendable {
     /// lock held.
     func help() {
         for _ in 0..<Self.helpingTurns {
-            // This fence stands after the lock's release in the last round and before the next attempt to take it.
-            // So either this thread sees an input that another thread added, or that thread finds the lock free.
+            // This fence comes after the lock's release in the last round and before the next attempt to take it. So
+            // either this thread sees an input that another thread added, or that thread finds the lock free.
             atomicMemoryFence(ordering: .sequentiallyConsistent)
             if mailbox.isEmpty { return }
             if isReserved.load(ordering: .relaxed) { break }

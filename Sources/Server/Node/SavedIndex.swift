@@ -42,8 +42,8 @@ final class SavedIndex: Sendable {
 
     /// Runs `open` and reads the saved index at the same time, because both take a while. Removes the file.
     ///
-    /// - Parameter open: learns whether it must check the pages of the records. If no program has written the database
-    ///   since the stop, that can wait.
+    /// - Parameter open: is passed whether it must check the pages of the records. If no program has written the
+    ///   database since the stop, that can wait.
     /// - Returns: the backend, and the index of its records if that was saved. With an index, the caller must start a
     ///   ``RecordCheck``.
     func load(while open: (_ checksRecords: Bool) throws -> Backend) throws -> (Backend, StoreContents?) {
@@ -88,7 +88,7 @@ final class SavedIndex: Sendable {
         loaded.withLock { [contents = loader.contents] in $0 = (contents, appliedIndex) }
     }
 
-    /// Names the format and the database file. It changes when any program writes or replaces that file.
+    /// Identifies the format and the database file. It changes when any program writes or replaces that file.
     private func stamp() -> [UInt8]? {
         var status = stat()
         guard stat(databaseFile, &status) == 0 else { return nil }

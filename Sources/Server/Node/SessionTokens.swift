@@ -1,6 +1,6 @@
-// The tokens with which users prove who they are after they have logged in. Every member learns a token from the log,
-// when the `authenticate` command is applied. They are kept in memory only: after a restart, clients log in again, as
-// with etcd's simple tokens.
+// The tokens with which users authenticate after they have logged in. Every member learns a token from the log, when
+// the `authenticate` command is applied. They are kept in memory only: after a restart, clients log in again, as with
+// etcd's simple tokens.
 
 import StateMachine
 import Synchronization
@@ -12,7 +12,7 @@ package final class SessionTokens: Sendable {
         var expires: UInt64
     }
 
-    /// Most tokens kept. When the table is full, the quarter that would expire next makes room.
+    /// Most tokens kept. When the table is full, the quarter that would expire next is evicted.
     static let maximumCount = 65_536
 
     private let sessions = Mutex<[[UInt8]: Session]>([:])
@@ -21,7 +21,7 @@ package final class SessionTokens: Sendable {
     /// - Parameter lifetimeNanoseconds: how long a token that nobody uses stays valid (etcd's `auth-token-ttl`).
     package init(lifetimeNanoseconds: UInt64) { self.lifetimeNanoseconds = lifetimeNanoseconds }
 
-    /// The user of a token, whose time starts again; nil when the token is not valid.
+    /// The user of a token; nil when the token is not valid. Restarts the token's lifetime.
     package func user(of token: [UInt8], now: UInt64 = monotonicNanoseconds()) -> AuthName? {
         sessions.withLock { sessions in
             guard let index = sessions.index(forKey: token) else { return nil }

@@ -22,7 +22,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     private var context: PeerContext { hub.context }
     var connection: PeerConnection?
     var isSecure = false
-    /// Whether the peer's certificate is good for a host; nil if it needs no check.
+    /// Whether the peer's certificate is valid for a host; nil if it needs no check.
     var certificatePermits: ((_ host: String) -> Bool)?
     private var state = State.greeting
     let acceptedAt = NIODeadline.now()
@@ -194,7 +194,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         }
     }
 
-    /// Handles a repeated greeting, with which a connected member reports changes. Its identity must stay the same.
+    /// Handles a repeated Hello, with which a connected member reports changes. Its identity must stay the same.
     private func greetedAgain(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
         guard let hello = try? Greeting(decoding: payload, isRefusal: false), hello.sender.memberID == peerID
         else { return violation("a second greeting that is another member's or malformed", connection) }
@@ -246,7 +246,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         }
     }
 
-    /// Tells a former member about its removal, after it had time to learn this from the log.
+    /// Informs a former member about its removal, after it had time to learn this from the log.
     private func dismiss(_ connection: PeerConnection) {
         guard let peerID, context.directory.removed.contains(peerID) else {
             return connection.close("no longer a member")

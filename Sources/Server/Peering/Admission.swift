@@ -50,8 +50,9 @@ enum Admission {
                 code: .removed,
                 text: removalText(peer.description, own))
         }
-        // This member may have been away while the peer was added. Only the peer may then be able to send it the log that
-        // says so, so it must be let in. Raft needs no list of senders: whose votes count is decided by the log.
+        // This member may have been offline while the peer was added. The peer may then be the only member that can
+        // send it the entry that says so, so the peer must be admitted. Raft needs no list of senders: the log decides
+        // whose votes count.
         guard directory.hasMember(peer.memberID) || peer.standing.knowsLaterMembership(than: own.standing) else {
             throw Refusal(
                 code: .unknownMember,
@@ -62,11 +63,11 @@ enum Admission {
         }
     }
 
-    /// Checks that the dialler's certificate is its own. It must be good for one of the hosts at which the member is
-    /// known, or for the address that the connection comes from. Otherwise a member could act as another one.
+    /// Checks that the dialler's certificate is its own. It must be valid for one of the hosts at which the member is
+    /// known, or for the address that the connection comes from. Otherwise a member could impersonate another one.
     ///
-    /// A member that looks up the cluster has no id yet, so its host may be that of any member. Of a member that was added
-    /// while this one was away, only the greeting says where it is.
+    /// A member that looks up the cluster has no id yet, so its host may be that of any member. For a member that was
+    /// added while this one was offline, only its Hello gives the address.
     static func certificate(
         _ hello: Greeting, at remote: String, directory: PeerDirectory, permits: (_ host: String) -> Bool
     ) throws(Refusal) {

@@ -15,7 +15,7 @@ package struct ClusterLookupError: Error, CustomStringConvertible, Sendable {
     }
 }
 
-/// Asks the members at `urls` one after the other and returns the first answer. Waits up to `timeout` for each. Do
+/// Asks the members at `urls` one after the other and returns the first response. Waits up to `timeout` for each. Do
 /// not call it on an event loop.
 ///
 /// - Parameter identity: what is known about this member. Its cluster id and member id may be 0.
@@ -24,7 +24,7 @@ package func lookupCluster(
     timeout: TimeAmount = .seconds(5)
 ) throws(ClusterLookupError) -> ClusterDescription {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-    // The thread ends by itself. An answer need not wait for it.
+    // The thread ends by itself. A response need not wait for it.
     defer { group.shutdownGracefully { _ in } }
     let loop = group.next()
     var attempts: [String] = []
@@ -53,7 +53,7 @@ private struct LookupFailure: Error, CustomStringConvertible {
     var description: String { text }
 }
 
-/// One request and its answer. Used only on the event loop.
+/// One request and its response. Used only on the event loop.
 private final class LookupDialog: PeerConnectionOwner, @unchecked Sendable {
     let result: EventLoopPromise<ClusterDescription>
     private let identity: PeerIdentity

@@ -30,7 +30,7 @@ enum FrameKind: UInt8 {
     case snapshotChunk = 8
     /// CRC32C of the whole file (4 bytes).
     case snapshotEnd = 9
-    /// The receiver's result: 0 when the file is durable, 1 when the transfer failed; then a text.
+    /// The receiver's result: 0 when the file is durable, 1 when the transfer failed; then a message.
     case snapshotResult = 10
 }
 

@@ -6,8 +6,8 @@
 //              1 purpose (1 messages, 2 snapshot, 3 lookup)   2 cluster id   3 sender's member id
 //              4 target's member id   5 sender's name   6 sender's peer URLs*   7 product version
 //              8 lowest product version   9 cluster token   10 plugin digest
-//              14 instance of the data directory   15 random number of this run of the process
-//              16 does not take part yet   17 known instances* {1 member id, 2 instance}
+//              14 incarnation of the data directory   15 random number of this run of the process
+//              16 does not take part yet   17 known incarnations* {1 member id, 2 incarnation}
 //              18 newest known command   19 log index of the known membership
 //              welcome to a lookup: 11 etcdserverpb.Member*
 //              refusal: 12 code   13 text
@@ -42,11 +42,11 @@ enum RefusalCode: UInt64 {
     case otherFolder = 11
     /// The two belong to different histories of one cluster.
     case otherHistory = 12
-    /// One of the two waits for the greetings of all founding members. Try again soon.
+    /// One of the two waits for the Hello messages of all initial members. Try again soon.
     case waiting = 13
     /// Another process with the same data directory is connected.
     case runsTwice = 14
-    /// The certificate does not belong to the member that the greeting names.
+    /// The certificate does not belong to the member that the Hello names.
     case otherCertificate = 15
 
     /// Whether the data of the two members contradict each other. The replica decides this, and it is logged once
@@ -59,14 +59,14 @@ enum RefusalCode: UInt64 {
     }
 }
 
-/// A refusal with a reason for the operator.
+/// A rejection with a reason for the operator.
 struct Refusal: Error, Equatable {
     /// Nil for a code of a later version.
     var code: RefusalCode?
     var text: String
 }
 
-/// Why bytes are not a valid greeting.
+/// Why bytes are not a valid Hello.
 enum GreetingError: Error, Equatable {
     case notMoonraft
     case protocolVersion(UInt16)
@@ -86,7 +86,7 @@ enum GreetingError: Error, Equatable {
 struct Greeting: Equatable {
     static let magic = Array("MRPEER".utf8)
     static let protocolVersion: UInt16 = 1
-    /// Most URLs and plugins. A greeting with more is malformed.
+    /// Most URLs and plugins. A Hello with more is malformed.
     static let maxURLs = 64
     static let maxPlugins = 1024
 

@@ -34,7 +34,7 @@ package struct PeerConfiguration: Sendable {
     /// Encoding pauses when this many encoded bytes wait for the socket.
     package var writeHighWaterBytes = 1 << 20
 
-    /// How often the round-trip time is measured, and after how long without an answer the dialling side closes the
+    /// How often the round-trip time is measured, and after how long without a response the dialling side closes the
     /// connection.
     package var pingInterval = TimeAmount.seconds(1)
     package var pingTimeout = TimeAmount.seconds(5)
@@ -43,7 +43,7 @@ package struct PeerConfiguration: Sendable {
     /// A process that was heard from within this time counts as running, so another process with its id is refused.
     /// Members ping each other every `pingInterval`.
     package var rivalSilence = TimeAmount.seconds(3)
-    /// Most peers at a time that are let in although this member does not know them yet.
+    /// Most peers at a time that are admitted although this member does not know them yet.
     package var maxNewcomers = 16
     /// How long a removed member stays connected, so that it can learn of its removal.
     package var removalGrace = TimeAmount.seconds(2)

@@ -11,7 +11,7 @@ protocol PeerConnectionOwner: AnyObject {
     func readCompleted(on connection: PeerConnection)
     /// The socket accepts output again.
     func becameWritable(_ connection: PeerConnection)
-    /// The last call. `reason` is a text for the operator.
+    /// The last call. `reason` is a message for the operator.
     func closed(_ connection: PeerConnection, reason: String)
 }
 

@@ -1,5 +1,5 @@
-// What all connections of the transport share: settings, this member's identity, the membership, and the way to the
-// host.
+// What all connections of the transport share: settings, this member's identity, the membership, and the host's
+// callbacks.
 
 import NIOCore
 import NIOPosix
@@ -58,7 +58,7 @@ final class PeerContext: @unchecked Sendable {
         connection.send(.hello, hello.encoded())
     }
 
-    /// Checks the answer of the dialled member.
+    /// Checks the response of the dialled member.
     func admit(
         welcome payload: UnsafeRawBufferPointer, from target: NodeID
     ) throws(Refusal) {

@@ -12,22 +12,22 @@ final class PeerHub: @unchecked Sendable {
     private var links: [NodeID: PeerLink] = [:]
     /// The other members, as far as this member has applied the log.
     private var members: [Member] = []
-    /// Connected peers that were added while this member was away (`Admission`). They are treated like members until the
-    /// log says who they are.
+    /// Connected peers that were added while this member was offline (`Admission`). They are treated like members until
+    /// the log lists them.
     private var newcomers: [NodeID: PeerIdentity] = [:]
     private var accepted: [ObjectIdentifier: AcceptedConnection] = [:]
     /// For each peer, the connection on which it sends its messages.
     private var senders: [NodeID: AcceptedConnection] = [:]
     private var outgoingSnapshots: [UInt64: SnapshotSender] = [:]
     private var lastTransfer: UInt64 = 0
-    /// Accepted connections whose greeting the host has not decided on yet, by handshake number.
+    /// Accepted connections whose Hello the host has not decided on yet, by handshake number.
     private var undecided: [UInt64: AcceptedConnection] = [:]
     private var lastHandshake: UInt64 = 0
-    /// Processes that greeted while another process with their id was connected, and when each first did so.
+    /// Processes that sent a Hello while another process with their id was connected, and when each first did so.
     private var rivals: [NodeID: (run: UInt64, since: NIODeadline)] = [:]
-    /// The last logged refusal of each member whose data do not match. Each refusal is logged once.
+    /// The last logged rejection of each member whose data do not match. Each rejection is logged once.
     private var loggedRefusals: [NodeID: RefusalCode] = [:]
-    /// Only one snapshot arrives at a time. The receiver gives up this place when its transfer has ended.
+    /// Only one snapshot arrives at a time. The receiver clears this when its transfer has ended.
     var incomingSnapshot: SnapshotReceiver?
     private var sweeper: RepeatedTask?
 
@@ -54,7 +54,7 @@ final class PeerHub: @unchecked Sendable {
         connect(removed: removed)
     }
 
-    /// Lets in a peer that this member does not know yet, and dials it for the answers. Returns false if there are too
+    /// Admits a peer that this member does not know yet, and dials it to send responses. Returns false if there are too
     /// many such peers.
     func meet(_ peer: PeerIdentity, on connection: PeerConnection) -> Bool {
         let id = peer.memberID
@@ -127,7 +127,8 @@ final class PeerHub: @unchecked Sendable {
         if context.isClosed { throw TransportIsClosed() }
         let pending = accepted.values.filter(\.isPending)
         if pending.count >= context.configuration.maxPendingHandshakes {
-            // A member greets at once. The connection that has been silent for longest is none, or can try again.
+            // A member sends its Hello at once. The connection that has been silent longest is not from a member, or
+            // can retry.
             pending.min { $0.acceptedAt < $1.acceptedAt }?.connection?.close("a newer connection needs the place")
         }
         let handler = AcceptedConnection(hub: self)
@@ -148,8 +149,7 @@ final class PeerHub: @unchecked Sendable {
 
     private struct TransportIsClosed: Error {}
 
-    /// Asks the host whether a peer's data directory matches its id. The answer goes to
-    /// `AcceptedConnection.decided`.
+    /// Asks the host whether a peer's data directory matches its id. The decision goes to `AcceptedConnection.decided`.
     func ask(_ greeting: Greeting, for connection: AcceptedConnection) -> UInt64 {
         lastHandshake += 1
         undecided[lastHandshake] = connection
@@ -165,10 +165,10 @@ final class PeerHub: @unchecked Sendable {
 
     func forget(_ handshake: UInt64) { undecided[handshake] = nil }
 
-    /// Another process that is connected with the id of this greeting, and whether it is certainly running.
+    /// Another process that is connected with the id of this Hello, and whether it is certainly running.
     ///
     /// If the network fails together with a process, its connection may stay open for a while. The old process is
-    /// certainly running if something arrives from it after the new one has greeted.
+    /// certainly running if something arrives from it after the new one has sent its Hello.
     func rival(of hello: Greeting, at remote: String) -> (text: String, isCertain: Bool)? {
         let id = hello.sender.memberID
         guard let other = senders[id], let connection = other.connection, connection.isOpen,
@@ -181,7 +181,7 @@ final class PeerHub: @unchecked Sendable {
         return (text, connection.lastReadAt > first)
     }
 
-    /// Logs a refusal because of a member's data. Logs it once, until the member has been accepted again.
+    /// Logs a rejection because of a member's data. Logs it once, until the member has been accepted again.
     func noteRefusal(of peer: NodeID, _ refusal: Refusal) {
         guard loggedRefusals[peer] != refusal.code else { return }
         loggedRefusals[peer] = refusal.code

@@ -21,9 +21,9 @@ package struct PeerIdentity: Sendable, Equatable {
     package var pluginDigest: String
     /// The plugins with their bindings. The host compares them; the transport only carries them.
     package var plugins: [String]
-    /// How far the change feeds have come that only the leader delivers. The transport only carries them.
+    /// The progress of the change feeds that only the leader delivers. The transport only carries it.
     package var feeds: [String] = []
-    /// What the plugins of this member have let pass in the last second. The transport only carries it.
+    /// The requests that this member's plugins have allowed in the last second. The transport only carries it.
     package var rates: [String] = []
     /// The newest backup that this member knows. The transport only carries it.
     package var backups: [String] = []
@@ -51,7 +51,7 @@ package struct PeerIdentity: Sendable, Equatable {
     /// The name for log lines. It comes from an unknown sender.
     package var shownName: String { printable(name) }
 
-    /// The sender as its greeting describes it. The texts end up in log lines.
+    /// The sender as its Hello describes it. The strings end up in log lines.
     var asMember: Member {
         Member(id: memberID, name: shownName, peerURLs: peerURLs.map { printable($0) }, clientURLs: [])
     }
@@ -62,8 +62,8 @@ package struct PeerIdentity: Sendable, Equatable {
         return known != standing.instance || standing.roster.conflict(with: other.standing.roster) != nil
     }
 
-    /// A text for messages: `member 8e9e05c52164694d (n1) at http://10.0.0.1:2380`. Texts from an unknown sender
-    /// are shortened, and control characters are replaced.
+    /// A description for messages: `member 8e9e05c52164694d (n1) at http://10.0.0.1:2380`. Strings from an unknown
+    /// sender are shortened, and control characters are replaced.
     var description: String {
         let urls = peerURLs.prefix(4).map { printable($0) }.joined(separator: ",")
         let place = urls.isEmpty ? "" : " at \(urls)"
@@ -76,7 +76,7 @@ package struct ClusterDescription: Sendable, Equatable {
     package var clusterID: UInt64
     package var members: [Member]
     package var version: String
-    /// The members that have run with a data directory, as far as the asked member knows.
+    /// The members that have run with a data directory, as far as the queried member knows.
     package var roster = Roster()
 
     package init(clusterID: UInt64, members: [Member], version: String) {

@@ -11,8 +11,8 @@ package protocol PeerInbox: AnyObject, Sendable {
     /// Handles the messages of one read, in the order in which they were sent. `from` is the authenticated sender
     /// and the sender of every message; `to` is always this member.
     func received(_ messages: [PeerMessage], from: NodeID)
-    /// Handles a peer's greeting or its answer to this member's greeting. If the greeting has a handshake number,
-    /// it waits for `PeerTransport.answer`.
+    /// Handles a peer's Hello or its response to this member's Hello. If the Hello has a handshake number, it waits for
+    /// `PeerTransport.answer`.
     func introduced(_ greeting: PeerGreeting)
     /// From now on, messages can be sent to this peer.
     func peerReachable(_ id: NodeID)
@@ -25,10 +25,10 @@ package protocol PeerInbox: AnyObject, Sendable {
     func greeted(_ peer: PeerIdentity)
     /// A member of this cluster says that this member has been removed.
     func removedFromCluster(_ text: String)
-    /// Reports a fact for the log and the metrics.
+    /// Reports a log event for the log and the metrics.
     func report(_ fact: NodeFact)
-    /// Writes a text to the log.
+    /// Writes a message to the log.
     func note(_ level: PeerNoteLevel, _ text: String)
-    /// The answer for a joining member.
+    /// The response for a joining member.
     func lookup() -> ClusterDescription
 }

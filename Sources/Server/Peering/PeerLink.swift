@@ -5,8 +5,8 @@ import RaftCore
 import Replica
 import StateMachine
 
-/// Keeps a connection to one peer open: dials its URLs in turn, greets, sends, measures the round trip, and dials
-/// again. Used only on the event loop.
+/// Keeps a connection to one peer open: dials its URLs in turn, sends the Hello, sends, measures the round trip, and
+/// dials again. Used only on the event loop.
 final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private enum State {
         /// Waits for the next attempt.
@@ -31,7 +31,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private var downSince = NIODeadline.now()
     /// Whether the missing connection has been reported to the operator.
     private var isToldDown = false
-    /// Why the current handshake fails, and the last refusal that was logged. Each refusal is logged once.
+    /// Why the current handshake fails, and the last rejection that was logged. Each rejection is logged once.
     private var refusal: Refusal?
     private var toldRefusal: String?
     /// The hub reports every new peer as unreachable, so this starts as true.
@@ -45,7 +45,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     /// The number of failures when the connection opened. If it grows, the connection is too slow.
     private var failuresAtOpen: UInt64 = 0
     private var toldOfDrops = false
-    /// Whether this member's greeting has changed since the current handshake began.
+    /// Whether this member's Hello has changed since the current handshake began.
     private var owesGreeting = false
     private var pingSentAt: NIODeadline?
     private var nextPingAt = NIODeadline.now()
@@ -69,7 +69,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         start()
     }
 
-    /// Takes over the URLs that the peer gave in its greeting.
+    /// Adopts the URLs that the peer gave in its Hello.
     func heard(_ greeted: [String]) { addresses.heard(greeted) }
 
     /// Updates the member. New URLs are used from the next attempt on.
@@ -131,7 +131,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         // Members of a new cluster wait for each other, and a member that is starting may not know this one yet.
         if refusal.code == .waiting { return }
         if refusal.code == .unknownMember, .now() < downSince + context.configuration.firstContactGrace { return }
-        // Texts about two processes contain ports, which differ each time.
+        // Messages about two processes contain ports, which differ each time.
         let kind = refusal.code.map { $0.concernsData ? "\($0)" : refusal.text } ?? refusal.text
         guard kind != toldRefusal else { return }
         toldRefusal = kind
@@ -209,8 +209,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         sweep(now: .now())
     }
 
-    /// Tells the peer what has changed on this member. A version before 0.3.0 closes the connection when it gets
-    /// this, and learns the change from the next greeting.
+    /// Sends a new Hello with what has changed on this member. A version before 0.3.0 closes the connection when it
+    /// gets this, and learns the change from the next Hello.
     func greetAgain() {
         owesGreeting = true
         guard case .open(let connection) = state else { return }
@@ -250,7 +250,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     func closed(_ connection: PeerConnection, reason: String) {
         switch state {
         case .greeting:
-            // A certificate that does not fit will not fit next time either.
+            // A rejected certificate will be rejected next time too.
             if let refusal = refusal ?? connection.securityRefusal.map({ Refusal(code: nil, text: $0) }) {
                 tell(refusal)
             }
@@ -271,7 +271,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         }
     }
 
-    /// Drops the waiting messages. They may be outdated when the peer returns, and the replica is told that the
+    /// Drops the waiting messages. They may be outdated when the peer returns, and the replica is notified that the
     /// peer is unreachable.
     private func lost() {
         context.queues.close(id)

@@ -1,4 +1,4 @@
-// Encrypted connections. This module knows neither TLS nor certificates: the host makes the handlers and answers for the
+// Encrypted connections. This module knows neither TLS nor certificates: the host makes the handlers and verifies the
 // other side's certificate.
 
 import NIOCore
@@ -12,7 +12,7 @@ package enum PeerSide: Sendable, Equatable {
 
 /// The encryption of one connection.
 package struct PeerSecurity {
-    /// These stand between the socket and the frames.
+    /// These sit between the socket and the frames.
     package var handlers: [any ChannelHandler]
     /// Whether the other side may come from this host or address, by its certificate. Called on the event loop after the
     /// first frame. Nil if certificates need no check.
@@ -34,7 +34,7 @@ package struct PeerSecurityRefusal: Sendable {
     package init(_ reason: String) { self.reason = reason }
 }
 
-/// A connection that must be encrypted, while the host has set no way to do so.
+/// A connection that must be encrypted, but the host has configured no encryption.
 struct SecurityIsMissing: Error, CustomStringConvertible {
     var description: String { "TLS is not set up" }
 }

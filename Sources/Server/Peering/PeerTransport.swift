@@ -26,7 +26,7 @@ package final class PeerTransport: Sendable {
     /// Creates `snapshotDirectory` if it is missing and removes the files of interrupted transfers. Complete
     /// snapshots stay, because they belong to the host (`SnapshotFileName.durable`).
     ///
-    /// - Parameter members: lets these members in from the first connection. ``setMembers(_:removed:)`` dials them.
+    /// - Parameter members: admits these members from the first connection. ``setMembers(_:removed:)`` dials them.
     package init(
         identity: PeerIdentity, members: [Member] = [], configuration: PeerConfiguration, snapshotDirectory: String,
         inbox: any PeerInbox, group: any EventLoopGroup
@@ -82,33 +82,33 @@ package final class PeerTransport: Sendable {
         loop.execute { [hub] in hub.setMembers(members, removed: removed) }
     }
 
-    /// Sets how this member greets its peers from now on. When it stops waiting, it immediately dials the members
-    /// that refused it for that reason.
+    /// Sets the peer information that this member sends in its Hello from now on. When it stops waiting, it immediately
+    /// dials the members that refused it for that reason.
     package func greet(as standing: Standing) {
         loop.execute { [hub] in hub.greet(as: standing) }
     }
 
-    /// Passes on the host's decision about a greeting. Without a refusal the peer may send messages.
+    /// Passes on the host's decision about a Hello. Unless it is rejected, the peer may send messages.
     package func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) {
         loop.execute { [hub] in hub.answer(handshake, refusal) }
     }
 
-    /// Tells the other members which plugins this member now runs (`PeerIdentity`).
+    /// Reports to the other members which plugins this member now runs (`PeerIdentity`).
     package func setPlugins(_ plugins: [String], digest: String) {
         loop.execute { [hub] in hub.setPlugins(plugins, digest: digest) }
     }
 
-    /// Tells the other members how far this one has delivered events (`PeerIdentity`).
+    /// Reports to the other members how far this one has delivered events (`PeerIdentity`).
     package func setFeeds(_ feeds: [String]) {
         loop.execute { [hub] in hub.setFeeds(feeds) }
     }
 
-    /// Tells the other members what the plugins of this one have let pass (`PeerIdentity`).
+    /// Reports to the other members how many requests this member's plugins have allowed (`PeerIdentity`).
     package func setRates(_ rates: [String]) {
         loop.execute { [hub] in hub.setRates(rates) }
     }
 
-    /// Tells the other members which backup is the newest that this one knows (`PeerIdentity`).
+    /// Reports this member's newest known backup to the other members (`PeerIdentity`).
     package func setBackups(_ backups: [String]) {
         loop.execute { [hub] in hub.setBackups(backups) }
     }

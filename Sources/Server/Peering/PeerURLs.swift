@@ -3,9 +3,9 @@
 /// The URLs of one peer, and which of them to dial next. A failed attempt moves on to the next URL, so a link that is
 /// lost begins with the URL that worked.
 struct PeerURLs {
-    /// The URLs that the peer gave itself, if they are news, then those of the membership.
+    /// The URLs that the peer advertised itself, if they are new, then those of the membership.
     private(set) var all: [String]
-    /// Those of the membership alone.
+    /// Only the URLs of the membership.
     private var ofMember: [String]
     private var place = 0
 
@@ -19,7 +19,7 @@ struct PeerURLs {
 
     mutating func failed() { place = place + 1 < all.count ? place + 1 : 0 }
 
-    /// Takes over the URLs of the membership, from the next attempt on. A change of other members changes nothing here.
+    /// Adopts the URLs of the membership, from the next attempt on. A change of other members changes nothing here.
     mutating func update(_ ofMember: [String]) {
         guard self.ofMember != ofMember else { return }
         self.ofMember = ofMember
@@ -27,8 +27,8 @@ struct PeerURLs {
         place = 0
     }
 
-    /// Takes over the URLs that the peer gave in its greeting. This member may have been away when they changed, and
-    /// needs a connection to the peer to learn about it.
+    /// Adopts the URLs that the peer gave in its Hello. This member may have been offline when they changed, and needs
+    /// a connection to the peer to learn about it.
     mutating func heard(_ greeted: [String]) {
         guard !greeted.allSatisfy(all.contains) else { return }
         all = greeted + ofMember.filter { !greeted.contains($0) }

@@ -1,4 +1,4 @@
-// Receives one snapshot into a file. The disk thread makes the file durable before the sender gets its answer.
+// Receives one snapshot into a file. The disk thread makes the file durable before the sender gets its response.
 
 import NIOCore
 import RaftCore
@@ -128,7 +128,7 @@ final class SnapshotReceiver: @unchecked Sendable {
     func sweep(now: NIODeadline) {
         switch state {
         case .header:
-            // Only the header tells the term, so a new leader cannot end the transfer before it.
+            // Only the header contains the term, so a new leader cannot end the transfer before it.
             if startedAt + context.configuration.handshakeTimeout <= now { fail("no header") }
         case .streaming:
             if connection.lastReadAt + context.configuration.snapshotIdleTimeout <= now, backlog == 0 {

@@ -1,4 +1,4 @@
-// Strings and bytes on their way to C and back.
+// Converts strings and bytes to and from C.
 
 import CTLS
 
@@ -13,7 +13,7 @@ extension [UInt8] {
 }
 
 extension ctls_bytes {
-    /// Invalid UTF-8 is repaired, so this must not decide who somebody is; see ``exactText``.
+    /// Invalid UTF-8 is repaired, so this must not be used for identities; see ``exactText``.
     var text: String { String(decoding: UnsafeRawBufferPointer(start: start, count: count), as: UTF8.self) }
 
     /// The text if the bytes are valid UTF-8.
@@ -29,7 +29,7 @@ extension String {
     }
 }
 
-/// Passes texts as an array of C strings, which end at a zero byte.
+/// Passes strings as an array of C strings, which end at a zero byte.
 func withTexts<Result>(
     _ texts: [String], _ body: (UnsafeBufferPointer<UnsafePointer<CChar>?>) throws -> Result
 ) rethrows -> Result {

@@ -3,7 +3,7 @@ import NIOCore
 /// One step of a handshake, as a handshake thread computes it.
 struct HandshakeStep: Sendable {
     let session: TLSSession?
-    /// What the peer must get, even after a failure.
+    /// The bytes to send to the peer, even after a failure.
     let output: ByteBuffer?
     let outcome: Outcome
 

@@ -8,22 +8,22 @@ import NIOCore
 
 /// Threads that compute handshakes, so that no event loop does.
 ///
-/// A handshake costs as much processor time as a hundred requests. The threads let event loops go first, but get their
-/// share of a busy processor. With a lower priority they were stopped for seconds while they held a lock of the memory
-/// allocator, and event loops waited for it.
+/// A handshake costs as much CPU time as a hundred requests. The threads yield to event loops, but get their share of a
+/// busy CPU. With a lower priority they were stopped for seconds while they held a lock of the memory allocator, and
+/// event loops waited for it.
 package final class HandshakeThreads: @unchecked Sendable {
     // Unchecked: `lock` guards `jobs` and `isStopped`.
 
     package typealias Job = @Sendable () -> Void
 
-    /// Jobs that may wait, for all connections. Two threads need a few seconds for them, and no client waits longer.
+    /// Most queued jobs, for all connections. Two threads need a few seconds for them, and no client waits longer.
     package static let maximumWaiting = 4096
 
     private let limit: Int
     /// Its value is true while there is something to do.
     private let lock = ConditionLock(value: false)
     private var jobs = CircularBuffer<Job>()
-    /// Steps of handshakes that have begun. They come first, so a flood of new connections does not hold them up.
+    /// Steps of handshakes that have begun. They come first, so a flood of new connections does not delay them.
     private var laterJobs = CircularBuffer<Job>()
     private var isStopped = false
 
@@ -32,7 +32,7 @@ package final class HandshakeThreads: @unchecked Sendable {
         for _ in 0..<max(1, count) { start() }
     }
 
-    /// Runs `job` on one of the threads. Returns false if too many wait.
+    /// Runs `job` on one of the threads. Returns false if the queue is full.
     ///
     /// - Parameter isFirst: whether it is the first step of a handshake.
     package func run(isFirst: Bool = true, _ job: @escaping Job) -> Bool {
@@ -47,14 +47,14 @@ package final class HandshakeThreads: @unchecked Sendable {
 
     private var hasWork: Bool { isStopped || !jobs.isEmpty || !laterJobs.isEmpty }
 
-    /// Jobs that wait.
+    /// The number of queued jobs.
     package var waiting: Int {
         lock.lock()
         defer { lock.unlock() }
         return jobs.count + laterJobs.count
     }
 
-    /// Ends the threads after their present jobs. Jobs that wait are dropped.
+    /// Ends the threads after their current jobs. Queued jobs are dropped.
     package func stop() {
         lock.lock()
         isStopped = true

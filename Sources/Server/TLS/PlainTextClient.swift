@@ -1,6 +1,6 @@
 import NIOCore
 
-/// A client that speaks plain text to a port with TLS. It gets an answer that it understands and can show.
+/// A client that speaks plain text to a port with TLS. It gets an error response that it can parse and display.
 struct PlainTextClient {
     private enum Speech {
         case http1
@@ -9,7 +9,7 @@ struct PlainTextClient {
     }
 
     private let speech: Speech
-    /// Bytes of the input that need no look: the preface of HTTP/2, then payloads of frames.
+    /// Bytes of the input to skip: the preface of HTTP/2, then payloads of frames.
     private var skipped: Int
     private var hasGreeted = false
 
@@ -48,12 +48,12 @@ struct PlainTextClient {
         }
     }
 
-    /// Takes what it needs of `input` and returns the answer. After the last one the connection ends.
+    /// Consumes what it needs of `input` and returns the response. After the last one the connection ends.
     mutating func answer(_ input: inout ByteBuffer) -> (bytes: ByteBuffer, isLast: Bool) {
         switch speech {
         case .unknown: return (ByteBuffer(), true)
         case .http1:
-            // The words of Go's server, and so of etcd.
+            // The same message as Go's server, and therefore etcd.
             let text = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
             return (ByteBuffer(string: text), true)
         case .http2:
@@ -82,7 +82,8 @@ struct PlainTextClient {
         }
     }
 
-    /// The header block (RFC 7541) of an answer with a gRPC status, FAILED_PRECONDITION, so that no client tries again.
+    /// The header block (RFC 7541) of a response with a gRPC status, FAILED_PRECONDITION, so that no client tries
+    /// again.
     private static let refusedCall: [UInt8] = {
         func text(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + text.utf8 }
         let status200: [UInt8] = [0x88]

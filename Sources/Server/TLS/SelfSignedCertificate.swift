@@ -4,7 +4,7 @@ import CTLS
     import Glibc
 #endif
 
-/// A certificate that the node makes for itself, for `auto-tls`. Both parts are in PEM.
+/// A certificate that the node generates for itself, for `auto-tls`. Both parts are in PEM.
 package struct SelfSignedCertificate: Sendable {
     package let certificate: [UInt8]
     package let key: [UInt8]

@@ -3,10 +3,10 @@ import NIOPosix
 
 /// Memory that all connections of one event loop use in turn.
 ///
-/// A buffer goes on to the next handler while it stays here. Usually nobody else holds it any more when the next
-/// connection asks for it, so it is used again; otherwise `clear` allocates another one.
+/// A buffer is passed to the next handler and also kept here. Usually no other reference remains when the next
+/// connection needs it, so it is reused; otherwise `clear` allocates another one.
 final class TLSBuffers {
-    // Unsafe only in name: each thread sees its own value.
+    // Safe despite the attribute: each thread sees its own value.
     private nonisolated(unsafe) static let ofThread = ThreadSpecificVariable<TLSBuffers>()
     private static let keptBytes = 1 << 20
 

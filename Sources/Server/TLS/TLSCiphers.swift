@@ -14,7 +14,7 @@ package struct TLSCiphers: Sendable, Equatable {
         "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
     ]
 
-    /// Takes the names of Go, which are those of the standard, and those of OpenSSL.
+    /// Accepts Go's names, which are the standard ones, and OpenSSL's.
     ///
     /// - Throws: the first name that is unknown.
     package init(names: [String]) throws(UnknownCipher) {
@@ -34,6 +34,6 @@ package struct TLSCiphers: Sendable, Equatable {
     /// The lists as OpenSSL takes them.
     var lists: [String] { [upTo12.joined(separator: ":"), from13.joined(separator: ":")] }
 
-    /// Whether only TLS 1.3 can be spoken: the list names nothing for earlier versions.
+    /// Whether only TLS 1.3 can be used: the list names nothing for earlier versions.
     package var isOnlyFor13: Bool { upTo12.isEmpty && !from13.isEmpty }
 }

@@ -1,7 +1,7 @@
 import CTLS
 
-/// The certificates and rules of one side of many connections. It never changes: when files change, a new context takes
-/// its place for the connections that follow.
+/// The certificates and rules of one side of many connections. It never changes: when files change, a new context
+/// replaces it for later connections.
 package final class TLSContext: Sendable {
     package enum Side: Sendable { case server, client }
 
@@ -10,7 +10,7 @@ package final class TLSContext: Sendable {
         case tls13 = "TLS1.3"
     }
 
-    /// What a context is made of. Files are given by their content, so that a context never reads half of a change.
+    /// The inputs of a context. Files are given by their content, so that a context never reads half of a change.
     package struct Options: Sendable {
         package var side: Side
         /// PEM: the certificate, then its intermediates.

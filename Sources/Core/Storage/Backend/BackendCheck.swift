@@ -3,7 +3,7 @@
 ///
 /// Unchecked: one thread makes it, and hands it to the thread that runs it.
 package final class BackendCheck: @unchecked Sendable {
-    /// The check asks whether it may continue after this many pages.
+    /// The check tests whether it may continue after this many pages.
     private static let pagesPerStep = 256
 
     private let snapshot: BackendSnapshot
@@ -30,7 +30,7 @@ package final class BackendCheck: @unchecked Sendable {
 
     /// Reads all pages. It ends early if `isWanted` returns false, or if the file has grown too much.
     ///
-    /// - Throws: `.corrupt` with the first fault.
+    /// - Throws: `.corrupt` with the first error.
     package func run(while isWanted: @escaping () -> Bool = { true }) throws(BackendError) {
         var pages = 0
         do throws(BackendFileFault) {

@@ -44,9 +44,9 @@ final class BackendEnvironments: Sendable {
         }
     }
 
-    /// Takes idle readers off replaced environments and closes the environments that have no reader left. An
-    /// environment with an active reader waits for the next call. Closing a large file takes long; the caller's
-    /// thread does it.
+    /// Detaches idle readers from replaced environments and closes the environments that have no reader left. An
+    /// environment with an active reader waits for the next call. Closing a large file takes long; the caller's thread
+    /// does it.
     func letGo() {
         let (current, readers) = state.withLock { state in
             (state.current, state.retired.isEmpty ? [] : state.readers.values.compactMap(\.reader))

@@ -20,7 +20,7 @@ package enum BackendError: Error, Equatable, Sendable {
     /// LMDB or the system reported an error. After a failed commit the process must stop, because the contents of
     /// the disk are unknown.
     case failed(operation: String, path: String, code: Int32, text: String)
-    /// An earlier commit failed with this text, so nothing more can be written.
+    /// An earlier commit failed with this message, so nothing more can be written.
     case poisoned(String)
 }
 

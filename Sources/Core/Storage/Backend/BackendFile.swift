@@ -1,4 +1,4 @@
-// Reads a backend's data file page by page, without LMDB, and trusts nothing in it.
+// Reads a backend's data file page by page, without LMDB, as untrusted input.
 //
 // LMDB maps the file and follows its pointers, which crashes the process if the file is damaged. This code
 // therefore checks backups before anything depends on them, including every offset, count and order. The format is
@@ -8,7 +8,7 @@
 //             12 lower u16 · 14 upper u16 (overflow: 12 number of pages u32) · 16 node offsets, u16 each
 //   meta      pages 0 and 1, behind the page header: 0 magic u32 · 4 version u32 · 8 address u64 ·
 //             16 map size u64 · 24 free database · 72 main database · 120 last page u64 ·
-//             128 transaction u64. The one with the higher transaction is in force.
+//             128 transaction u64. The one with the higher transaction is current.
 //   database  0 page size (of the free database; else unused) u32 · 4 flags u16 · 6 depth u16 ·
 //             8 branch, 16 leaf, 24 overflow pages, 32 entries, 40 root page, u64 each
 //   node      0 low u16 · 2 high u16 · 4 flags u16 · 6 key size u16 · 8 key · then data
@@ -119,10 +119,10 @@ package struct BackendFile {
         }
     }
 
-    /// Visits every page that is in use or on the free list. Passes on the key-value pairs of all buckets: buckets
-    /// in the order of their names, pairs in key order.
+    /// Visits every page that is in use or on the free list. Yields the key-value pairs of all buckets: buckets in the
+    /// order of their names, pairs in key order.
     ///
-    /// - Throws: the first fault. Do not use the pairs that were passed on before it.
+    /// - Throws: the first error. Do not use the pairs that were yielded before it.
     package func walk(
         _ body: (
             _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
@@ -137,8 +137,8 @@ package struct BackendFile {
     /// nodes in their leaf pages. All pages that these refer to exist afterwards. Does not read values. Takes about
     /// 0.1 µs per record.
     ///
-    /// - Parameter includesRecords: asked before each page of the bucket of records. Once it returns false, the check
-    ///   passes over the rest of that bucket.
+    /// - Parameter includesRecords: called before each page of the bucket of records. Once it returns false, the check
+    ///   skips the rest of that bucket.
     package func checkStructure(includesRecords: @escaping () -> Bool = { true }) throws(BackendFileFault) {
         // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
         guard lastPage < filePages &+ Self.maxMissingPages else {

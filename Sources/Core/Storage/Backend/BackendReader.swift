@@ -7,7 +7,7 @@ import Synchronization
 /// `renew` starts reading the last commit. Until `reset`, every read sees that state and every returned pointer
 /// stays valid. Between `reset` and `renew` a reader is idle: it costs nothing and pins no pages.
 ///
-/// When a backend's file is replaced, the writer's thread takes idle readers off the old file. An active reader
+/// When a backend's file is replaced, the writer's thread detaches idle readers from the old file. An active reader
 /// leaves it at its next `reset`. Unchecked: `phase` says which thread may use the other properties.
 package final class BackendReader: @unchecked Sendable {
     /// Which thread may use the transaction.

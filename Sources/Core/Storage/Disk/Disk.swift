@@ -1,7 +1,7 @@
 /// The file operations that the log and received snapshots need.
 ///
-/// The write-ahead log only accesses the disk through this protocol. A test or the simulator can therefore use a
-/// disk that loses, tears or refuses writes. An implementation must keep these rules:
+/// The write-ahead log only accesses the disk through this protocol. A test or the simulator can therefore use a disk
+/// that loses, tears or fails writes. An implementation must keep these rules:
 ///
 /// - After `synchronize` returns, everything written to the file before is durable.
 /// - After a crash, any subset of the 512-byte sectors written since the last `synchronize` may be on the disk.

@@ -18,8 +18,8 @@ final class WALSegmentWriter {
     private static let initialBytes = 64 << 10
     /// A larger buffer is released after its append.
     private static let keptBytes = 1 << 20
-    /// Linux caches a file in pieces as large as the writes that filled it, and ext4 walks through a whole piece at each
-    /// later write and sync.
+    /// Linux caches a file in folios as large as the writes that filled it, and ext4 walks through a whole folio at
+    /// each later write and sync.
     private static let cachedZeroBytes = 32 << 10
 
     /// - Parameters:

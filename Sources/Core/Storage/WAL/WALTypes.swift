@@ -2,8 +2,8 @@
 package struct WALMetadata: Equatable, Sendable {
     package let clusterID: UInt64
     package let memberID: UInt64
-    /// A random number that clients cannot know, chosen when the log is created. It is part of every checksum. When
-    /// a damaged log is searched for records, a value stored by a client can therefore never pass for one.
+    /// A random number that clients cannot know, chosen when the log is created. It is part of every checksum. When a
+    /// damaged log is searched for records, a value stored by a client can therefore never be mistaken for one.
     package let salt: UInt64
 
     package init(clusterID: UInt64, memberID: UInt64, salt: UInt64) {

@@ -3,11 +3,12 @@ import RaftCore
 /// The name of a backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER.db`, with ids in hexadecimal.
 package struct BackupName: Hashable, Sendable {
     package var cluster: UInt64
-    /// When the data was up to date, in seconds since 1970.
+    /// The time as of which the data is current, in seconds since 1970.
     package var time: Int64
     /// The newest revision in the file.
     package var revision: Int64
-    /// Which data the file continues. A cluster that starts again without its data has the same id, but another history.
+    /// The history that the file belongs to. A cluster that starts again without its data has the same id, but another
+    /// history.
     package var history: UInt32
     /// The data folder from which the file was made (`BackupView.number`). Several members can share `backup.folder`.
     package var writer: UInt32
@@ -20,7 +21,7 @@ package struct BackupName: Hashable, Sendable {
         self.writer = writer
     }
 
-    /// Nil when the file is none of the scheduled backups.
+    /// Nil when the file is not a scheduled backup.
     package init?(_ file: String) {
         let parts = file.split(separator: "-", omittingEmptySubsequences: false)
         guard parts.count == 6, parts[0] == "moonraft", parts[3].first == "r", parts[5].hasSuffix(".db"),

@@ -1,10 +1,10 @@
-// Decides who makes a scheduled backup, when, and which old ones go. Pure.
+// Decides which member makes a scheduled backup, when, and which old backups are deleted. Pure.
 
 import RaftCore
 
 /// The settings of scheduled backups.
 package struct BackupOptions: Equatable, Sendable {
-    /// Empty: this member makes none.
+    /// Empty: this member makes no backups.
     package var folder = ""
     package var intervalSeconds: Int64 = 3600
     /// How many backups of the same data stay in the folder; at least 1.
@@ -15,17 +15,17 @@ package struct BackupOptions: Equatable, Sendable {
     package init() {}
 }
 
-/// What a look into the folder leads to.
+/// The decisions that follow from one scan of the backup directory.
 package struct BackupPlan: Sendable {
     /// The histories that belong to the data of this cluster. There are several when members began without knowing of
     /// each other's backups.
     ///
-    /// If the cluster goes back to an older state, a history ends, and the next number follows it. Ended ones are in the
-    /// set too, so that nobody takes them up again.
+    /// If the cluster reverts to an older state, a history ends, and the next number follows it. Ended histories stay
+    /// in the set, so no member resumes them.
     package let histories: Set<UInt32>
-    /// How many members come before this one; nil if it never makes a backup.
+    /// This member's rank: how many members come before it; nil if it never makes a backup.
     package let place: Int?
-    /// Those that have not ended.
+    /// The histories that have not ended.
     private let current: Set<UInt32>
     /// The backups of this data that count for this member.
     private let names: [BackupName]
@@ -35,8 +35,8 @@ package struct BackupPlan: Sendable {
     private let options: BackupOptions
 
     /// - Parameters:
-    ///   - files: the names in the folder. Files of other clusters, and all others, do not count.
-    ///   - known: histories that earlier looks have found. The member that proved them may be gone.
+    ///   - files: the names in the folder. Files of other clusters, and unrelated files, are ignored.
+    ///   - known: histories that earlier scans have found. The member that confirmed them may be gone.
     package init(
         _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [], options: BackupOptions
     ) {
@@ -63,9 +63,9 @@ package struct BackupPlan: Sendable {
 
     /// Seconds until this member makes the next backup; 0 when it is due. Nil if it never does.
     ///
-    /// A member waits for each one that comes before it, and takes over if there is still no backup.
+    /// A member waits once for each member ranked before it, and takes over if there is still no backup.
     ///
-    /// - Parameter since: when it got its place.
+    /// - Parameter since: when it got its rank.
     package func secondsLeft(at now: Int64, since: Int64) -> Int64? {
         guard let place else { return nil }
         let told = options.everyMember ? [] : view.told.map(\.time)
@@ -75,27 +75,27 @@ package struct BackupPlan: Sendable {
         return max(0, due - now)
     }
 
-    /// How long a member waits for one that comes before it, in seconds.
+    /// How long a member waits for each member ranked before it, in seconds.
     private var patience: Int64 { min(max(options.intervalSeconds, Self.leastPatience), Self.mostPatience) }
 
     // MARK: What stays
 
-    /// A new backup of this member. `revision` is that of the cluster's data after this look.
+    /// A new backup of this member. `revision` is that of the cluster's data after this scan.
     package func name(cluster: UInt64, at time: Int64, revision: Int64) -> BackupName {
         var history = current.min() ?? view.writer
         if hasGoneBack(to: revision) { history &+= 1 }
         return BackupName(cluster: cluster, time: time, revision: revision, history: history, writer: view.writer)
     }
 
-    /// Whether the cluster has lost revisions that are in a backup, for example because all members run on old copies of
-    /// their disks. The backup existed before the cluster told its revision, so there is no other reason.
+    /// Whether the cluster has lost revisions that are in a backup, for example because all members run on old copies
+    /// of their disks. The backup existed before the cluster reported its revision, so there is no other explanation.
     private func hasGoneBack(to revision: Int64) -> Bool { names.contains { $0.revision > revision } }
 
     /// The backups beyond `keep`, oldest first. The one that was just made and checked always stays, and so does
     /// everything with a later revision.
     ///
-    /// Revisions tell the order, because a clock can be wrong. Among equal ones, a time in the future counts as the
-    /// oldest: such files must not push out those with a true time.
+    /// Revisions determine the order, because a clock can be wrong. Among equal revisions, a time in the future counts
+    /// as the oldest: such files must not displace those with a correct time.
     package func surplus(after made: BackupName) -> [BackupName] {
         func age(_ name: BackupName) -> (Int64, Int, Int64) {
             (name.revision, name.time > made.time + Self.clockTolerance ? 0 : 1, name.time)
@@ -104,7 +104,7 @@ package struct BackupPlan: Sendable {
         return Array(others.prefix(max(0, others.count + 1 - max(1, options.keep))))
     }
 
-    /// Backups of other data, which rotation leaves alone. `revision` is that of the cluster's data after this look.
+    /// Backups of other data, which rotation leaves alone. `revision` is that of the cluster's data after this scan.
     package func otherData(at revision: Int64) -> [BackupName] {
         strangers + (hasGoneBack(to: revision) ? names : [])
     }

@@ -8,11 +8,11 @@ import StateMachine
 import Storage
 import Synchronization
 
-/// What `/metrics` tells about scheduled backups.
+/// The metrics of scheduled backups.
 package struct BackupStatistics: Sendable {
     /// When the newest good backup was made, in seconds since 1970; 0 if there is none.
     package var lastTime: Int64 = 0
-    /// Of the last backup that this process made.
+    /// The size of the last backup that this process made.
     package var lastBytes: UInt64 = 0
     package var lastNanoseconds: UInt64 = 0
     package var successes: UInt64 = 0
@@ -39,17 +39,17 @@ package final class BackupThread: Sendable {
     /// The thread must end.
     private struct Stopped: Error {}
 
-    /// What the thread remembers between two looks into the folder.
+    /// The thread's state between two scans of the backup directory.
     private struct Memory {
         var histories: Set<UInt32> = []
         var place: Int?
-        /// When this member got its place, in seconds since 1970.
+        /// When this member got its rank, in seconds since 1970.
         var since: Int64 = 0
-        /// Backups of other data that the log has mentioned.
+        /// Backups of other data that have been logged.
         var mentioned = 0
     }
 
-    /// How often the thread checks whether a backup is due and its task, in seconds.
+    /// How often the thread checks whether a backup is due and this member must make it, in seconds.
     private static let checkSeconds: Int64 = 10
     /// Longest pause after a failure, in seconds.
     private static let retrySeconds: Int64 = 300
@@ -67,7 +67,7 @@ package final class BackupThread: Sendable {
     private let disk = PosixDisk()
 
     /// - Parameters:
-    ///   - shared: gets to know the newest backup in the folder.
+    ///   - shared: receives the newest backup in the folder.
     ///   - view: what this member knows about its cluster now. Any thread.
     package init(
         _ options: BackupOptions, node: Node, shared: SharedBackups, view: @escaping @Sendable () -> BackupView
@@ -81,7 +81,7 @@ package final class BackupThread: Sendable {
     package var statistics: BackupStatistics { state.withLock { $0 } }
 
     package func start() {
-        // Nobody waits for the end of a copy: a stop leaves the unfinished file behind, and the next run removes it.
+        // Shutdown does not wait for a copy: it leaves the unfinished file behind, and the next run removes it.
         OwnedThread(name: "backup", nice: OwnedThread.bulkNice) { [self] in
             removeUnfinished()
             var memory = Memory()
@@ -97,7 +97,7 @@ package final class BackupThread: Sendable {
         var batch: [Item] = []
         let end = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
         repeat {
-            // An answer that comes too late must not end the pause.
+            // A response that comes too late must not end the pause.
             items.take(into: &batch, deadline: end)
             if batch.contains(where: { if case .stop = $0 { true } else { false } }) { return false }
             batch.removeAll()
@@ -105,7 +105,7 @@ package final class BackupThread: Sendable {
         return true
     }
 
-    /// Makes a backup if it is due. Returns the seconds until the next look.
+    /// Makes a backup if it is due. Returns the seconds until the next scan.
     private func step(_ memory: inout Memory) -> Int64 {
         do {
             let now = Int64(time(nil))
@@ -118,7 +118,7 @@ package final class BackupThread: Sendable {
             // While members differ, this one may have the wrong data, which must not replace good backups.
             guard let left = plan.secondsLeft(at: now, since: memory.since), !node.status.hasCorruptAlarm
             else { return Self.checkSeconds }
-            // A copy of data that is still moving in from etcd could not be restored.
+            // A copy of data that is still being imported from etcd could not be restored.
             if node.store.isSealed { return min(options.intervalSeconds, Self.checkSeconds) }
             if left > 0 { return min(left, Self.checkSeconds) }
             try make(plan, at: now, &memory)
@@ -133,7 +133,7 @@ package final class BackupThread: Sendable {
     }
 
     private func look(_ memory: Memory) throws -> BackupPlan {
-        // Only the folder itself is made: a missing parent is probably a disk that is not mounted.
+        // Only the folder itself is created: a missing parent is probably a disk that is not mounted.
         if mkdir(options.folder, 0o700) != 0, errno != EEXIST {
             throw DiskError(.createDirectory, path: options.folder, .system(errno))
         }
@@ -146,8 +146,8 @@ package final class BackupThread: Sendable {
 
     /// The backend with everything that the cluster had acknowledged before this call.
     ///
-    /// A member that was away has old data until it has caught up. It would save that under the present time. So the
-    /// leader must confirm, as for a linearizable read, how far this member has to be.
+    /// A member that was offline has stale data until it has caught up, and would save it under the current time. The
+    /// leader must therefore confirm the index that this member has to reach, as for a linearizable read.
     private func levelBackend() throws -> (backend: Backend, revision: Int64) {
         if !node.status.readsNeedNoRound.load(ordering: .acquiring) {
             try ask { [node] in node.confirmRead(BackupWaiter($0)) }
@@ -160,7 +160,7 @@ package final class BackupThread: Sendable {
         return (backend, revision)
     }
 
-    /// Waits for an answer. Returns the backend if the answer is one.
+    /// Waits for a response. Returns the backend if the response carries one.
     @discardableResult
     private func ask(_ request: (@escaping @Sendable (Answer) -> Void) -> Bool) throws -> Backend? {
         let number = questions.wrappingAdd(1, ordering: .relaxed).newValue
@@ -200,7 +200,7 @@ package final class BackupThread: Sendable {
     private func make(_ plan: BackupPlan, at time: Int64, _ memory: inout Memory) throws {
         let begun = monotonicNanoseconds()
         let (backend, revision) = try levelBackend()
-        // A member that was away learns only now of an alarm that was raised meanwhile.
+        // A member that was offline learns only now of an alarm that was raised meanwhile.
         if node.status.hasCorruptAlarm { return }
         var name = plan.name(cluster: node.clusterID, at: time, revision: revision)
         let part = "\(options.folder)/\(name.text)\(Self.unfinished)"
@@ -231,7 +231,7 @@ package final class BackupThread: Sendable {
             $0.lastNanoseconds = took
             $0.successes += 1
         }
-        // Only now, with a good file in place, may older ones go.
+        // Older backups may be deleted only now that a verified file is in place.
         memory.histories.insert(name.history)
         let surplus = try look(memory).surplus(after: name)
         node.report(
@@ -270,7 +270,7 @@ package final class BackupThread: Sendable {
 
     private static let unfinished = ".part"
 
-    /// Removes what a run of this member left behind when it was stopped.
+    /// Removes unfinished files from an earlier run of this member.
     private func removeUnfinished() {
         let writer = view().writer
         for file in (try? disk.list(options.folder)) ?? [] where file.hasSuffix(Self.unfinished) {
@@ -282,7 +282,7 @@ package final class BackupThread: Sendable {
     }
 }
 
-/// Hands an answer of the replica to the thread.
+/// Hands a response of the replica to the thread.
 private final class BackupWaiter: ReplyWaiter {
     let loopIndex = 0
     private let body: @Sendable (BackupThread.Answer) -> Void

@@ -1,7 +1,7 @@
 import RaftCore
 import Replica
 
-/// What a member knows about its cluster when it decides whether a backup is its task.
+/// What a member knows about its cluster when it decides whether it must make a backup.
 package struct BackupView: Sendable {
     package var member: NodeID
     /// 0 when none is known.
@@ -11,7 +11,7 @@ package struct BackupView: Sendable {
     package var reachable: Set<NodeID>
     /// The number of this member's data folder.
     package var writer: UInt32
-    /// The numbers of the data folders of all members that this one has met, and its own.
+    /// The numbers of the data folders of all members that this one has had a handshake with, and its own.
     package var writers: Set<UInt32>
     /// The newest backups that the other members know.
     package var told: [BackupNews]
@@ -29,13 +29,14 @@ package struct BackupView: Sendable {
         writers = Set(standing.roster.entries.map { Self.number($0.instance) }).union([writer])
     }
 
-    /// Half of the random number of a data folder. It keeps names short and still tells folders apart.
+    /// Half of the incarnation of a data directory. It keeps names short and still distinguishes directories.
     private static func number(_ instance: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: instance) }
 
     /// How many members come before this one when a backup is due. Nil if this one never makes it.
     ///
-    /// The voter after the leader in the order of ids comes first, and the leader last. A copy keeps the disk busy, and a
-    /// slow follower delays nobody, because the others are a majority. Members that cannot be reached do not count.
+    /// The voter after the leader in the order of ids comes first, and the leader last. A copy keeps the disk busy, and
+    /// a slow follower delays no client, because the others are a majority. Members that cannot be reached do not
+    /// count.
     package var place: Int? {
         guard leader != 0, voters.contains(member) else { return nil }
         let line = voters.filter { $0 > leader }.sorted() + voters.filter { $0 <= leader }.sorted()

@@ -23,10 +23,10 @@ package struct BackupNews: Hashable, Sendable {
     var line: String { "\(time) \(String(history, radix: 16))" }
 }
 
-/// What members tell each other about their newest backups.
+/// The reports that members exchange about their newest backups.
 ///
-/// So a member whose folder is its own knows that another one has made the backup, and takes over when nobody does. It
-/// does not matter if a report is lost or late: then there is one backup more.
+/// With these reports, a member with a backup directory of its own knows that another member has made the backup, and
+/// takes over when none does. A lost or late report is harmless: it causes one extra backup.
 package final class SharedBackups: Sendable {
     private struct Report {
         var line: String
@@ -42,7 +42,7 @@ package final class SharedBackups: Sendable {
     /// Sets how lines reach the other members.
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
 
-    /// Takes the lines of another member. Its clock may be ahead, so nothing counts as newer than its arrival.
+    /// Records the lines of another member. Its clock may be ahead, so nothing counts as newer than its arrival.
     package func received(_ lines: [String], from member: NodeID, at now: Int64) {
         reports.withLock { reports in
             guard let line = lines.first, var news = BackupNews(line) else { return reports[member] = nil }
@@ -57,10 +57,10 @@ package final class SharedBackups: Sendable {
         reports.withLock { reports in reports = reports.filter { members.contains($0.key) } }
     }
 
-    /// What the other members have told.
+    /// The reports of the other members.
     package var news: [BackupNews] { reports.withLock { $0.values.map(\.news) } }
 
-    /// Tells the other members, if something has changed.
+    /// Reports to the other members if something has changed.
     func tell(_ news: BackupNews?) {
         let isNew = told.withLock { told in
             defer { told = news }

@@ -9,11 +9,11 @@
 //   cluster          the version of the cluster is not carried over; the new cluster decides about it
 //   meta             confState is JSON in etcd, which also has no currentRevision: its revision is that of the newest
 //                    record or compaction
-//   moonraft         only in files that we wrote: our own bucket meta. etcd passes over it
+//   moonraft         only in files that we wrote: our own bucket meta. etcd ignores it
 //   moonraft.NAME    the same for our other buckets that etcd does not have
 //
-// etcd keeps the last two when it goes on with such a file, and they grow old. They count only while `meta` still has
-// the index and the term with which they were written, and `cluster` has no version. Index and term alone are not
+// etcd keeps the last two when it runs on such a file, and they become stale. They are valid only while `meta` still
+// has the index and the term with which they were written, and `cluster` has no version. Index and term alone are not
 // enough: after a restore etcd counts from the beginning, and can reach the same numbers.
 
 import RaftCore

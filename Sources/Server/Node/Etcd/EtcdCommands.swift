@@ -1,6 +1,6 @@
-// Translates the entries of etcd's log to ours. The requests in them are the same messages; the user who asked stands
-// beside them in both. An entry of etcd is an InternalRaftRequest with a header {2 username, 3 auth_revision} in field
-// 100 and one request in the field of its kind.
+// Translates the entries of etcd's log to ours. The requests in them are the same messages; both formats store the
+// requesting user next to them. An entry of etcd is an InternalRaftRequest with a header {2 username, 3 auth_revision}
+// in field 100 and one request in the field of its kind.
 
 import KVCodec
 import StateMachine
@@ -21,8 +21,8 @@ enum EtcdCommands {
 
     /// The commands with which a member reaches the state after these entries of etcd.
     ///
-    /// - Parameter alarms: what is active before the first one. While an alarm is active, etcd refuses writes, so the
-    ///   same must happen here. A new cluster has no alarms, so they end afterwards.
+    /// - Parameter alarms: the alarms that are active before the first one. While an alarm is active, etcd refuses
+    ///   writes, so the same must happen here. A new cluster has no alarms, so they are cleared afterwards.
     static func translate(_ entries: [EtcdLog.Entry], alarms: [Alarm]) throws -> [[UInt8]] {
         var active = Set(alarms)
         var commands = alarms.map { Command.alarm(.activate, member: $0.member, type: $0.type) }
@@ -35,7 +35,7 @@ enum EtcdCommands {
         return commands
     }
 
-    /// Nil for an entry that changes nothing of what moves.
+    /// Nil for an entry that changes none of the imported state.
     private static func command(_ data: [UInt8]) throws -> [UInt8]? {
         try data.withUnsafeBytes { bytes in
             var reader = ProtoReader(bytes)
@@ -43,7 +43,7 @@ enum EtcdCommands {
             var found: (kind: Command.Kind, body: UnsafeRawBufferPointer)?
             do throws(DecodeError) {
                 while let tag = try reader.next() {
-                    // Requests of API version 2 have this field. Their data does not move.
+                    // Requests of API version 2 have this field. Their data is not imported.
                     if tag.field == 2 { return nil }
                     if tag.field == 100 {
                         caller = try header(reader.slice(tag))

@@ -7,13 +7,13 @@ import StateMachine
 import Storage
 import Text
 
-/// A data folder that etcd made. Nothing here changes it.
+/// A data folder that etcd created. Nothing here changes it.
 package struct EtcdDataFolder {
     package let root: String
     package var database: String { root + "/member/snap/db" }
     private var log: String { root + "/member/wal" }
 
-    /// Nil if the path is no data folder of etcd.
+    /// Nil if the path is not an etcd data directory.
     package init?(_ root: String) {
         self.root = root
         var status = stat()
@@ -35,7 +35,7 @@ package struct EtcdDataFolder {
 
     // MARK: Advice
 
-    /// What the folder holds, and how to import it. For a node that was started on it.
+    /// Describes the directory's contents and how to import them, for a node that was started on it.
     package func advice(_ options: NodeOptions) -> String {
         var target = root.hasSuffix("/") ? String(root.dropLast()) : root
         if target.hasSuffix(".etcd") { target.removeLast(5) }
@@ -58,7 +58,7 @@ package struct EtcdDataFolder {
             """
     }
 
-    /// A few facts from the database, without reading all of it; empty if it is damaged.
+    /// A short summary of the database, without reading all of it; empty if it is damaged.
     private var contents: String {
         guard let backup = try? BackupFile(database), let file = try? BoltFile(backup) else { return "" }
         var version = ""
@@ -82,7 +82,7 @@ package struct EtcdDataFolder {
         return facts.isEmpty ? "" : " (\(facts.joined(separator: "; ")))"
     }
 
-    /// The text as one word of a shell.
+    /// Quotes the text as one shell word.
     private static func quoted(_ text: String) -> String {
         let plain = text.utf8.allSatisfy { byte in
             let isLetter = (0x61...0x7A).contains(byte | 0x20)

@@ -35,16 +35,16 @@ final class EtcdImport {
     private var contents = EtcdContents()
     private var name: [UInt8] = []
     private var place: (bucket: BackendBucket, isOwn: Bool)?
-    /// The pairs of bucket `moonraft`, until it is known whether they still count.
+    /// The pairs of bucket `moonraft`, until it is known whether they are still valid.
     private var ownMeta: [(key: [UInt8], value: [UInt8])] = []
     private var ownMetaBytes = 0
     private var newest: Int64 = 0
     /// A running etcd stores the version of its cluster. Our files have none.
     private var hasClusterVersion = false
 
-    /// Passes on all pairs that a new cluster keeps: records in ascending order, and no members and alarms.
+    /// Yields all pairs that a new cluster keeps: records in ascending order, and no members and alarms.
     ///
-    /// - Throws: the first fault. Do not use the pairs that were passed on before it.
+    /// - Throws: the first error. Do not use the pairs that were yielded before it.
     static func read(_ file: BoltFile, _ body: @escaping Pair) throws(BackendFileFault) -> EtcdContents {
         try EtcdImport(file, body).run()
     }
@@ -139,7 +139,7 @@ final class EtcdImport {
         ownMeta.append(([UInt8](key), [UInt8](value)))
     }
 
-    /// Uses our own `meta` if etcd has not gone on with the file since.
+    /// Uses our own `meta` if etcd has not run on the file since.
     private func finishOwnMeta() throws(BackendFileFault) {
         if ownMeta.isEmpty { return }
         defer { ownMeta = [] }

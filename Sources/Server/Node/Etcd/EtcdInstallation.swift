@@ -3,7 +3,7 @@ import Storage
 
 /// Fills a new backend with the contents of an etcd database.
 enum EtcdInstallation {
-    /// Memory for pairs on their way. Each time it is full, one durable transaction follows.
+    /// The size of the buffer for pairs. Each time it is full, one durable transaction follows.
     private static let batchBytes = 32 << 20
 
     static func fill(_ backend: Backend, from file: BoltFile) throws {
@@ -26,7 +26,7 @@ enum EtcdInstallation {
     }
 }
 
-/// Pairs in one piece of memory.
+/// Pairs in one contiguous buffer.
 private struct PairBatch {
     private(set) var bytes: [UInt8] = []
     private var pairs: [(bucket: BackendBucket, keyBytes: Int, valueBytes: Int)] = []
@@ -45,7 +45,7 @@ private struct PairBatch {
                 for pair in pairs {
                     let middle = start + pair.keyBytes
                     let end = middle + pair.valueBytes
-                    // Only the records are in order among all that the backend has.
+                    // Only the records sort after everything that the backend already has.
                     try transaction.put(
                         pair.bucket, key: UnsafeRawBufferPointer(rebasing: bytes[start..<middle]),
                         value: UnsafeRawBufferPointer(rebasing: bytes[middle..<end]), append: pair.bucket == .key)

@@ -105,7 +105,7 @@ struct EtcdLog {
         }
     }
 
-    /// Whether the checksum is right.
+    /// Whether the checksum is correct.
     private mutating func accept(_ record: Record) -> Bool {
         if record.type == 4 {
             defer { checksum = record.checksum }

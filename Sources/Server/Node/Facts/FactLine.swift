@@ -1,4 +1,4 @@
-// Log lines for facts. All texts are in this file; docs/operating/reading-the-log.md explains each of them, and
+// Log lines for log events. All messages are in this file; docs/operating/reading-the-log.md explains each of them, and
 // scripts/check-docs.py compares the two.
 //
 // Field names follow etcd where etcd has the field. The message says what happened, `reason` says why, and `advice`
@@ -155,7 +155,7 @@ package struct FactLine: Sendable {
             add("reason", "this cluster began anew or went back; these files may be all that is left of earlier data")
             add("advice", "restore the newest one if data is missing; delete them when nobody needs them")
 
-        // What is slow.
+        // Slow operations.
         case .slowSync(let took, let limit):
             self.init(.warning, "slow disk")
             add("operation", "wal_sync")
@@ -178,7 +178,7 @@ package struct FactLine: Sendable {
             self.init(.warning, "slow request")
             add(request)
         case .requestRefused(let request):
-            // The message of the lines about refusals by plugins.
+            // The message of the lines about rejections by plugins.
             self.init(.info, "request refused")
             if !request.user.isEmpty { add("user", request.user) }
             add("method", request.method)
@@ -202,7 +202,7 @@ package struct FactLine: Sendable {
             add("remote-peer", peer)
             add("away-for", time: time)
 
-        // The start.
+        // Startup.
         case .unfinishedWriteCut(let place):
             self.init(.warning, "cut an unfinished write from the end of the log")
             add("at", place)
@@ -217,7 +217,7 @@ package struct FactLine: Sendable {
         }
     }
 
-    /// The summary line for `count` omitted facts. `age` is how long ago this one happened, in nanoseconds.
+    /// The summary line for `count` omitted events. `age` is how long ago this one happened, in nanoseconds.
     func speaking(forOthers count: Int, age: UInt64) -> FactLine {
         var line = self
         line.add("left-out", count: count)

@@ -1,20 +1,20 @@
-// Writes facts to the log. Any thread reports; one thread writes, so a log that blocks (a full pipe, a stalled
+// Writes log events to the log. Any thread reports; one thread writes, so a log that blocks (a full pipe, a stalled
 // disk) never blocks the replica or a client's event loop.
 
 import Glibc
 import Replica
 import Synchronization
 
-/// Turns facts into log lines and limits their number.
+/// Turns log events into log lines and limits their number.
 package final class FactLog: Sendable {
     private enum Item: Sendable {
         case fact(NodeFact)
-        /// A fact was omitted, so the thread must wake up later to write its summary.
+        /// An event was omitted, so the thread must wake up later to write its summary.
         case leftOut
         case stop
     }
 
-    /// Most facts waiting to be written. Beyond this limit facts are omitted and counted in their topic's summary.
+    /// Most events waiting to be written. Beyond this limit events are omitted and counted in their topic's summary.
     private static let queueLength = 1_024
 
     private let queue = Mailbox<Item>(capacity: queueLength)
@@ -30,7 +30,7 @@ package final class FactLog: Sendable {
         OwnedThread(name: "log") { [self] in run() }.detach()
     }
 
-    /// Reports a fact. Any thread; never blocks.
+    /// Reports an event. Any thread; never blocks.
     package func report(_ fact: NodeFact) {
         if fact.isPartOfStart, member.load(ordering: .relaxed) == 0 { return }
         let now = monotonicNanoseconds()
@@ -41,11 +41,11 @@ package final class FactLog: Sendable {
         if case .leaveOut(isFirst: true) = decision { queue.post(.leftOut) }
     }
 
-    /// Call this just before the log line that sums up the start. Facts that every start produces are reported only
+    /// Call this just before the log line that sums up the start. Events that every start produces are reported only
     /// afterwards.
     package func started(as member: UInt64) { self.member.store(member, ordering: .relaxed) }
 
-    /// Writes the queued facts and the summaries of omitted ones, then ends the thread.
+    /// Writes the queued events and the summaries of omitted ones, then ends the thread.
     ///
     /// - Parameter milliseconds: longest wait, because the log itself may block.
     package func finish(atMost milliseconds: Int) {
@@ -79,7 +79,7 @@ package final class FactLog: Sendable {
 }
 
 extension NodeFact {
-    /// Whether every clean start produces this fact. The line "ready" sums these up.
+    /// Whether every clean start produces this event. The line "ready" sums these up.
     fileprivate var isPartOfStart: Bool {
         switch self {
         case .leaderElected, .leaderLost, .stoodStill, .peerLost, .peerBack: true

@@ -2,8 +2,8 @@
 
 import Replica
 
-/// Allows a burst of facts on one topic. After that it allows one line a minute: the newest fact, with the number
-/// of facts it stands for. After a minute without facts the topic may burst again.
+/// Allows a burst of events on one topic. After that it allows one line a minute: the newest event, with the number of
+/// events it stands for. After a minute without events the topic may burst again.
 struct LogRateLimit {
     /// Lines on one topic in a period.
     static let linesPerPeriod = 10
@@ -12,10 +12,10 @@ struct LogRateLimit {
     /// Most topics counted separately. Further ones share one count for their kind.
     static let maximumTopics = 1_000
 
-    /// The newest of several omitted facts.
+    /// The newest of several omitted events.
     struct Summary {
         var fact: NodeFact
-        /// How many other facts were omitted.
+        /// How many other events were omitted.
         var others: Int
         var age: UInt64
     }
@@ -26,7 +26,7 @@ struct LogRateLimit {
         var leftOut = 0
         var newest: (fact: NodeFact, at: UInt64)?
 
-        /// Whether the period has ended and no fact was omitted in it.
+        /// Whether the period has ended and no event was omitted in it.
         func isOver(at now: UInt64) -> Bool { newest == nil && periodEnd <= now }
     }
 
@@ -34,14 +34,14 @@ struct LogRateLimit {
 
     enum Decision {
         case tell
-        /// The fact is omitted. `isFirst`: it is the first one omitted on its topic in this period, so `endPeriods`
+        /// The event is omitted. `isFirst`: it is the first one omitted on its topic in this period, so `endPeriods`
         /// now has work to do.
         case leaveOut(isFirst: Bool)
     }
 
-    /// Decides whether to write a fact. An omitted fact is kept as the newest of its topic.
+    /// Decides whether to write an event. An omitted event is kept as the newest of its topic.
     ///
-    /// - Parameter hasRoom: false omits the fact in any case.
+    /// - Parameter hasRoom: false omits the event in any case.
     mutating func decide(_ fact: NodeFact, now: UInt64, hasRoom: Bool = true) -> Decision {
         var topic = fact.topic
         if topics.count >= Self.maximumTopics, topics[topic] == nil {
@@ -61,11 +61,11 @@ struct LogRateLimit {
         return .leaveOut(isFirst: isFirst)
     }
 
-    /// When `endPeriods` must be called next; nil when no fact was omitted.
+    /// When `endPeriods` must be called next; nil when no event was omitted.
     var nextEnd: UInt64? { topics.values.compactMap { $0.newest == nil ? nil : $0.periodEnd }.min() }
 
-    /// Ends the periods that are over and returns their summaries. If a period had omitted facts, the next one
-    /// omits all of its facts.
+    /// Ends the periods that are over and returns their summaries. If a period had omitted events, the next one omits
+    /// all of its events.
     ///
     /// - Parameter all: also ends periods that are not over; used when the process ends.
     mutating func endPeriods(now: UInt64, all: Bool = false) -> [Summary] {

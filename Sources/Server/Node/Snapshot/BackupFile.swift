@@ -42,9 +42,9 @@ package struct SnapshotReport: Equatable, Sendable {
     package var hasDigest = false
     /// The version of the storage. etcd writes it since 3.6; empty before.
     package var version = ""
-    /// Whether etcd wrote the file, or went on with one of ours.
+    /// Whether etcd wrote the file, or ran on one of ours.
     package var isFromEtcd = false
-    /// Of the old cluster, if etcd wrote the file.
+    /// The alarms of the old cluster, if etcd wrote the file.
     package var alarms: [Alarm] = []
 }
 
@@ -52,7 +52,7 @@ package struct SnapshotReport: Equatable, Sendable {
 package final class BackupFile {
     private enum Form { case lmdb, bolt }
 
-    /// Gets to know how far a step is, in bytes of the file.
+    /// Receives the progress of a step, in bytes of the file.
     package typealias Progress = @Sendable (_ step: String, _ done: UInt64, _ total: UInt64) -> Void
 
     package static let digestBytes: UInt64 = 32
@@ -126,7 +126,7 @@ package final class BackupFile {
         }
     }
 
-    /// Checks every page and every record, and throws the first fault with its position.
+    /// Checks every page and every record, and throws the first error with its position.
     ///
     /// - Parameter countsKeys: needs memory for all keys. Without it, `totalKeys` is 0.
     package func inspect(countsKeys: Bool = true) throws(SnapshotError) -> SnapshotReport {
@@ -153,7 +153,7 @@ package final class BackupFile {
         }
     }
 
-    /// A damaged first page does not change the answer, because both formats repeat their mark on the second.
+    /// A damaged first page does not change the result, because both formats repeat their magic number on the second.
     private func form() throws(BackendFileFault) -> Form {
         var start = [UInt8](repeating: 0, count: Int(min(dataBytes, 2 * 4096)))
         do throws(DiskError) {

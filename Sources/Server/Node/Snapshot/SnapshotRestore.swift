@@ -1,14 +1,14 @@
 // Restores a backup into the data directory of one member of a new cluster. A backup can also be a snapshot of etcd, or
 // the data folder of a stopped etcd.
 //
-// Every member of the new cluster is restored from the same file. The flags are the same except for the name, so
-// all members start equal. The new cluster gets its own ids, so no member of the old cluster can talk to it. Its
-// members start at the founding entry, like those of any new cluster. Leases are kept; alarms are not.
+// Every member of the new cluster is restored from the same file. The flags are the same except for the name, so all
+// members start equal. The new cluster gets its own ids, so no member of the old cluster can connect to it. Its members
+// start at the bootstrap entry, like those of any new cluster. Leases are kept; alarms are not.
 //
 // Clients may have seen revisions that the backup does not contain. If the new cluster used these numbers again, a
 // watcher that resumes would miss events, and a cache would mistake old values for new ones (etcd issue 16028). The
-// restore therefore raises the revision far above every number that was given out and marks everything below as
-// compacted. A client that asks for an old revision gets the "compacted" error and reads again.
+// restore therefore raises the revision far above every number that was issued and marks everything below as compacted.
+// A client that asks for an old revision gets the "compacted" error and reads again.
 
 import Bolt
 import CSupport
@@ -32,7 +32,7 @@ package struct SnapshotRestore {
     package var members: [(name: String, peerURLs: [String])]
     package var clusterToken: String
     /// Added to the revision; the result is marked as compacted. 0 changes neither. Nil: the default for our own
-    /// backups, and 0 for a file from etcd. A cluster that moves in continues with its own numbers, as with etcdutl.
+    /// backups, and 0 for a file from etcd. A migrated cluster keeps its revisions, as with etcdutl.
     package var revisionBump: UInt64?
     package var skipsDigest = false
     package var wal = WALConfiguration()
@@ -172,7 +172,7 @@ package struct SnapshotRestore {
         throw SnapshotError("data-dir \"\(dataDirectory)\" not empty or could not be read")
     }
 
-    /// The `meta` of a member that has applied only the founding entry.
+    /// The `meta` of a member that has applied only the bootstrap entry.
     private func foundingMeta(
         _ old: StoredMeta, voters: [NodeID], revisionBump: UInt64
     ) throws(SnapshotError) -> StoredMeta {

@@ -14,7 +14,7 @@ package struct StoredChange: Equatable, Sendable {
     package var isDelete: Bool
 }
 
-/// A store that is moved through its history, revision by revision. Used by one thread.
+/// A store that replays its history, revision by revision. Used by one thread.
 ///
 /// It makes the same changes as the node did, so all revisions are the same. Therefore it only holds the index in memory
 /// and reads the records from the database.
@@ -32,7 +32,7 @@ package final class StoredHistory {
     /// Locks the data directory.
     private let directory: DataDirectory?
     private let fatal: FatalHandler
-    /// The next steps, the last one first. They are read from the database in portions of about ``portionBytes``.
+    /// The next steps, the last one first. They are read from the database in batches of about ``portionBytes``.
     private var steps: [Step] = []
     private static let portionBytes = 4 << 20
 
@@ -163,7 +163,7 @@ package final class StoredHistory {
         if steps.isEmpty, let pending = store.freezePending() { store.release(pending) }
     }
 
-    /// Moves the store to the state after a revision. It never goes back.
+    /// Advances the store to the state after a revision. It never goes back.
     package func advance(to revision: Int64) {
         while let next, next.revision <= revision { advance() }
     }
