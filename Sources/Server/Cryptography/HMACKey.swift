@@ -19,7 +19,7 @@ package final class HMACKey: Sendable {
 
     package func code(_ bytes: [UInt8]) -> Digest { bytes.withUnsafeBytes { code($0) } }
 
-    /// Whether `other` is the code of these bytes. The time does not reveal how much of it is right.
+    /// Whether `other` is the code of these bytes. The time does not reveal how much of it matches.
     package func isCode(_ other: [UInt8], of bytes: UnsafeRawBufferPointer) -> Bool {
         code(bytes).withUnsafeBytes { code in other.withUnsafeBytes { Secret.equal(code, $0) } }
     }

@@ -14,7 +14,7 @@ package enum HashFunction: Int32, Sendable {
     package func hash(_ bytes: [UInt8]) -> Digest { bytes.withUnsafeBytes { hash($0) } }
 }
 
-/// The result of a hash function or of HMAC. It has its bytes in place, so it costs no allocation.
+/// The result of a hash function or of HMAC. Its bytes are stored inline, so it costs no allocation.
 package struct Digest: Sendable {
     private var storage: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0, 0, 0, 0, 0)
     package let count: Int
@@ -24,7 +24,7 @@ package struct Digest: Sendable {
         let written = withUnsafeMutableBytes(of: &storage) { buffer in
             buffer.withMemoryRebound(to: UInt8.self) { bytes in bytes.baseAddress.map(write) ?? 0 }
         }
-        // Only a broken installation of OpenSSL, or no memory, comes here. No input does.
+        // Only a broken OpenSSL installation or a lack of memory can cause this; no input can.
         precondition(written > 0, "libcrypto computed no digest: \(written)")
         count = Int(written)
     }
@@ -36,7 +36,7 @@ package struct Digest: Sendable {
     package var bytes: [UInt8] { withUnsafeBytes { Array($0) } }
 }
 
-/// A hash that takes its input in pieces. Used by one thread.
+/// A hash that takes its input in chunks. Used by one thread.
 package final class RunningHash {
     private let state: OpaquePointer
 

@@ -1,12 +1,12 @@
 import CCrypto
 
-/// Owns a key of libcrypto. Public and private keys use it; it is no key by itself.
+/// Owns a key of libcrypto. Public and private keys use it; it is not a key by itself.
 final class KeyHandle: Sendable {
     // OpenSSL guards what it changes inside a key.
     nonisolated(unsafe) let key: OpaquePointer
     let kind: KeyKind
 
-    /// Takes the key over; nil if there is none.
+    /// Takes ownership of the key; nil if there is none.
     init?(owning key: OpaquePointer?) {
         guard let key else { return nil }
         guard let kind = KeyKind(rawValue: moonraft_key_kind(key)) else {

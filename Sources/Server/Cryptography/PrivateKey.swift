@@ -20,15 +20,15 @@ package struct PrivateKey: Sendable {
         if !isSound { return nil }
     }
 
-    /// Reads a PEM text: PKCS #8, or the older forms for RSA and curves. Nil if it is no key of a known kind, or if it
-    /// needs a password.
+    /// Reads a PEM text: PKCS #8, or the older forms for RSA and curves. Nil if it is not a key of a known kind, or if
+    /// it needs a password.
     package init?(pem: [UInt8]) {
         self.init(
             checking: KeyHandle(owning: pem.withUnsafeBytes { moonraft_key_from_private_pem($0.baseAddress, $0.count) })
         )
     }
 
-    /// Nil if the numbers are no key, or do not belong together.
+    /// Nil if the numbers are not a valid key, or do not belong together.
     package init?(_ numbers: PublicNumbers, _ secret: PrivateNumbers) {
         self.init(checking: KeyHandle.make(numbers, secret))
         if publicKey.numbers != PublicKey(numbers)?.numbers { return nil }

@@ -6,8 +6,8 @@ package struct PublicKey: Sendable {
 
     init(_ handle: KeyHandle) { self.handle = handle }
 
-    /// Reads the first block of a PEM text: a public key, an RSA public key or a certificate. Nil if it is no key of a
-    /// known kind.
+    /// Reads the first block of a PEM text: a public key, an RSA public key or a certificate. Nil if it is not a key of
+    /// a known kind.
     package init?(pem: [UInt8]) {
         guard
             let handle = KeyHandle(
@@ -16,7 +16,7 @@ package struct PublicKey: Sendable {
         self.handle = handle
     }
 
-    /// Nil if the numbers are no key, for example because the point is not on its curve.
+    /// Nil if the numbers are not a valid key, for example because the point is not on its curve.
     package init?(_ numbers: PublicNumbers) {
         guard let handle = KeyHandle.make(numbers) else { return nil }
         self.handle = handle

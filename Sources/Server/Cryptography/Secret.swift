@@ -1,6 +1,6 @@
 import CCrypto
 
-/// What secrets need besides keys.
+/// Helpers for secrets: comparison, random bytes and wiping.
 package enum Secret {
     /// Equality in a time that depends only on the lengths.
     package static func equal(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
@@ -13,7 +13,7 @@ package enum Secret {
         a.withUnsafeBytes { a in b.withUnsafeBytes { equal(a, $0) } }
     }
 
-    /// Bytes that nobody can guess.
+    /// Cryptographically secure random bytes.
     package static func random(_ count: Int) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
             let done = count == 0 || moonraft_random(buffer.baseAddress, count) == 1

@@ -118,7 +118,7 @@ package final class EventSubscriber: Sendable {
             // Without a gap, events and revisions stay in order. After a gap, an event may arrive before its
             // revision.
             if case .auth = event {
-                // Watchers without a right must end, however slow their hub is.
+                // Watchers that lose their permission must be canceled, however slow their hub is.
                 if isFull, case .auth? = state.events.last { state.events.removeLast() }
                 state.events.append(event)
             } else if isFull {

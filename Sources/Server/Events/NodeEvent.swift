@@ -17,8 +17,8 @@ package enum NodeEvent: Sendable {
     /// The new leader; 0 when there is none.
     case leader(memberID: UInt64, term: UInt64)
     case membership(MembershipEvent)
-    /// Users or roles have changed, or whether they are checked. `Node.auth` is at least as new. Never dropped: when
-    /// the queue is full, the last one stands for all.
+    /// Users or roles have changed, or authentication was enabled or disabled. `Node.auth` is at least as new. Never
+    /// dropped: when the queue is full, the last one represents all.
     case auth(revision: UInt64)
     case plugin(PluginEvent)
     /// A sync or commit took longer than the configured limit.

@@ -10,7 +10,7 @@ import Text
 // - Critical header extensions are refused.
 // - The sizes of tokens and key sets are limited.
 
-/// Why a key set cannot be loaded, or why a token is refused. The text contains no secrets.
+/// Why a key set cannot be loaded, or why a token is refused. The message contains no secrets.
 package struct JWTError: Error, Equatable, Sendable {
     package let message: String
     package init(_ message: String) { self.message = message }

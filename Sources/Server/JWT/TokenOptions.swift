@@ -7,12 +7,12 @@ package struct TokenOptions: Equatable, Sendable {
     package private(set) var publicKeyFile: String?
     /// The private key, or the shared secret of an HS algorithm.
     package private(set) var privateKeyFile: String?
-    /// How long a new token counts.
+    /// How long a new token is valid.
     package private(set) var lifetime = Duration.seconds(300)
     /// Names that etcd ignores with a warning.
     package private(set) var unknownNames: [String] = []
 
-    /// Nil if the value asks for simple tokens.
+    /// Nil if the value selects simple tokens.
     package init?(authToken value: String) throws(JWTError) {
         let parts = value.split(separator: ",", omittingEmptySubsequences: false)
         if parts.first == "simple" { return nil }

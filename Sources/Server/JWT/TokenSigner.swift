@@ -4,7 +4,7 @@ import Text
 /// What a token says about its bearer.
 package struct TokenClaims: Equatable, Sendable {
     package let user: String
-    /// etcd's auth revision when the token was made.
+    /// etcd's auth revision when the token was issued.
     package let revision: UInt64
     /// In seconds since 1970. Nil if the token never expires; etcd accepts such tokens from others.
     package let expires: Double?
@@ -56,7 +56,7 @@ package struct TokenSigner: Sendable {
             keys: [JWTKeySet.Key(id: nil, algorithm: algorithm, material: material)], algorithms: [algorithm])
     }
 
-    /// Whether this member can make tokens. With only a public key it can just verify them.
+    /// Whether this member can issue tokens. With only a public key it can just verify them.
     package var canSign: Bool { signingKey != nil }
 
     /// A token for a user. `now` is in seconds since 1970.
@@ -81,7 +81,7 @@ package struct TokenSigner: Sendable {
     package func verify(_ token: [UInt8], now: Double) throws(JWTError) -> TokenClaims {
         var options = JWTOptions()
         options.required = ["username", "revision"]
-        // etcd allows for no difference of clocks.
+        // etcd allows no clock skew.
         options.leeway = 0
         let claims = try verifier.verify(token, options, now: now)
         guard let user = claims["username"]?.string else { throw JWTError("the claim username is not a text") }

@@ -1,5 +1,5 @@
-// Settings that the RPC server enforces. They stand below both the configuration and the server, so that each default
-// exists once.
+// Settings that the RPC server enforces. They are in a module below both the configuration and the server, so that each
+// default exists once.
 
 /// What a client connection may cost, and how long it may take.
 package struct ConnectionLimits: Equatable, Sendable {
@@ -14,8 +14,8 @@ package struct ConnectionLimits: Equatable, Sendable {
     package var unreadBytes = 64 << 20
     /// Size of the headers of one request (RFC 9113, section 6.5.2). It has room for large tokens.
     package var headerListBytes = 64 << 10
-    /// Calls that a client may cancel before any answer: at once, and per second after that. No ordinary client cancels
-    /// a thousand calls per second on one connection.
+    /// Calls that a client may cancel before any response: at once, and per second after that. No ordinary client
+    /// cancels a thousand calls per second on one connection.
     package var streamResetBurst = 3_000
     package var streamResetsPerSecond = 1_000
     /// Control frames that a client may send: at once, and per second after that.
@@ -39,13 +39,13 @@ package struct KeepaliveLimits: Equatable, Sendable {
     package var minimumTime = Duration.seconds(5)
     /// The server pings after this time without input. Zero means that it never pings.
     package var interval = Duration.seconds(7200)
-    /// The connection is closed if the ping is not answered in this time.
+    /// The connection is closed if the ping is not acknowledged in this time.
     package var timeout = Duration.seconds(20)
 
     package init() {}
 }
 
-/// Sizes of messages and of what waits to be sent.
+/// Sizes of messages and of send buffers.
 package enum MessageLimits {
     /// Largest request in bytes (etcd `max-request-bytes`).
     package static let requestBytes = 1_572_864

@@ -1,8 +1,8 @@
-/// Sizes for people.
+/// Human-readable sizes.
 package enum ByteSize {
     private static let names = ["B", "kB", "MB", "GB", "TB", "PB", "EB"]
 
-    /// A size in decimal units with at most one decimal: `29 kB`, `2.1 MB`. These are the texts of go-humanize, which
+    /// A size in decimal units with at most one decimal: `29 kB`, `2.1 MB`. These are the formats of go-humanize, which
     /// etcdctl prints.
     package static func text(_ bytes: UInt64) -> String {
         if bytes < 1000 { return "\(bytes) B" }

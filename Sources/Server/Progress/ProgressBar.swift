@@ -2,7 +2,8 @@ import CTerminal
 import Glibc
 import Synchronization
 
-/// Shows on standard error how far long work is. Writes nothing if that is no terminal, so scripts and logs stay clean.
+/// Shows the progress of a long operation on standard error. Writes nothing if that is not a terminal, so scripts and
+/// logs stay clean.
 ///
 ///     let bar = ProgressBar("Saving", of: size)
 ///     defer { bar.erase() }
@@ -10,9 +11,9 @@ import Synchronization
 ///
 /// For one thread. Call ``erase()`` before anything else is printed; the next move draws the bar again.
 package final class ProgressBar {
-    /// Between two drawings.
+    /// The time between two redraws.
     private static let pause = Duration.milliseconds(100)
-    /// Work that takes no longer needs no bar.
+    /// Work that finishes within this time gets no bar.
     private static let patience = Duration.milliseconds(300)
 
     private var meter: ProgressMeter
@@ -21,8 +22,8 @@ package final class ProgressBar {
     private var next: ContinuousClock.Instant
 
     /// - Parameters:
-    ///   - done: what was there before, for work that continues.
-    ///   - total: nil as long as nobody knows it.
+    ///   - done: the amount already done, for work that resumes.
+    ///   - total: nil while it is unknown.
     package init(_ title: String, in unit: ProgressMeter.Unit = .bytes, done: UInt64 = 0, of total: UInt64? = nil) {
         let now = ContinuousClock.now
         meter = ProgressMeter(title, in: unit, done: done, of: total, at: now)
@@ -72,7 +73,7 @@ package final class ProgressSteps: Sendable {
 
     package init() {}
 
-    /// Shows how far a step is. A new name begins a new bar.
+    /// Shows the progress of a step. A new name begins a new bar.
     @Sendable package func move(_ step: String, to done: UInt64, of total: UInt64) {
         state.withLock { state in
             if state.bar == nil || step != state.step {

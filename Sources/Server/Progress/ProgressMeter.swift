@@ -1,10 +1,10 @@
 import DequeModule
 
-/// How far some long work is, how fast it goes, and the line of text that says so. Knows no clock and no terminal.
+/// The progress and rate of a long operation, and the line that shows them. Uses no clock and no terminal.
 package struct ProgressMeter: Sendable {
     package enum Unit: Sendable {
         case bytes
-        /// Things with a name, such as `records`.
+        /// Named items, such as `records`.
         case count(String)
     }
 
@@ -19,10 +19,10 @@ package struct ProgressMeter: Sendable {
     private var now: ContinuousClock.Instant
     private var marks: Deque<(at: ContinuousClock.Instant, done: UInt64)>
     private var done: UInt64
-    /// Nil if nobody knows it.
+    /// Nil if it is unknown.
     private var total: UInt64?
 
-    /// - Parameter done: what was there before, for work that continues.
+    /// - Parameter done: the amount already done, for work that resumes.
     package init(
         _ title: String, in unit: Unit = .bytes, done: UInt64 = 0, of total: UInt64? = nil,
         at start: ContinuousClock.Instant
@@ -46,7 +46,7 @@ package struct ProgressMeter: Sendable {
         while marks.count > 2, now - marks[1].at >= Self.window { marks.removeFirst() }
     }
 
-    /// In units per second. Nil in the first half second, and while nothing moves.
+    /// In units per second. Nil in the first half second, and while there is no progress.
     package var rate: Double? {
         guard let first = marks.first, now - first.at >= .milliseconds(500), done > first.done else { return nil }
         return Double(done - first.done) / seconds(now - first.at)

@@ -6,15 +6,15 @@ import Synchronization
 
 /// A context whose files may be replaced while the node runs.
 ///
-/// Before each handshake its thread asks whether a file has changed, which takes a few microseconds. If the new files
-/// cannot be used, the context made of the old ones stays.
+/// Before each handshake its thread checks whether a file has changed, which takes a few microseconds. If the new files
+/// cannot be used, the context built from the old ones stays.
 package final class TLSCredentials: Sendable {
     package enum Change: Sendable {
         case replaced([TLSCertificateFacts])
         case broken(TLSFiles.Problem)
     }
 
-    /// A certificate and its key are replaced one after the other. Only after this time is a mistake reported.
+    /// A certificate and its key are replaced one after the other. Only after this time is an error reported.
     private static let settlingSeconds = 2
 
     private struct Loaded {
@@ -34,7 +34,7 @@ package final class TLSCredentials: Sendable {
     private let options: TLSContext.Options
     private let files: TLSFiles
     private let changed: @Sendable (Change) -> Void
-    /// One thread at a time loads files. The others go on with the published context.
+    /// One thread at a time loads files. The others continue with the published context.
     private let loaded: Mutex<Loaded>
     private let published: Mutex<TLSContext>
 
@@ -59,7 +59,7 @@ package final class TLSCredentials: Sendable {
         return published.withLock { $0 }
     }
 
-    /// Takes over changed files.
+    /// Reloads changed files.
     package func refresh() {
         let stamps = files.all.map { FileStamp($0.path) }
         let change = loaded.withLockIfAvailable { self.refresh(&$0, stamps) } ?? nil

@@ -5,7 +5,7 @@ import CTLS
     import Glibc
 #endif
 
-/// The files behind a context. An empty path means that there is none.
+/// The files of a context. An empty path means that there is none.
 package struct TLSFiles: Sendable, Equatable {
     package typealias Part = TLSContext.Failure.Part
 
@@ -16,7 +16,7 @@ package struct TLSFiles: Sendable, Equatable {
 
     package init() {}
 
-    /// Those that are given.
+    /// The files that are configured.
     var all: [(part: Part, path: String)] {
         [(.certificate, certificate), (.key, key), (.authorities, authorities), (.revocations, revocations)]
             .filter { !$0.1.isEmpty }
@@ -32,7 +32,7 @@ package struct TLSFiles: Sendable, Equatable {
     }
 }
 
-/// Tells a changed file from the one that was read, without reading it.
+/// Detects that a file has changed since it was read, without reading it.
 struct FileStamp: Equatable, Sendable {
     private let numbers: [Int]
 
@@ -48,12 +48,12 @@ struct FileStamp: Equatable, Sendable {
 }
 
 extension TLSFiles {
-    /// Bundles of authorities have some hundred kilobytes, long lists of revocations some megabytes.
+    /// CA bundles are a few hundred kilobytes, long revocation lists a few megabytes.
     private static let maximumBytes = 64 << 20
 
     static func read(_ part: Part, _ path: String) throws(Problem) -> [UInt8] {
         func problem(_ reason: String) -> Problem { Problem(part: part, path: path, reason: reason) }
-        // A pipe without a writer must not hold the thread.
+        // A pipe without a writer must not block the thread.
         let descriptor = moonraft_open(path, O_RDONLY | O_NONBLOCK, 0)
         guard descriptor >= 0 else { throw problem("cannot be read: \(String(cString: strerror(errno)))") }
         defer { close(descriptor) }
@@ -71,7 +71,8 @@ extension TLSFiles {
             if count == 0 { break }
             bytes += buffer[..<count]
         }
-        // Files are often emptied before they are written. Without authorities or revocations, strangers could come in.
+        // Files are often emptied before they are written. Without authorities or revocations, untrusted clients could
+        // connect.
         if bytes.isEmpty { throw problem("is empty") }
         return bytes
     }
@@ -80,12 +81,12 @@ extension TLSFiles {
 /// A certificate or list in use, for metrics and the log.
 package struct TLSCertificateFacts: Sendable, Equatable {
     package let part: TLSFiles.Part
-    /// The common name, or the whole subject; empty for a list of revocations.
+    /// The common name, or the whole subject; empty for a revocation list.
     package let name: String
     /// Unix time. For revocations, when the next list is due.
     package let expires: Int64
 
-    /// Certificates of one file that are looked at. Larger bundles are those of whole systems.
+    /// Most certificates that are inspected in one file. Larger bundles are system trust stores.
     private static let maximumPerFile = 16
 
     static func all(in part: TLSFiles.Part, _ bytes: [UInt8]) -> [TLSCertificateFacts] {

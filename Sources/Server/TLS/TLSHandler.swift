@@ -1,7 +1,7 @@
 import NIOCore
 import Synchronization
 
-/// TLS between a socket and the protocol above it. It stands first in the pipeline.
+/// TLS between a socket and the protocol above it. It is first in the pipeline.
 ///
 /// Each step of the handshake runs on ``HandshakeThreads``, which own the session meanwhile. Afterwards the event loop
 /// owns it, and encrypts and decrypts.
@@ -13,7 +13,7 @@ package final class TLSHandler: ChannelDuplexHandler {
 
     /// Bytes that the protocol may send before the handshake is complete.
     private static let maximumEarlyBytes = 16 << 20
-    /// After a refusal, input is discarded for this time, so that the peer can read the reason.
+    /// After a rejection, input is discarded for this time, so that the peer can read the reason.
     private static let lingerTime = TimeAmount.seconds(1)
 
     private enum Phase {
@@ -22,7 +22,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         /// A handshake thread has the session.
         case working
         case open(TLSSession)
-        /// The peer does not speak TLS and waits for an answer.
+        /// The peer does not speak TLS and waits for a response.
         case plainText(PlainTextClient)
         /// Input is discarded until the connection closes.
         case refused
@@ -35,7 +35,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     /// Input that the handshake has not seen yet.
     private var held = ByteBuffer()
     private var readIsPending = false
-    /// Tells the handshake threads that the connection has ended.
+    /// Signals to the handshake threads that the connection has ended.
     private let isAbandoned = Flag()
     /// Output of the protocol that is not encrypted yet.
     private var plain = ByteBuffer()
@@ -70,7 +70,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         context.fireChannelReadComplete()
     }
 
-    /// Reads nothing while a handshake thread is at work, so what waits here stays small.
+    /// Reads nothing while a handshake thread is running, so the buffered input stays small.
     package func read(context: ChannelHandlerContext) {
         if case .working = phase { readIsPending = true } else { context.read() }
     }
@@ -83,7 +83,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     package func handlerRemoved(context: ChannelHandlerContext) { end() }
 
     private func end() {
-        // To free a session takes as long as several requests.
+        // Freeing a session takes as long as several requests.
         if case .open(let session) = phase { _ = transport.threads.run { withExtendedLifetime(session) {} } }
         isAbandoned.store(true)
         phase = .closed
@@ -97,7 +97,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     private func decrypt(_ context: ChannelHandlerContext, _ session: TLSSession, _ input: ByteBuffer) {
         var status = TLSSession.Status.wantsInput
         let output = buffers.decrypted(input.readableBytes) { status = session.decrypt(input, into: &$0) }
-        // Answers to the peer's key updates.
+        // Responses to the peer's key updates.
         if let own = session.takeOutput() { context.writeAndFlush(wrapOutboundOut(own), promise: nil) }
         if output.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(output)) }
         guard case .open = phase else { return }
@@ -114,7 +114,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         }
     }
 
-    /// Looks at the peer's verified certificate, on the event loop. Nil before the end of the handshake.
+    /// Inspects the peer's verified certificate, on the event loop. Nil before the end of the handshake.
     package func withPeerCertificate<Result>(_ body: (borrowing TLSPeerCertificate) -> Result) -> Result? {
         guard case .open(let session) = phase else { return nil }
         return body(session.certificate)
@@ -146,7 +146,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         let eventLoop = context.eventLoop
         let handler = NIOLoopBound((self, context), eventLoop: eventLoop)
         let isAccepted = transport.threads.run(isFirst: session == nil) { [transport, isAbandoned] in
-            // The peer may have gone while this step waited for its turn. Later steps still show why it went.
+            // The peer may have disconnected while this step was queued. Later steps still show why.
             if session == nil && isAbandoned.load() { return eventLoop.execute { withExtendedLifetime(handler) {} } }
             let step = HandshakeStep(transport, session, input)
             eventLoop.execute {
@@ -166,7 +166,7 @@ package final class TLSHandler: ChannelDuplexHandler {
 
     private func continueAfter(_ step: HandshakeStep, _ context: ChannelHandlerContext) {
         guard case .working = phase else {
-            // A peer that refuses this side's certificate says so and goes at once.
+            // A peer that refuses this side's certificate sends an alert and disconnects at once.
             if case .refused(let refusal) = step.outcome { transport.refused?(refusal) }
             return
         }
@@ -203,7 +203,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         context.close(promise: nil)
     }
 
-    /// Ends the connection, but gives the peer time to read the answer.
+    /// Ends the connection, but gives the peer time to read the response.
     private func linger(_ context: ChannelHandlerContext) {
         end()
         phase = .refused
@@ -272,7 +272,7 @@ extension TLSTransport {
     package func makeHandler() -> TLSHandler { TLSHandler(self) }
 }
 
-/// A word that any thread may read and set.
+/// A flag that any thread may read and set.
 private final class Flag: Sendable {
     private let value = Atomic<Bool>(false)
 

@@ -7,7 +7,7 @@ package struct TLSRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         case certificate
         /// The peer does not speak TLS.
         case plainText
-        /// Too many handshakes wait.
+        /// Too many handshakes are queued.
         case busy
     }
 

@@ -9,7 +9,7 @@ final class TLSSession: @unchecked Sendable {
     enum Status {
         case wantsInput
         case done
-        /// The peer has ended the connection properly.
+        /// The peer has ended the connection cleanly.
         case ended
         case failed
     }
@@ -27,7 +27,7 @@ final class TLSSession: @unchecked Sendable {
 
     // MARK: Handshake
 
-    /// Goes on with the handshake. Later bytes stay in `input`.
+    /// Continues the handshake. Later bytes stay in `input`.
     func handshake(_ input: inout ByteBuffer) -> Status {
         let (status, unread) = input.withUnsafeReadableBytes { bytes in
             ctls_set_input(handle, bytes.baseAddress, bytes.count)
@@ -83,10 +83,10 @@ final class TLSSession: @unchecked Sendable {
         }
     }
 
-    /// Makes the message that ends the connection properly, for ``takeOutput()``.
+    /// Creates the close_notify alert, for ``takeOutput()``.
     func close() { ctls_close(handle) }
 
-    /// What the session itself has to say: handshake messages, alerts, tickets.
+    /// The session's own output: handshake messages, alerts, tickets.
     func takeOutput() -> ByteBuffer? {
         let bytes = ctls_output(handle)
         guard bytes.count > 0 else { return nil }
@@ -111,9 +111,9 @@ final class TLSSession: @unchecked Sendable {
 
 /// What is known about the other side after the handshake.
 package struct TLSPeer: Sendable, Equatable {
-    /// The common name of its verified certificate; nil if none was asked for or the certificate has none.
+    /// The common name of its verified certificate; nil if none was requested or the certificate has none.
     package let commonName: String?
-    /// What ALPN agreed on.
+    /// The protocol that ALPN negotiated.
     package let protocolName: String?
     package let version: String
     package let cipher: String

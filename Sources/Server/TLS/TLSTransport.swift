@@ -4,16 +4,16 @@ import NIOCore
 package struct TLSTransport: Sendable {
     package let side: TLSContext.Side
     package let threads: HandshakeThreads
-    /// The context for the next connection. It is asked on a handshake thread.
+    /// The context for the next connection. Called on a handshake thread.
     package let context: @Sendable () -> TLSContext
     /// For a client: the name or address for which the server's certificate must be valid.
     package var host: String?
-    /// Judges the peer's verified certificate further, on a handshake thread, where it may wait for a name server. It
-    /// returns the reason to refuse it.
+    /// Further checks of the peer's verified certificate. Runs on a handshake thread, where it may wait for DNS.
+    /// Returns the reason to reject the certificate.
     package var check: (@Sendable (borrowing TLSPeerCertificate) -> String?)?
     /// Called on the event loop when the handshake is complete, before the protocol gets its first bytes.
     package var opened: (@Sendable (TLSPeer) -> Void)?
-    /// Called on the event loop when TLS ends the connection. The peer may already have gone.
+    /// Called on the event loop when TLS ends the connection. The peer may already have disconnected.
     package var refused: (@Sendable (TLSRefusal) -> Void)?
 
     package init(

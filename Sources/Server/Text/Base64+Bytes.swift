@@ -1,11 +1,12 @@
-// Base64 between buffers, without a String or an array for each text. The JSON gateway does this for every key and value.
+// Base64 between buffers, without a String or an array for each string. The JSON gateway does this for every key and
+// value.
 
 extension Base64 {
     private static let digits = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
 
-    /// The value of each character in its low six bits. The two digits that differ between the alphabets are marked with
-    /// bit 6 (standard) or bit 7 (URL), and other characters have both bits. So the marks of a whole text, combined, say
-    /// whether it is sound.
+    /// The value of each character in its low six bits. The two digits that differ between the alphabets are marked
+    /// with bit 6 (standard) or bit 7 (URL), and other characters have both bits. So the marks of a whole string,
+    /// combined, say whether it is valid.
     private static let values: [UInt8] = {
         var values = [UInt8](repeating: 0xC0, count: 256)
         for (value, digit) in digits.enumerated() { values[Int(digit)] = UInt8(value) }
@@ -16,7 +17,7 @@ extension Base64 {
         return values
     }()
 
-    /// The number of digits of a text, without its padding. Nil for a length that no text has.
+    /// The number of digits of a string, without its padding. Nil for a length that no string has.
     private static func digitCount(_ text: UnsafeRawBufferPointer) -> Int? {
         var count = text.count
         if count % 4 == 0, count > 0 {
@@ -26,14 +27,14 @@ extension Base64 {
         return count % 4 == 1 ? nil : count
     }
 
-    /// The number of bytes that a text stands for, if its characters are sound.
+    /// The number of bytes that a string decodes to, if its characters are valid.
     package static func decodedCount(_ text: UnsafeRawBufferPointer) -> Int? {
         digitCount(text).map { $0 * 3 / 4 }
     }
 
-    /// Appends the bytes of a text in the standard or the URL alphabet, with or without padding.
+    /// Appends the bytes of a string in the standard or the URL alphabet, with or without padding.
     ///
-    /// - Parameter count: what ``decodedCount(_:)`` said.
+    /// - Parameter count: the result of ``decodedCount(_:)``.
     /// - Returns: false if a character is not allowed. The array has grown then, too.
     package static func decode(
         _ text: UnsafeRawBufferPointer, count: Int, appendingTo bytes: inout [UInt8]
@@ -74,7 +75,7 @@ extension Base64 {
         }
     }
 
-    /// Writes a padded text of `(bytes.count + 2) / 3 * 4` characters.
+    /// Writes a padded string of `(bytes.count + 2) / 3 * 4` characters.
     static func write(_ bytes: UnsafeRawBufferPointer, to out: UnsafeMutablePointer<UInt8>) {
         digits.withUnsafeBufferPointer { digits in
             var from = 0

@@ -2,14 +2,14 @@ import FoundationEssentials
 
 /// Base64 with the standard alphabet: Foundation's, with optional padding.
 package enum Base64 {
-    /// - Parameter isPadded: ends the text with `=` up to a multiple of four characters.
+    /// - Parameter isPadded: ends the string with `=` up to a multiple of four characters.
     package static func encode(_ bytes: [UInt8], isPadded: Bool = true) -> String {
         var text = Data(bytes).base64EncodedString()
         while !isPadded, text.utf8.last == padding { text.removeLast() }
         return text
     }
 
-    /// Accepts texts with and without padding, as gRPC asks of its readers.
+    /// Accepts strings with and without padding, as gRPC requires.
     package static func decode(_ text: UnsafeRawBufferPointer) -> [UInt8]? {
         let digits = text.prefix { $0 != padding }
         let rest = text.dropFirst(digits.count)
@@ -28,7 +28,7 @@ package enum Base64URL {
         String(decoding: Base64.encode(bytes, isPadded: false).utf8.map(swapAlphabet), as: UTF8.self)
     }
 
-    /// Each array of bytes has one text only, so that nobody can change a token and keep its meaning.
+    /// Each array of bytes has only one encoding, so a token cannot be altered and keep its meaning.
     package static func decode(_ text: some Collection<UInt8>) -> [UInt8]? {
         let standard = text.map(swapAlphabet)
         guard let bytes = standard.withUnsafeBytes({ Base64.decode($0) }) else { return nil }

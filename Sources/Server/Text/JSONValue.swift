@@ -1,4 +1,4 @@
-/// A parsed JSON value. Foundation's decoder cannot take its place: it loses the order of keys and accepts repeated ones.
+/// A parsed JSON value. Foundation's decoder cannot replace it: it loses the order of keys and accepts repeated ones.
 package enum JSONValue: Sendable {
     case null
     case boolean(Bool)
@@ -23,7 +23,7 @@ package enum JSONValue: Sendable {
         var maximumDepth: Int { self == .strict ? 32 : 64 }
     }
 
-    /// Whether the bytes are exactly one JSON value, so that they can stand inside other JSON text.
+    /// Whether the bytes are exactly one JSON value, so that they can be embedded in other JSON text.
     package static func isValid(_ bytes: UnsafeRawBufferPointer) -> Bool { (try? parse(Array(bytes), .lenient)) != nil }
 
     package static func parse(_ bytes: [UInt8], _ rules: Rules = .strict) throws(Problem) -> JSONValue {

@@ -1,12 +1,12 @@
 // The rules of a time zone, from a file of the system's zoneinfo (RFC 8536).
 //
-// Such a file lists past changes of the clock. For the time after them it ends in a rule like
-// `CET-1CEST,M3.5.0,M10.5.0/3`, which says when daylight saving time begins and ends in every year. Many systems
-// install files that list only a few changes, so the rule matters today, too.
+// Such a file lists past transitions. For the time after them it ends in a rule like `CET-1CEST,M3.5.0,M10.5.0/3`,
+// which says when daylight saving time begins and ends in every year. Many systems install files that list only a few
+// transitions, so the rule matters today, too.
 
-/// Tells how far a zone's clocks are from UTC at any time.
+/// Gives a zone's offset from UTC at any time.
 package struct TimeZoneRules: Sendable {
-    /// What clocks add to UTC.
+    /// An offset from UTC.
     package struct Offset: Sendable, Equatable {
         package var seconds: Int64
         package var isDaylight: Bool

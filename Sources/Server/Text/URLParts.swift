@@ -35,7 +35,7 @@ package struct URLParts: Sendable {
         tail = String(socketPath[address.endIndex...])
     }
 
-    /// Host and port as they stand in a URL or a `Host` header.
+    /// Host and port as they appear in a URL or a `Host` header.
     package static func authority(host: String, port: Int?) -> String {
         (host.contains(":") ? "[\(host)]" : host) + (port.map { ":\($0)" } ?? "")
     }

@@ -12,10 +12,10 @@
 
 #include "internal.h"
 
-// Finding an algorithm takes longer than hashing a short text, so each is looked up once and kept.
+// Finding an algorithm takes longer than hashing a short string, so each is looked up once and kept.
 static EVP_MD *functions[4];
 static EVP_MAC *hmac;
-// Each thread keeps a context for short texts, because a new one costs half as much as the hash.
+// Each thread keeps a context for short strings, because a new one costs half as much as the hash.
 static pthread_key_t thread_context;
 static int has_thread_context;
 static pthread_once_t once = PTHREAD_ONCE_INIT;

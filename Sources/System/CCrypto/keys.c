@@ -55,7 +55,7 @@ static int is_sound_rsa(const EVP_PKEY *key) {
     return is_sound;
 }
 
-// Passes a key on if it is of a known kind, and frees any other.
+// Returns the key if it is of a known kind, and frees any other.
 static EVP_PKEY *accepted(EVP_PKEY *key) {
     int kind = key ? moonraft_key_kind(key) : MOONRAFT_KEY_OTHER;
     if (kind == MOONRAFT_KEY_OTHER || (kind == MOONRAFT_KEY_RSA && !is_sound_rsa(key))) {
@@ -68,7 +68,7 @@ static EVP_PKEY *accepted(EVP_PKEY *key) {
 
 // ---- PEM ----
 
-// Refuses instead of asking at the terminal.
+// Fails instead of prompting on the terminal.
 static int no_password(char *out, int size, int for_writing, void *context) {
     (void)out, (void)size, (void)for_writing, (void)context;
     return -1;
@@ -221,7 +221,7 @@ int moonraft_key_number(const moonraft_key *key, int number, uint8_t *out, size_
     return length;
 }
 
-// ---- Life ----
+// ---- Lifetime ----
 
 moonraft_key *moonraft_key_generate(int kind) {
     if (kind == MOONRAFT_KEY_RSA) return accepted(EVP_PKEY_Q_keygen(NULL, NULL, "RSA", (size_t)2048));

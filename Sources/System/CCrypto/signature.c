@@ -45,7 +45,7 @@ static int numbers_from_der(const unsigned char *der, size_t length, int size, u
     return done ? 2 * size : 0;
 }
 
-// RFC 7518 asks for a salt as long as the digest.
+// RFC 7518 requires a salt as long as the digest.
 static int set_padding(EVP_PKEY_CTX *context, int kind, int is_pss) {
     if (kind != MOONRAFT_KEY_RSA) return 1;
     if (!is_pss) return EVP_PKEY_CTX_set_rsa_padding(context, RSA_PKCS1_PADDING) == 1;

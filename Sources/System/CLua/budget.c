@@ -108,7 +108,7 @@ static void budget_hook(lua_State *L, lua_Debug *unused) {
     }
     vm->since_clock = 0;
     if (spent(vm)) vm_raise_violation(L);
-    // When an allocation fails, Lua has left the script before anybody can ask for its line.
+    // When an allocation fails, Lua has left the script before its line can be read.
     if (vm->bytes > vm->cap / 4 * 3) note_place(vm);
 }
 
@@ -202,8 +202,8 @@ void *vm_allocate(void *context, void *block, size_t old, size_t size) {
         return NULL;
     }
     if (size > before && (size > vm->block_cap || vm->bytes - before + size > vm->cap)) {
-        // After a refusal Lua collects all garbage and asks once more. The hook does not run during that walk of
-        // the heap.
+        // After a failed allocation Lua collects all garbage and retries once. The hook does not run during that walk
+        // of the heap.
         if (++vm->refusals > MAX_REFUSALS) vm_violate(vm, MOONRAFT_MEMORY);
         return NULL;
     }

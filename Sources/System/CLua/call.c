@@ -49,7 +49,7 @@ int32_t vm_finish(moonraft_vm *vm, int status, int base) {
             "the memory budget is spent", "", "the host stopped the call",
         };
         result = vm->violation ? vm->violation : MOONRAFT_MEMORY;
-        // The line is only near the one that asked for too much memory.
+        // The line is only near the one that requested too much memory.
         const char *where = !vm->place[0] ? "" : result == MOONRAFT_MEMORY ? " near " : " at ";
         vm->text_count = (size_t)snprintf(vm->text, MAX_TEXT, "%s%s%s", reasons[result], where, vm->place);
     } else if (status != LUA_OK) {
@@ -179,7 +179,7 @@ static size_t copy_string(lua_State *L, int index, char *target, size_t limit) {
     return count;
 }
 
-// Records a return value that is not allowed as an error of the hook. The text tells the author what to return.
+// Records a return value that is not allowed as an error of the hook. The message tells the author what to return.
 static void bad_result(moonraft_vm *vm, const char *what, const char *advice) {
     vm->outcome.verdict = MOONRAFT_VERDICT_BAD;
     vm->text_count = (size_t)snprintf(vm->text, MAX_TEXT, "the hook returned %s; %s", what, advice);
@@ -187,7 +187,7 @@ static void bad_result(moonraft_vm *vm, const char *what, const char *advice) {
 
 static const char advice[] = "return true to agree, or false and a text to refuse";
 
-// Reads a refusal: its text and its code. A malformed refusal is an error, but it still refuses.
+// Reads a rejection: its message and its code. A malformed rejection is an error, but it still refuses.
 static void take_refusal(lua_State *L, moonraft_vm *vm) {
     vm->outcome.verdict = 1;
     for (int i = 2; i <= 3; i++) {
@@ -201,9 +201,9 @@ static void take_refusal(lua_State *L, moonraft_vm *vm) {
     if (lua_type(L, 3) == LUA_TSTRING) vm->code_count = copy_string(L, 3, vm->code, MAX_CODE);
 }
 
-// Whether the values after `true` fit a hook that agrees. `return ok, "why not", "code"` fits, with or without the
-// text. `return pcall(check, req)` does not: its `true` only says that the check ran, and the answer of the check
-// follows.
+// Whether the values after `true` are valid for a hook that allows the request. `return ok, "why not", "code"` is
+// valid, with or without the message. `return pcall(check, req)` is not: its `true` only says that the check ran, and
+// the result of the check follows.
 static int agrees(lua_State *L, int count) {
     static const char *const codes[] = {"invalid_argument", "failed_precondition", "resource_exhausted"};
     for (int i = 2; i <= count; i++)
@@ -216,8 +216,8 @@ static int agrees(lua_State *L, int count) {
 
 // Reads the return values of a hook, which are all there is on the stack, into the outcome.
 //
-// Only `true` and no value at all mean that the hook agrees. `false` refuses, and so does nil followed by another
-// value, which is how Lua's own functions report failure. A single nil is an error, because a lookup that found
+// Only `true` and no value at all mean that the hook allows the request. `false` refuses, and so does nil followed by
+// another value, which is how Lua's own functions report failure. A single nil is an error, because a lookup that found
 // nothing returns it; only for authn does it mean "not mine".
 static void take_results(lua_State *L, moonraft_vm *vm) {
     int count = lua_gettop(L);

@@ -37,7 +37,7 @@ enum {
     // Longest subject of a pattern.
     MAX_SUBJECT = 256 << 10,
     MAX_RESULTS = 8000,
-    // Hooks whose decisions can be remembered: authz and admit_validate.
+    // Hooks whose decisions can be cached: authz and admit_validate.
     MAX_PURE = 2,
     // Upvalues of the trampoline of hook calls, which are faster to read than the registry.
     UPVALUE_HOOK = 1,
@@ -94,11 +94,11 @@ struct moonraft_vm {
     size_t text_count;
     size_t code_count;
 
-    // Results of the running host function, and the text of its error.
+    // Results of the running host function, and the message of its error.
     buffer results;
     char error[MAX_TEXT];
     size_t error_count;
-    // Encoded arguments and tables on their way to Swift.
+    // Encoded arguments and tables being passed to Swift.
     buffer encoded;
     // Scratch space of native functions.
     buffer scratch;
@@ -109,7 +109,7 @@ struct moonraft_vm {
     char hook_names[MAX_HOOK_NAMES][32];
     int hook_name_count;
 
-    // The hooks whose decisions are remembered, and the one that runs now.
+    // The hooks whose decisions are cached, and the one that runs now.
     memo *memos[MAX_PURE];
     memo *noting;
 
@@ -206,7 +206,7 @@ int op_excess(const view_op *op, int64_t key, int64_t value);
 
 // memo.c
 void memo_free(memo *m);
-// Notes what the hook of the current phase asks, if its decisions are remembered.
+// Records what the hook of the current phase reads, if its decisions are cached.
 void memo_begin(moonraft_vm *vm);
 void memo_end(moonraft_vm *vm, int agreed);
 // The running call has done something that its arguments do not determine.

@@ -45,7 +45,7 @@ typedef struct {
     const char *end;
 } member;
 
-// Reads the member at `p`, which stands after '{', '[' or ','.
+// Reads the member at `p`, which follows '{', '[' or ','.
 static member read_member(const char *p, int is_object) {
     member m = {.lead = p};
     m.key = m.key_end = m.value = skip_space(p);
@@ -73,7 +73,7 @@ static int is_named(lua_State *L, const member *m) {
     return same;
 }
 
-// The place of the change: the bytes from `start` to `end` are replaced by the new text, which stands between two
+// The location of the change: the bytes from `start` to `end` are replaced by the new text, which stands between two
 // others.
 typedef struct {
     const char *start;

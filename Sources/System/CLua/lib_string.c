@@ -214,8 +214,8 @@ static int string_gsub(lua_State *L) {
     int anchored = p_count > 0 && *p == '^';
     matcher m;
     matcher_start(&m, vm, s, s_count, p + p_count);
-    // A callback may call gsub again and use the shared scratch buffer. So this call keeps its pieces in a table
-    // and joins them at the end.
+    // A callback may call gsub again and use the shared scratch buffer. So this call keeps its parts in a table and
+    // joins them at the end.
     lua_newtable(L);
     int pieces = lua_gettop(L);
     lua_Integer piece = 0, count = 0;

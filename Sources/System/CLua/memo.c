@@ -1,8 +1,8 @@
-// Remembers decisions of hooks that depend on nothing but their arguments (hook.pure).
+// Caches decisions of hooks that depend on nothing but their arguments (hook.pure).
 //
-// While such a hook runs, its questions about the request and the caller are noted with their answers. If it agrees, the
-// list is kept. A later request that gives the same answers to the same questions would go the same way through the
-// script, so it needs no call.
+// While such a hook runs, its queries about the request and the caller are recorded with their results. If it allows
+// the request, the list is kept. A later request with the same results for the same queries would take the same path
+// through the script, so it needs no call.
 #include "internal.h"
 
 #include <stdlib.h>
@@ -13,7 +13,7 @@ enum {
     MAX_LISTS = 16,
     MAX_QUESTIONS = 512,
     MAX_LIST_BYTES = 16 << 10,
-    // A hook whose decisions are hardly ever found again is not remembered any more.
+    // A hook with hardly any cache hits is no longer cached.
     PATIENCE = 256,
 };
 
@@ -25,7 +25,7 @@ typedef struct {
     int32_t number;
     int32_t code;
     int64_t limits[2];
-    // What was asked about, or the text that was answered: a part of the list's bytes.
+    // The argument of the query, or the text of its result: a part of the list's bytes.
     uint32_t start;
     uint32_t count;
     int64_t answer;
@@ -78,7 +78,7 @@ void memo_free(memo *m) {
     free(m);
 }
 
-// ---- noting ----
+// ---- recording ----
 
 void memo_begin(moonraft_vm *vm) {
     memo *m = memo_of(vm, vm->phase);
@@ -90,7 +90,7 @@ void memo_begin(moonraft_vm *vm) {
 
 void memo_spoil(moonraft_vm *vm) { vm->noting = NULL; }
 
-// Appends a question, unless the hook has asked it before.
+// Appends a query, unless the hook has made it before.
 static void note(moonraft_vm *vm, question q, const void *bytes, size_t count) {
     list *l = &vm->noting->open;
     for (size_t i = 0; i < length_of(l); i++) {
@@ -154,7 +154,7 @@ void memo_end(moonraft_vm *vm, int agreed) {
     m->next = (m->next + 1) % MAX_LISTS;
 }
 
-// ---- asking again ----
+// ---- lookup ----
 
 static int is_caller(const moonraft_view *view, const uint8_t *text, size_t count) {
     slice user = view->texts[MOONRAFT_TEXT_USER];

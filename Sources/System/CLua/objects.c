@@ -86,7 +86,7 @@ static int object_has_role(lua_State *L) {
     return 1;
 }
 
-// Whether the array at `index` contains a text.
+// Whether the array at `index` contains a string.
 static int contains(lua_State *L, int index, const uint8_t *text, size_t count) {
     lua_Unsigned length = lua_rawlen(L, index);
     vm_charge(L, length / 4);

@@ -1,6 +1,6 @@
 // The view: one request or record in flat memory. Swift fills it before a chain of hooks runs, and the objects of the
-// hook read it. Texts and keys are copied into one arena, which keeps its memory between requests. Values may be large,
-// so they stay with Swift and are fetched when a script asks for them.
+// hook read it. Strings and keys are copied into one arena, which keeps its memory between requests. Values may be
+// large, so they stay with Swift and are fetched when a script asks for them.
 #include "view.h"
 
 #include <stdlib.h>

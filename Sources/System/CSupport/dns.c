@@ -13,12 +13,12 @@ int moonraft_srv_query(const char *name, uint8_t *answer, int capacity) {
     }
     int length = res_nquery(&state, name, ns_c_in, ns_t_srv, answer, capacity);
     res_nclose(&state);
-    // A longer answer is cut.
+    // A longer response is cut.
     return length > capacity ? capacity : length;
 }
 
 int moonraft_srv_parse(const uint8_t *answer, int length, struct moonraft_srv *records, int capacity) {
-    // Priority, weight and port stand before the name.
+    // Priority, weight and port precede the name.
     enum { FIXED_BYTES = 6 };
     ns_msg message;
     if (ns_initparse(answer, length, &message) != 0) {

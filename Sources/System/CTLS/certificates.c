@@ -92,7 +92,7 @@ int64_t ctls_revocations_expiry(struct ctls_bytes lists) {
     return first;
 }
 
-// ---- certificates that sign themselves ----
+// ---- self-signed certificates ----
 
 static int add_extension(X509 *certificate, int kind, const char *value) {
     X509V3_CTX context;

@@ -32,7 +32,7 @@ const char *ctls_cipher_name(const char *name, int *is_tls13) {
     *is_tls13 = strncmp(name, "TLS_", 4) == 0 && !strstr(name, "_WITH_");
     const char *found = OPENSSL_cipher_name(name);
     if (strcmp(found, "(NONE)") != 0) return found;
-    // Perhaps it is already OpenSSL's own name. Words such as "ALL" select groups and are no names.
+    // Perhaps it is already OpenSSL's own name. Words such as "ALL" select groups and are not names.
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     const char *own = NULL;
     if (context && !*is_tls13 && SSL_CTX_set_cipher_list(context, name)) {
@@ -112,7 +112,7 @@ static int set_authorities(
     SSL_CTX *ssl, const struct ctls_options *options, char *message, enum ctls_part *part) {
     *part = CTLS_PART_AUTHORITIES;
     X509_STORE *store = SSL_CTX_get_cert_store(ssl);
-    // As in Go, each certificate of the file is trusted for itself, not only those that sign themselves.
+    // As in Go, each certificate of the file is trusted as an anchor, not only self-signed ones.
     X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
     if (options->authorities.count == 0) {
         if (options->verification == CTLS_VERIFY_REQUIRED) SSL_CTX_set_default_verify_paths(ssl);

@@ -80,7 +80,7 @@ BIO_METHOD *ctls_bio_method(void) {
     return method;
 }
 
-// ---- life ----
+// ---- lifetime ----
 
 ctls_session *ctls_session_create(ctls_context *context, const char *host) {
     BIO_METHOD *bio_method = ctls_bio_method();
@@ -101,7 +101,7 @@ ctls_session *ctls_session_create(ctls_context *context, const char *host) {
             X509_VERIFY_PARAM *rules = SSL_get0_param(session->ssl);
             X509_VERIFY_PARAM_set_hostflags(
                 rules, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS | X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
-            // The name indication of TLS holds names only (RFC 6066, section 3).
+            // SNI holds names only (RFC 6066, section 3).
             int is_address = X509_VERIFY_PARAM_set1_ip_asc(rules, host);
             if (!is_address
                 && (!X509_VERIFY_PARAM_set1_host(rules, host, 0) || !SSL_set_tlsext_host_name(session->ssl, host)))
@@ -159,7 +159,7 @@ static enum ctls_status judge(ctls_session *session, int result) {
     }
 }
 
-// ---- work ----
+// ---- input and output ----
 
 void ctls_set_input(ctls_session *session, const void *bytes, size_t count) {
     session->input = bytes;
@@ -249,7 +249,7 @@ void ctls_clear_output(ctls_session *session) {
     session->output_capacity = 0;
 }
 
-// ---- facts ----
+// ---- session information ----
 
 const char *ctls_session_failure(const ctls_session *session) { return session->failure; }
 

@@ -6,7 +6,7 @@
 #include "internal.h"
 
 int ctls_host_matches(X509 *certificate, const char *host) {
-    // As in Go, the common name is no host name, and a wildcard stands for one whole label.
+    // As in Go, the common name is not a host name, and a wildcard stands for one whole label.
     unsigned int rules = X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS | X509_CHECK_FLAG_NEVER_CHECK_SUBJECT;
     return X509_check_ip_asc(certificate, host, 0) == 1 || X509_check_host(certificate, host, 0, rules, NULL) == 1;
 }

@@ -18,8 +18,9 @@ extension Simulation {
         return authRandom.chance(500) ? "root" : authRandom.pick(Self.users)
     }
 
-    /// Adds the user to a command while authentication is on at the member that is asked. The user's rights there are
-    /// good for this auth revision. Without the right, the command is proposed unchecked, to see it refused.
+    /// Adds the user to a command while authentication is on at the member that receives it. The user's permissions
+    /// there are valid for this auth revision. Without permission, the command is proposed unchecked, to verify that it
+    /// is denied.
     func entry(
         _ entry: [UInt8], by user: AuthName?, at member: SimulatedMember
     ) -> (entry: [UInt8], caller: Caller?) {

@@ -1,5 +1,6 @@
-// What users and roles allow at each place in the log, by a model that knows nothing of members. It follows the log as it
-// is committed, and says for every command whether its caller may make it. A member may only apply what the model allows.
+// What users and roles allow at each position in the log, by a model that knows nothing of members. It follows the log
+// as it is committed, and says for every command whether its caller may issue it. A member may only apply what the
+// model allows.
 
 import KVCodec
 import StateMachine
@@ -35,14 +36,14 @@ enum UserChange {
 }
 
 struct AuthModel {
-    /// What must come of a command.
+    /// The expected outcome of a command.
     enum Verdict {
         case allowed
         /// A change of users and roles that meets the rules.
         case valid
-        /// Refused for want of a user or a right.
+        /// Denied because there is no user or no permission.
         case denied
-        /// Refused because the user was removed after it had been checked. A new user of that name is somebody else.
+        /// Refused because the user was removed after it had been checked. A new user of that name is a different user.
         case ended
         /// Refused by a rule for users and roles.
         case invalid
@@ -52,7 +53,7 @@ struct AuthModel {
 
     private struct User {
         var roles: Set<AuthName> = []
-        /// The auth revision at which the user was made.
+        /// The auth revision at which the user was created.
         var since: UInt64
     }
 
@@ -118,7 +119,7 @@ struct AuthModel {
             for user in users.keys { users[user]?.roles.remove(role) }
         case .give(let role, let user):
             if users[user] == nil || (role != Self.root && roles[role] == nil) { return false }
-            // What is already so raises no revision.
+            // A change without effect does not raise the revision.
             if users[user]?.roles.insert(role).inserted != true { return true }
         case .take(let role, let user):
             if isEnabled && user == Self.root && role == Self.root { return false }

@@ -1,4 +1,4 @@
-// Compares what clients were told with what really happened.
+// Compares the responses to clients with what really happened.
 
 import KVCodec
 import MVCC
@@ -12,7 +12,7 @@ extension Checker {
 
     // MARK: Writes
 
-    /// Checks the answer to a command.
+    /// Checks the response to a command.
     func acknowledged(_ operation: Operation, _ result: ApplyResult, index: LogIndex, term: Term) {
         writesAcknowledged += 1
         require(
@@ -88,7 +88,7 @@ extension Checker {
             isPossible = lease != 0 && leases[lease]?.endedAt != nil || leases[lease]?.ttlSeconds ?? 0 == 0
         case (.revoke(let lease), .leaseNotFound):
             isPossible = leases[lease]?.endedAt != nil || leases[lease]?.ttlSeconds ?? 0 == 0
-        // Whether it was right to refuse them has been checked when they were applied.
+        // These rejections were checked when the commands were applied.
         case (.add, .requirementNotMet), (_, .permissionDenied), (_, .userNameEmpty), (_, .sessionEnded), (.users, _):
             isPossible = true
         case (_, .pluginsChanged), (.plugins, _): isPossible = true
@@ -115,8 +115,8 @@ extension Checker {
 
     // MARK: Reads
 
-    /// Checks that a member may serve a read. The leader that confirmed it led after the read was requested. It
-    /// must therefore know everything that was committed before, whether or not a client noticed.
+    /// Checks that a member may serve a read. The leader that confirmed it was the leader after the read was requested.
+    /// It must therefore know everything that was committed before, whether or not a client noticed.
     func confirmed(_ operation: Operation, term: Term, applied: LogIndex) {
         require(
             term >= operation.committedTerm && applied >= operation.committedIndex,
@@ -125,7 +125,7 @@ extension Checker {
         )
     }
 
-    /// Checks the reply to a range request at `revision`.
+    /// Checks the response to a range request at `revision`.
     func answered(
         _ operation: Operation, key: [UInt8]?, isSerializable: Bool, asked: Int64, reply: [UInt8],
         revision: Int64
@@ -153,7 +153,7 @@ extension Checker {
         if let proposed = record.expiryProposed { checkExpiry(id, proposed: proposed) }
     }
 
-    /// Checks the answer to a renewal.
+    /// Checks the response to a renewal.
     func renewed(_ operation: Operation, lease id: Int64, seconds: Int64?) {
         guard let seconds, seconds > 0 else {
             let record = leases[id]
@@ -169,7 +169,7 @@ extension Checker {
         promise(id, seconds: seconds, since: operation.invoked)
     }
 
-    /// Checks the answer to a question about a lease. Everything promised before the question must still hold.
+    /// Checks the response to a query about a lease. Everything promised before the query must still hold.
     func toldTimeToLive(_ operation: Operation, lease id: Int64, _ status: LeaseStatus?) {
         guard operation.promisedUntil > now, leases[id]?.endedAt == nil else { return }
         guard let status, let left = status.remainingSeconds else {

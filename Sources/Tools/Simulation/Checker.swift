@@ -1,7 +1,7 @@
 // Checks the guarantees of a cluster while it runs. The checker sees everything that happens in all members at the
 // same time, which no member can, and a crash does not erase its memory.
 //
-// This file checks consensus; Checker+Clients.swift checks what clients were told.
+// This file checks consensus; Checker+Clients.swift checks the responses to clients.
 
 import KVCodec
 import MVCC
@@ -23,7 +23,7 @@ final class Checker {
     static let firstCommitted: LogIndex = 2
     /// The log index of each committed operation.
     private var placed: [UInt64: LogIndex] = [:]
-    /// Operations that clients were told will never be applied.
+    /// Operations that were reported to clients as never applied.
     private var refused: [UInt64: NodeError] = [:]
     private var stateHashes: [LogIndex: StateDigest] = [:]
     private var results: [LogIndex: UInt64] = [:]
@@ -34,7 +34,7 @@ final class Checker {
     private var auth = AuthModel()
     private var verdicts: [LogIndex: AuthModel.Verdict] = [:]
 
-    /// The activation of plugins in force after the last applied entry.
+    /// The activation of plugins that is current after the last applied entry.
     private var activation: UInt64 = 0
     /// Activations that took effect.
     private(set) var activations = 0
@@ -53,7 +53,7 @@ final class Checker {
     var writesAcknowledged = 0
     /// Commands that members refused because of their users, once for each member.
     var writesDenied = 0
-    /// Puts with a limit that were rightly refused.
+    /// Puts with a limit that were correctly refused.
     var requirementsFailed = 0
     var eventsChecked = 0
     var operationsAnswered = 0
@@ -99,8 +99,8 @@ final class Checker {
     /// Checks election safety (thesis 3.6): a term has at most one leader. Also checks leader completeness: the
     /// leader has the last entry that is known to be committed.
     ///
-    /// - Parameter memberships: the memberships in force around the election. The votes must be a majority of one
-    ///   of them.
+    /// - Parameter memberships: the memberships in effect around the election. The votes must be a majority of one of
+    ///   them.
     func becameLeader(_ member: NodeID, term: Term, log: LogMirror, memberships: [ConfState] = []) {
         func isElected(_ voters: [NodeID]) -> Bool {
             voters.isEmpty
@@ -126,9 +126,9 @@ final class Checker {
                 + "ends at \(log.lastIndex)")
     }
 
-    /// Checks that answers and requests are sent only when the state they depend on is durable (thesis 3.8).
+    /// Checks that responses and requests are sent only when the state they depend on is durable (thesis 3.8).
     ///
-    /// An answer of an earlier term may be sent late. Its state may have been overwritten since, but the answer no
+    /// A response of an earlier term may be sent late. Its state may have been overwritten since, but the response no
     /// longer has an effect.
     func sending(_ message: Message, log: LogMirror, currentTerm: Term, role: Role) {
         func durable(term: Term, _ what: String) {
@@ -265,12 +265,12 @@ final class Checker {
 
     // MARK: Applying
 
-    /// Checks that the same entry gives the same answer on every member and after every restart.
+    /// Checks that the same entry gives the same response on every member and after every restart.
     func applied(_ entry: AppliedEntry, by member: NodeID) {
         require(
             isCommitted(index: entry.index, term: entry.term),
             "member \(member) applies entry \(entry.index) of term \(entry.term), which is not committed")
-        // Plugins are looked at before users.
+        // Plugins are checked before users.
         if let verdict = verdicts[entry.index], entry.result.error != .pluginsChanged {
             check(entry, verdict, of: member)
         }
@@ -287,7 +287,7 @@ final class Checker {
         }
     }
 
-    /// Checks that a command is applied exactly when its user has the right to it at this place in the log.
+    /// Checks that a command is applied exactly when its user has permission at this position in the log.
     private func check(_ entry: AppliedEntry, _ verdict: AuthModel.Verdict, of member: NodeID) {
         let error = entry.result.error
         let isDenied = error == .permissionDenied || error == .userNameEmpty
@@ -334,7 +334,7 @@ final class Checker {
         }
     }
 
-    /// Checks that a write only passes if it was judged by the plugins in force at its place in the log.
+    /// Checks that a write only passes if it was judged by the plugins that are active at its position in the log.
     private func checkPlugins(_ entry: AppliedEntry, _ kind: Operation.Kind, judgedUnder judged: UInt64) {
         let isOld = kind.isJudgedByPlugins && judged != activation
         require(
@@ -343,7 +343,7 @@ final class Checker {
                 + "\(String(describing: entry.result.error))")
     }
 
-    /// Records that a client was told that its operation was not applied. A timeout does not say that.
+    /// Records a response that says that the operation was not applied. A timeout does not say that.
     func refused(_ operation: Operation, _ error: NodeError) {
         switch error {
         case .timedOut, .timedOutByLeaderFailure, .stopped: return

@@ -1,5 +1,5 @@
-// Connects the members' processes. Each process greets every other one, and its messages are accepted once the
-// other replica has admitted it. The transport does the same on its connections (Sources/Server/Peering).
+// Connects the members' processes. Each process sends a Hello to every other one, and its messages are accepted once
+// the other replica has admitted it. The transport does the same on its connections (Sources/Server/Peering).
 
 import RaftCore
 import Replica
@@ -11,7 +11,7 @@ extension Simulation {
         // Members that leave through a joint configuration vote until it has been left.
         let leaving = process.replica.raft.confState.members.filter { id in !peers.contains { $0.id == id } }
         var ids = (peers.map(\.id) + leaving).filter { $0 != member.id }
-        // Peers that were let in before this member knew them stay until the log says who they are.
+        // Peers that were admitted before this member knew them stay until the log lists them.
         ids += process.links.filter { id in
             !ids.contains(id) && !process.refusedPeers.contains(id) && knowsLaterMembership(id, than: process)
         }
@@ -28,7 +28,7 @@ extension Simulation {
         }
     }
 
-    /// The answer of another member to a joining member that looks up the cluster.
+    /// The response of another member to a joining member that looks up the cluster.
     func lookup(for member: SimulatedMember) -> [Member] {
         let others = members.filter { $0.id != member.id && $0.process?.replica.machine.members.isEmpty == false }
         guard !others.isEmpty else { return [] }
@@ -41,7 +41,7 @@ extension Simulation {
         member(id)?.process?.replica.standing.knowsLaterMembership(than: process.replica.standing) == true
     }
 
-    /// Greets repeatedly until the process is admitted, as long as both run.
+    /// Repeats the Hello until the process is admitted, as long as both run.
     func greet(from: NodeID, run: Int, to: NodeID) {
         guard let (_, sender) = process(from, run), let receiver = member(to), let process = receiver.process
         else { return }

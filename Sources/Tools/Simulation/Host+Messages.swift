@@ -50,7 +50,7 @@ extension Simulation {
 
     private var reconnectTime: Nanoseconds { hostRandom.within(knobs.tick...knobs.electionTimeout) }
 
-    /// Tries to connect again until it succeeds, then tells the replica.
+    /// Tries to connect again until it succeeds, then notifies the replica.
     func connect(from: NodeID, run: Int, to: NodeID) {
         guard let (sender, process) = process(from, run) else { return }
         guard member(to)?.isRunning == true, !network.isCut(from: from, to: to) else {

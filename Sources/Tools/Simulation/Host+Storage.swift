@@ -120,7 +120,7 @@ extension Simulation {
             }
             member.backend.state = file.state
             member.snapshots.removeAll { $0.metadata.index < metadata.index }
-            // As in the node, the records are read before the replica hears of the snapshot.
+            // As in the node, the records are read before the replica learns of the snapshot.
             let contents = try? StoreContents(
                 of: process.reader, configuration: process.replica.machine.store.configuration)
             post(

@@ -43,7 +43,7 @@ struct Operation {
     /// The highest committed index of any member at that time, and its term.
     var committedIndex: LogIndex = 0
     var committedTerm: Term = 0
-    /// For a question about a lease: until when it had been promised before.
+    /// For a query about a lease: until when it had been promised before.
     var promisedUntil: Nanoseconds = 0
 }
 

@@ -1,6 +1,6 @@
-// Shared plugins in the simulation: an operator who pushes and activates sets at random, and members that check them. No
-// Lua runs here. What counts is that all members switch at the same place in the log, and that no write passes which was
-// judged by other plugins than those in force at its place.
+// Shared plugins in the simulation: an operator who pushes and activates sets at random, and members that check them.
+// No Lua runs here. The checks are that all members switch at the same position in the log, and that no write passes
+// unless it was evaluated by the plugins that are active at its position.
 
 import Replica
 import StateMachine
@@ -22,7 +22,7 @@ extension Simulation {
         issue(.plugins(request), client: nil, to: pluginRandom.pick(running), by: usesUsers ? "root" : nil)
     }
 
-    /// Every member answers the activation that it knows of, until its answer is in the log.
+    /// Every member votes on the activation that it knows of, until its vote is in the log.
     func voteTurn() {
         schedule(.voteTurn, after: pluginRandom.within(20 * millisecond...300 * millisecond))
         for member in members where member.isRunning {

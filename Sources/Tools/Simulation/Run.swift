@@ -49,7 +49,7 @@ extension Simulation {
             schedule(.voteTurn, after: 0)
         }
         scheduleFault()
-        // This limit also applies when no request is ever answered.
+        // This limit also applies when no request ever gets a response.
         let limit = 120 * second
         while issued < knobs.operations, now < limit {
             guard step() else { return }

@@ -54,7 +54,7 @@ final class MemberProcess {
     var refusedPeers: [NodeID] = []
     /// Members to which it connects and whose connections it accepts.
     var links: [NodeID] = []
-    /// Greetings that this replica has not decided on yet, by number.
+    /// Hello messages that this replica has not decided on yet, by number.
     var undecided: [UInt64: PeerRun] = [:]
     /// Processes whose messages are accepted. Only looked up, never iterated.
     var admitted: Set<PeerRun> = []
@@ -71,7 +71,7 @@ final class MemberProcess {
     var commitIndex: LogIndex
     var publishedRevision: Int64
     var confState: ConfState
-    /// The term in which it leads; 0 when it does not lead.
+    /// The term in which it is the leader; 0 when it is not.
     var leadsTerm: Term = 0
 
     init(_ recovered: Recovered, reader: BackendStateRecordReader, clockOffset: Nanoseconds) {
@@ -113,7 +113,7 @@ final class SimulatedMember {
     var isDamaged = false
     /// Whether its disk was replaced by an empty one.
     var isEmptied: Bool { lostLog != nil }
-    /// The log that it had durably before. Its acknowledgements may still be under way, and they count.
+    /// The log that it had durably before. Its acknowledgements may still be in flight, and they count.
     private(set) var lostLog: LogMirror?
 
     init(id: NodeID, founders: [Member], isLearner: Bool = false) {
@@ -134,7 +134,7 @@ final class SimulatedMember {
     }
 }
 
-/// Receives the answer to one operation. Called once, or never if the process ends.
+/// Receives the response to one operation. Called once, or never if the process ends.
 final class OperationWaiter: ReplyWaiter, @unchecked Sendable {
     // Unchecked: the simulation runs on one thread.
     let number: UInt64
@@ -144,6 +144,6 @@ final class OperationWaiter: ReplyWaiter, @unchecked Sendable {
 
     var loopIndex: Int { 0 }
 
-    /// The simulator's host takes the answers directly from the effects.
+    /// The simulator's host takes the responses directly from the effects.
     func replicaAnswered(_ answer: ReplicaAnswer) {}
 }

@@ -32,7 +32,7 @@ enum SimulationEvent {
     case administratorTurn
     /// The operator pushes or activates plugins.
     case pluginTurn
-    /// The members answer an activation of plugins.
+    /// The members vote on an activation of plugins.
     case voteTurn
     case fault
     case endFault(FaultEnd)

@@ -27,7 +27,7 @@ extension Simulation {
         if let client { schedule(.client(client), after: workRandom.within(knobs.thinkTime) + microsecond) }
     }
 
-    /// - Parameter user: who asks; by default nobody while there are no users.
+    /// - Parameter user: the caller; by default none while there are no users.
     func issue(_ kind: Operation.Kind, client: Int?, to member: SimulatedMember, by user: AuthName? = nil) {
         let number = nextOperation
         nextOperation += 1
@@ -211,7 +211,7 @@ extension Simulation {
     func operatorTurn() {
         schedule(.operatorTurn, after: workRandom.within(200 * millisecond...2 * second))
         guard knobs.changesMembership, !isQuiet, issued < knobs.operations else { return }
-        // Usually one change after the other; sometimes the next one starts before the last is answered.
+        // Usually one change after the other; sometimes the next one starts before the last has completed.
         if isChangingMembership, !workRandom.chance(300) { return }
         let running = members.filter { $0.isRunning }
         guard !running.isEmpty else { return }

@@ -23,7 +23,7 @@ enum {
 // Returns the length of the digest, or 0 if libcrypto cannot compute it.
 int moonraft_hash(int function, const void *bytes, size_t count, uint8_t *out);
 
-// A hash that takes its input in pieces.
+// A hash that takes its input in chunks.
 typedef struct evp_md_ctx_st moonraft_running_hash;
 
 moonraft_running_hash *moonraft_running_hash_create(int function);
@@ -44,7 +44,7 @@ void moonraft_hmac_free(moonraft_hmac *key);
 
 // ---- Secrets ----
 
-// Whether two texts of the same length are equal, in a time that does not depend on their bytes.
+// Whether two strings of the same length are equal, in a time that does not depend on their bytes.
 int moonraft_constant_time_equal(const void *a, const void *b, size_t count);
 // Returns 0 if the system gives no random bytes.
 int moonraft_random(void *out, size_t count);
@@ -69,7 +69,7 @@ typedef struct {
     size_t count;
 } moonraft_bytes;
 
-// These return NULL if the text or the numbers are no key of a known kind. All numbers are big endian.
+// These return NULL if the text or the numbers are not a key of a known kind. All numbers are big endian.
 
 // The first block of the text: a public key, an RSA public key or a certificate.
 moonraft_key *moonraft_key_from_public_pem(const void *text, size_t count);

@@ -108,8 +108,8 @@ typedef struct {
 
 typedef struct {
     void *context;
-    // Runs host function `id`. Returns 0 if it appended its results with moonraft_vm_return_*, or 1 for an error
-    // whose text it set with moonraft_vm_set_error.
+    // Runs host function `id`. Returns 0 if it appended its results with moonraft_vm_return_*, or 1 for an error whose
+    // message it set with moonraft_vm_set_error.
     int32_t (*call)(void *context, int32_t id, const moonraft_value *arguments, int32_t count);
     // Appends the value of op `index` (from 0) of the current view.
     void (*value)(void *context, int32_t index);
@@ -153,7 +153,7 @@ enum {
 
 // The result of a call. The pointers are valid until the next call into the VM.
 typedef struct {
-    // 0: agreed (no result or true; from authn: not mine). 1: refused. 2: a table, encoded in `data`. Or one of the
+    // 0: allowed (no result or true; from authn: not mine). 1: refused. 2: a table, encoded in `data`. Or one of the
     // negative values above.
     int32_t verdict;
     const uint8_t *text;
@@ -176,7 +176,7 @@ int32_t moonraft_vm_load(
     moonraft_vm *vm, const char *chunk, const uint8_t *bytes, size_t count, int32_t driver,
     moonraft_budget budget);
 
-// Compiles without running: MOONRAFT_OK or an error whose text names the line.
+// Compiles without running: MOONRAFT_OK or an error whose message names the line.
 int32_t moonraft_vm_check(moonraft_vm *vm, const char *chunk, const uint8_t *bytes, size_t count);
 
 // Sets a global of scripts to one encoded value (plugin.*).
@@ -198,9 +198,9 @@ int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
     const uint8_t *data, size_t data_count, moonraft_budget budget);
 
-// Remembers the decisions of a hook that depends on nothing but its arguments and the configuration.
+// Caches the decisions of a hook that depends on nothing but its arguments and the configuration.
 void moonraft_vm_remember(moonraft_vm *vm, int32_t phase);
-// Whether such a hook is known to agree with the request in the view, so that it need not be called.
+// Whether such a hook is known to allow the request in the view, so that it need not be called.
 int32_t moonraft_vm_recall(moonraft_vm *vm, int32_t phase, const moonraft_view *view);
 
 // The functions that a driver chunk registered with test(name, fn), by number.
@@ -308,11 +308,11 @@ moonraft_view *moonraft_view_create(void);
 void moonraft_view_destroy(moonraft_view *view);
 // Removes everything but keeps the memory.
 void moonraft_view_reset(moonraft_view *view);
-// The identity's texts and roles are set first, then the mark. moonraft_view_rewind removes what was set after the
+// The identity's strings and roles are set first, then the mark. moonraft_view_rewind removes what was set after the
 // mark, so consecutive requests of one caller need not set the identity again.
 void moonraft_view_mark(moonraft_view *view);
 void moonraft_view_rewind(moonraft_view *view);
-// An empty text reads as nil.
+// An empty string reads as nil.
 void moonraft_view_set_text(moonraft_view *view, int32_t field, const uint8_t *bytes, size_t count);
 void moonraft_view_set_integer(moonraft_view *view, int32_t field, int64_t value);
 void moonraft_view_clear_roles(moonraft_view *view);

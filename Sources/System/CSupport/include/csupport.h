@@ -53,7 +53,7 @@ int moonraft_thread_set_nice(int nice);
 // (SCHED_BATCH, sched(7)). Returns 0 or an errno.
 int moonraft_thread_set_batch(void);
 
-// Gives the free pages of the allocator back to the system. By itself, it does so only at the end of a heap. Other threads
+// Returns the free pages of the allocator to the system. By itself, it does so only at the end of a heap. Other threads
 // may have to wait for it.
 void moonraft_return_free_memory(void);
 
@@ -126,10 +126,10 @@ struct moonraft_srv {
     char target[256];
 };
 
-// Asks the system's name servers for SRV records. Returns the length of the answer, or -1 if there are none.
+// Asks the system's name servers for SRV records. Returns the length of the response, or -1 if there are none.
 int moonraft_srv_query(const char *_Nonnull name, uint8_t *_Nonnull answer, int capacity);
 
-// Reads up to `capacity` records from an answer. Returns their number, or -1 if the answer is malformed.
+// Reads up to `capacity` records from a response. Returns their number, or -1 if the response is malformed.
 int moonraft_srv_parse(
     const uint8_t *_Nonnull answer, int length, struct moonraft_srv *_Nonnull records, int capacity);
 

@@ -24,7 +24,7 @@ enum { CTLS_MESSAGE_BYTES = 512 };
 enum ctls_version { CTLS_ANY_VERSION = 0, CTLS_1_2 = 0x0303, CTLS_1_3 = 0x0304 };
 
 enum ctls_verification {
-    // Asks for no certificate (server), or takes any (client).
+    // Requests no certificate (server), or accepts any (client).
     CTLS_VERIFY_NONE = 0,
     // The peer must show a certificate that passes all checks.
     CTLS_VERIFY_REQUIRED = 1,
@@ -81,19 +81,19 @@ ctls_session *_Nullable ctls_session_create(ctls_context *_Nonnull context, cons
 void ctls_session_free(ctls_session *_Nonnull session);
 
 enum ctls_status {
-    // Goes on when more input arrives.
+    // Continues when more input arrives.
     CTLS_WANTS_INPUT = 0,
     // The handshake is complete.
     CTLS_DONE,
     // The output buffer is full; call again with another one.
     CTLS_WANTS_ROOM,
-    // The peer has ended the connection properly.
+    // The peer has ended the connection cleanly.
     CTLS_ENDED,
     // See ctls_session_failure.
     CTLS_FAILED,
 };
 
-// Passes on input. The bytes must stay valid until the last call of ctls_handshake or ctls_decrypt that shall read them.
+// Provides input. The bytes must stay valid until the last call of ctls_handshake or ctls_decrypt that shall read them.
 void ctls_set_input(ctls_session *_Nonnull session, const void *_Nullable bytes, size_t count);
 // Bytes of the input that have not been read. Only a handshake leaves some: what follows it.
 size_t ctls_unread_input(const ctls_session *_Nonnull session);
@@ -112,10 +112,10 @@ int ctls_encrypt(
     ctls_session *_Nonnull session, const void *_Nonnull bytes, size_t count, void *_Nonnull out, size_t capacity,
     size_t *_Nonnull written);
 
-// Makes the message that ends the connection properly; it goes to the output of the session.
+// Creates the close_notify alert; it goes to the output of the session.
 void ctls_close(ctls_session *_Nonnull session);
 
-// What the session itself has to say: handshake messages, alerts, the close. Valid until the next call for this session.
+// The session's own output: handshake messages, alerts, the close. Valid until the next call for this session.
 struct ctls_bytes ctls_output(const ctls_session *_Nonnull session);
 void ctls_clear_output(ctls_session *_Nonnull session);
 
@@ -158,8 +158,8 @@ int ctls_certificate_facts(
 // When the first of the revocation lists should have been replaced; 0 if none says so.
 int64_t ctls_revocations_expiry(struct ctls_bytes lists);
 
-// Makes a key and a certificate that signs itself, for these host names and addresses, both in PEM. The caller frees
-// them with free(3). Returns 0, or -1 with the reason in `message`.
+// Makes a key and a self-signed certificate, for these host names and addresses, both in PEM. The caller frees them
+// with free(3). Returns 0, or -1 with the reason in `message`.
 int ctls_make_self_signed(
     const char *_Nullable const *_Nonnull hosts, size_t host_count, int64_t valid_seconds,
     char *_Nullable *_Nonnull certificate, char *_Nullable *_Nonnull key, char *_Nonnull message);

@@ -34,8 +34,8 @@ struct CommandError: Error, Sendable {
 }
 
 extension RPCStatus {
-    /// The text that etcd's Go client shows for this status (client/v3, toErr): etcd's own errors without a prefix,
-    /// a deadline in the words of Go's contexts, and everything else with its code.
+    /// The message that etcd's Go client shows for this status (client/v3, toErr): etcd's own errors without a prefix,
+    /// a deadline with the message of Go's context package, and everything else with its code.
     var clientText: String {
         if message.hasPrefix("etcdserver: ") { return message }
         return switch code {

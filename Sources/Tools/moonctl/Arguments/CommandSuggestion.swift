@@ -35,7 +35,7 @@ enum CommandSuggestion {
         return candidates.isEmpty ? nil : candidates.joined(separator: " or ")
     }
 
-    /// Nil if no name is near: one mistake in a short word, and one more for every three further letters.
+    /// Nil if no name is close enough: one edit in a short word, and one more for every three further letters.
     private static func nearest(to name: String, among names: [String]) -> String? {
         guard name.utf8.count > 1, let near = EditDistance.nearest(to: name, among: names) else { return nil }
         return EditDistance.between(name, near) <= max(1, name.utf8.count / 3) ? near : nil

@@ -3,7 +3,7 @@ import Glibc
 
 /// The terminal in which the command was started. Passwords may also come from a pipe.
 enum Terminal {
-    /// Asks on standard error, which is not redirected with the answers, and reads one line without echo.
+    /// Asks on standard error, which is not redirected with the output, and reads one line without echo.
     static func askPassword(_ prompt: String) -> String {
         var output = Output()
         output.errorText(prompt)
@@ -26,7 +26,7 @@ enum Terminal {
         return password
     }
 
-    /// Reads a line byte by byte, because the bytes after it belong to the next question or to the command.
+    /// Reads a line byte by byte, because the bytes after it belong to the next prompt or to the command.
     static func readLine() -> String {
         var line: [UInt8] = []
         var byte: UInt8 = 0

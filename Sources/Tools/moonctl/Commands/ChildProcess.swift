@@ -5,7 +5,7 @@ import NIOPosix
 enum ChildProcess {
     struct Failure {
         let reason: String
-        /// For this process, if it ends with that of the program.
+        /// The exit code for this process, if it passes on that of the program.
         let code: Int32
     }
 
@@ -40,7 +40,7 @@ enum ChildProcess {
         return code == 0 ? nil : Failure(reason: "exit status \(code)", code: code)
     }
 
-    /// The same, while other tasks go on.
+    /// The same, while other tasks continue.
     static func runAside(_ words: [[UInt8]], adding variables: [String]) async -> Failure? {
         do {
             return try await NIOThreadPool.singleton.runIfActive { run(words, adding: variables) }
@@ -59,7 +59,7 @@ enum ChildProcess {
         }
     }
 
-    /// Passes the texts as a C array of C strings that is valid while `body` runs.
+    /// Passes the strings as a C array of C strings that is valid while `body` runs.
     private static func withPointers<Result>(
         _ texts: [[UInt8]], _ body: ([UnsafeMutablePointer<CChar>?]) -> Result
     ) -> Result {

@@ -1,6 +1,7 @@
 import Progress
 
-/// Shows how far a member's defragmentation is. The call itself says nothing before its end, but the member's metrics do.
+/// Shows the progress of a member's defragmentation. The call reports nothing until it ends, but the member's metrics
+/// do.
 struct DefragProgress {
     private static let interval = Duration.milliseconds(500)
     private static let copied = "moonraft_defragmented_bytes"
@@ -17,7 +18,7 @@ struct DefragProgress {
                 let page = try? await HTTPExchange.send(
                     "GET", "/metrics", to: endpoint, options.security, timeout: options.dialTimeout)
                 let metrics = MetricsPage(page?.body ?? [], names: [Self.copied, Self.total])
-                // etcd does not tell. Then the bar shows only the time.
+                // etcd does not report it. The bar then shows only the time.
                 let copied = metrics.count(Self.copied)
                 bar.move(to: copied ?? 0, of: copied == nil ? nil : metrics.count(Self.total))
                 try? await Task.sleep(for: Self.interval)

@@ -2,13 +2,13 @@ import ArgumentParser
 import RPC
 import Wire
 
-/// `endpoint health | status | hashkv`: asks every endpoint separately.
+/// `endpoint health | status | hashkv`: queries every endpoint separately.
 struct EndpointCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "endpoint", abstract: "Endpoint related commands.",
         subcommands: [HashKV.self, Health.self, Status.self])
 
-    /// Which endpoints a command asks.
+    /// Which endpoints a command queries.
     struct Scope: ParsableArguments {
         @Flag(help: "Use all endpoints from the cluster member list.") var cluster = false
         @Argument(help: .ignored) var extra: [String] = []
@@ -47,8 +47,8 @@ struct EndpointCommands: AsyncParsableCommand {
         }
     }
 
-    /// An endpoint is healthy if it answers a linearizable read and has no alarm. A "permission denied" error
-    /// counts as an answer, because it comes after consensus on the read.
+    /// An endpoint is healthy if it responses a linearizable read and has no alarm. A "permission denied" error counts
+    /// as a response, because it comes after consensus on the read.
     private static func check(
         _ endpoint: Endpoint, _ options: GlobalOptions
     ) async -> EndpointHealthReport.Entry {

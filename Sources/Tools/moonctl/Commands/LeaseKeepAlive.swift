@@ -86,7 +86,7 @@ struct LeaseKeepAlive: ClientCommand {
         }
     }
 
-    /// Sends one renewal and waits for the answer; nil when the deadline has passed.
+    /// Sends one renewal and waits for the response; nil when the deadline has passed.
     static func renew(
         _ id: Int64, _ stream: BlockingStream, until deadline: ContinuousClock.Instant
     ) throws(RPCStatus) -> Etcdserverpb_LeaseKeepAliveResponse? {

@@ -178,7 +178,7 @@ struct MemberCommands: AsyncParsableCommand {
         return urls
     }
 
-    /// Why this is not a valid peer URL, in the words of etcd's client (client/pkg/types/urls.go).
+    /// Why this is not a valid peer URL, with the messages of etcd's client (client/pkg/types/urls.go).
     static func problem(ofURL url: String) -> String? {
         do throws(SettingText.Problem) {
             _ = try EndpointURL(url)
@@ -189,7 +189,7 @@ struct MemberCommands: AsyncParsableCommand {
     }
 }
 
-/// `move-leader`: asks the leader to hand over. The leader must be one of the endpoints.
+/// `move-leader`: asks the leader to transfer leadership. The leader must be one of the endpoints.
 struct MoveLeaderCommand: ClientCommand {
     static let configuration = CommandConfiguration(
         commandName: "move-leader", abstract: "Transfers leadership to another member of the cluster.",

@@ -5,7 +5,7 @@ import RPC
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
 /// cluster. The other commands are in PluginSetCommands.swift.
 ///
-/// A node answers these requests over HTTP, and only to administrators.
+/// A node serves these requests over HTTP, and only to administrators.
 struct PluginCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "plugin", abstract: "Plugin related commands.",
@@ -105,7 +105,7 @@ struct PluginCommands: AsyncParsableCommand {
     private static func ask<Answer: Decodable>(
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
     ) async throws(ConnectError) -> Answer {
-        // A token that a plugin has given out holds on one member only.
+        // A token that a plugin has issued is valid on one member only.
         let client = ClusterClient([endpoint], session.options)
         client.waitsForServer = false
         do throws(RPCStatus) {

@@ -16,7 +16,7 @@ struct PluginPush: ClientCommand {
               moonctl plugin push plugins/rate-limit
             """)
 
-    /// Pieces stay well below the smallest limit on requests that is in use.
+    /// Chunks stay well below the smallest limit on requests that is in use.
     private static let pieceBytes = 512 << 10
 
     private struct Pushed {
@@ -67,15 +67,15 @@ struct PluginPush: ClientCommand {
         session.line("`\(Program.name) plugin activate` puts it in force")
     }
 
-    /// A pattern such as `plugins/*` also finds other files and folders. A wrong name, or a plugin that has lost its
-    /// manifest, stays an error.
+    /// A pattern such as `plugins/*` also finds other files and folders. A misspelled name, or a plugin that has lost
+    /// its manifest, stays an error.
     private func isNoPlugin(_ path: String) -> Bool {
         let files = FileManager.default
         return files.fileExists(atPath: path)
             && !["plugin.toml", "init.lua"].contains { files.fileExists(atPath: "\(path)/\($0)") }
     }
 
-    /// Reads a package, checks its code and runs its tests, so that a mistake is found before anything leaves this
+    /// Reads a package, checks its code and runs its tests, so that an error is found before anything leaves this
     /// machine.
     private func checked(_ folder: String, _ session: Session) throws(CommandError) -> Pushed {
         do throws(PluginError) {

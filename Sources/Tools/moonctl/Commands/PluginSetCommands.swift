@@ -166,7 +166,7 @@ enum PluginSetCommands {
             .error, "the members have not agreed yet; `\(Program.name) plugin list` shows how the activation ends")
     }
 
-    /// Returns nil if the caller, who has just begun an activation, is no administrator any more. That means that the
+    /// Returns nil if the caller, who has just begun an activation, is no longer an administrator. That means that the
     /// activation has succeeded, because a failed one changes nothing.
     private static func setsUnlessLockedOut(
         _ session: Session
@@ -186,7 +186,7 @@ enum PluginSetCommands {
     private static func tell(
         _ ended: Moonraftpb_PluginActivation, _ session: Session
     ) async throws(CommandError) {
-        // Plugins are asked about this call. If they forbid it, the members have no names here.
+        // Plugins evaluate this call. If they deny it, the members have no names here.
         let list: Etcdserverpb_MemberListResponse? = try? await session.call(
             .memberList, Etcdserverpb_MemberListRequest())
         let members = list?.members ?? []

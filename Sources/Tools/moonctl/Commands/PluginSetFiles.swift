@@ -1,7 +1,7 @@
 import SwiftProtobuf
 import Wire
 
-/// The texts of a set: its bindings and the files of its packages, by name.
+/// The contents of a set: its bindings and the files of its packages, by name.
 struct PluginSetFiles {
     private let number: UInt64
     private var files: [String: [UInt8]] = [:]
@@ -41,7 +41,7 @@ struct PluginSetFiles {
         return files
     }
 
-    /// What leads from this set to another one, in the form of `diff -u`; empty if they are the same.
+    /// The differences between this set and another one, in the form of `diff -u`; empty if they are the same.
     func differences(from new: PluginSetFiles) -> String {
         var texts: [String] = []
         for name in Set(files.keys).union(new.files.keys).sorted() where files[name] != new.files[name] {

@@ -9,7 +9,7 @@ import Wire
 /// `snapshot save`: saves the backend of one member to a file.
 ///
 /// The file appears under its name only when it is complete and durable. Until then it is called FILE.part. By default
-/// it has Moonraft's own format, which is faster to make and to restore. etcd knows no other format than its own.
+/// it has Moonraft's own format, which is faster to make and to restore. etcd reads only its own format.
 struct SnapshotCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "snapshot", abstract: "Manages snapshots of members.", subcommands: [Save.self])
@@ -93,7 +93,7 @@ struct SnapshotCommands: AsyncParsableCommand {
             }
         } catch {
             session.explain(session.client)
-            // Errors of this command need no code before the text.
+            // Errors of this command need no code before the message.
             throw CommandError(
                 .interrupted, error.message.hasPrefix("could not") ? error.message : error.clientText)
         }

@@ -21,7 +21,7 @@ struct TxnCommand: ClientCommand {
         let session = try Session(self, printing: nil)
         let prompt = { (text: String) in
             guard interactive else { return }
-            // A program that reads the answer does not want the questions.
+            // A program that reads the output does not want the prompts.
             if session.options.format.isReadable { session.warn(text) } else { session.line(text) }
         }
         var input = StandardInput()

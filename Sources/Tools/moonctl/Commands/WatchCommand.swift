@@ -182,7 +182,7 @@ private struct Watch {
         if reply.cancelReason.isEmpty {
             return "etcdserver: mvcc: required revision is a future revision"
         }
-        // If the watch was refused before it began, the text is only the server's reason.
+        // If the watch was refused before it began, the message is only the server's reason.
         if reply.created { return reply.cancelReason }
         return RPCStatus(.failedPrecondition, reply.cancelReason).clientText
     }

@@ -4,7 +4,7 @@ import TLS
 
 /// The certificates with which commands connect, and the rules for when they use TLS.
 struct ClientSecurity: Sendable {
-    /// What the other side must speak inside TLS, by the names of ALPN.
+    /// The protocol inside TLS, by its ALPN name.
     enum Spoken: String, Sendable {
         case http1 = "http/1.1"
         case http2 = "h2"
@@ -33,7 +33,7 @@ struct ClientSecurity: Sendable {
         var options = TLSContext.Options(.client)
         options.verifiesPeer = flags.insecureSkipTlsVerify != true
         self.options = options
-        // A forged DNS answer must not choose the name.
+        // A forged DNS response must not choose the name.
         let domain = flags.discoverySrv ?? ""
         commonHost = domain.isEmpty || flags.insecureDiscovery != false ? nil : domain
         isAsked = files != TLSFiles() || !options.verifiesPeer || flags.insecureTransport == false

@@ -23,13 +23,14 @@ final class ClusterClient {
     private var connectedIndex = 0
     /// The position of the endpoint that is tried first.
     private var firstIndex = 0
-    /// Why no server could be reached; nil after an answer.
+    /// Why no server could be reached; nil after a response.
     private(set) var connectFailure: String?
 
-    /// Whether calls wait for a server that cannot be reached yet. Commands that ask how each server is want to know now.
+    /// Whether calls wait for a server that cannot be reached yet. Commands that check each server's health do not
+    /// wait.
     var waitsForServer = true
 
-    /// What plugins said about calls that succeeded, until ``takeWarnings()``.
+    /// Warnings of plugins about calls that succeeded, until ``takeWarnings()``.
     private var warnings: [String] = []
 
     /// The pause between attempts grows from the first value to the second.
@@ -62,7 +63,7 @@ final class ClusterClient {
 
     /// Another client of the same user for the same cluster. It tries the member of `other` first.
     ///
-    /// - Parameter streamBytes: how much of a stream may arrive before somebody reads it.
+    /// - Parameter streamBytes: how much of a stream may arrive before it is read.
     convenience init(like other: ClusterClient, streamBytes: Int) {
         self.init(other.endpoints, other.options)
         configuration.streamWindowBytes = streamBytes
@@ -151,11 +152,11 @@ final class ClusterClient {
         return request
     }
 
-    /// Forgets the token if the server refused it, so that the next call gets a new one. Returns false if the refusal
+    /// Forgets the token if the server refused it, so that the next call gets a new one. Returns false if the rejection
     /// has another reason, or if a new token would not help.
     ///
-    /// A token can become too old. The server can lose it in a restart. And there is none if authentication was
-    /// enabled a moment ago.
+    /// A token can expire, or the server can lose it in a restart. There is also none if authentication was enabled a
+    /// moment ago.
     func forgetToken(refusedWith message: String) -> Bool {
         guard case .password = options.credentials, refusals < Self.maxRefusals,
             Self.tokenRefusals.contains(where: message.hasSuffix)
@@ -168,7 +169,7 @@ final class ClusterClient {
     /// The server accepted the token. Streams report this after their first message.
     func tokenWasAccepted() { refusals = 0 }
 
-    /// The ends of the messages. etcd 3.5 begins some with "auth:" instead of "etcdserver:".
+    /// The suffixes of the messages. etcd 3.5 begins some with "auth:" instead of "etcdserver:".
     private static let tokenRefusals = [
         "invalid auth token", "revision of auth store is old", "user name is empty",
     ]
@@ -177,7 +178,7 @@ final class ClusterClient {
 
     // MARK: Calls
 
-    /// Sends one message and waits for the answer. Tries to connect until the timeout. Gets a new token if the server
+    /// Sends one message and waits for the response. Tries to connect until the timeout. Gets a new token if the server
     /// refuses the present one.
     func call<Reply: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message, timeout: Duration? = nil
@@ -226,7 +227,7 @@ final class ClusterClient {
         return warnings
     }
 
-    /// The texts of Moonraft's trailer for warnings. They are encoded like the messages of gRPC.
+    /// The messages of Moonraft's trailer for warnings. They are encoded like the messages of gRPC.
     static func warnings(_ trailers: [(name: String, value: String)]) -> [String] {
         trailers.filter { $0.name == "moonraft-plugin-warning" }.map { Percent.decode(Array($0.value.utf8)) }
     }
@@ -240,8 +241,8 @@ final class ClusterClient {
         return client.unaryFuture(method.path, message, metadata: metadata, timeout: timeout.timeAmount)
     }
 
-    /// Makes a call on the open connection and blocks until the answer. Gets a new token if the server refuses the present
-    /// one, but does not connect and does not repeat.
+    /// Makes a call on the open connection and blocks until the response. Gets a new token if the server refuses the
+    /// present one, but does not connect and does not repeat.
     func callNow(_ method: Method, _ message: [UInt8], timeout: Duration) throws(RPCStatus) -> [UInt8] {
         while true {
             do throws(RPCStatus) {

@@ -7,8 +7,8 @@ enum Discovery {
 
     /// - Parameters:
     ///   - service: an addition to the name of the service, for several clusters in one domain; may be empty.
-    ///   - acceptsPlain: whether endpoints without TLS are taken. If there are some with TLS, the others are left out: a
-    ///     handshake that fails must not lead to plain text.
+    ///   - acceptsPlain: whether endpoints without TLS are accepted. If there are some with TLS, the others are left
+    ///     out: a handshake that fails must not lead to plain text.
     static func endpoints(
         _ domain: String, service: String, acceptsPlain: Bool
     ) throws(CommandError) -> [String] {
@@ -29,7 +29,7 @@ enum Discovery {
         return length > 0 ? urls(scheme, from: Array(answer[..<Int(length)])) : []
     }
 
-    /// The URLs in an answer, the preferred ones first.
+    /// The URLs in a response, the preferred ones first.
     static func urls(_ scheme: String, from answer: [UInt8]) -> [String] {
         var records = [moonraft_srv](repeating: moonraft_srv(), count: Int(maximumRecords))
         let count = moonraft_srv_parse(answer, Int32(answer.count), &records, maximumRecords)

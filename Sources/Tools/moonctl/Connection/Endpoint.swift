@@ -45,7 +45,7 @@ struct Endpoint: Sendable {
         address = .tcp(host: authority.host.isEmpty ? "127.0.0.1" : authority.host, port: port)
     }
 
-    /// The part of an endpoint's text that two texts for the same server have in common: host and port, or a path.
+    /// The part that two spellings of the same endpoint have in common: host and port, or a path.
     static func place(_ text: String) -> String {
         switch (try? Endpoint(text))?.address {
         case .tcp(let host, let port): URLParts.authority(host: host, port: port)
@@ -109,7 +109,7 @@ struct Endpoint: Sendable {
         }
     }
 
-    /// What went wrong, for a person.
+    /// A readable description of the error.
     static func reason(_ error: any Error) -> String {
         switch error {
         case let error as IOError: String(cString: strerror(error.errnoCode))
@@ -124,7 +124,7 @@ struct Endpoint: Sendable {
     }
 }
 
-/// Why a connection failed. The text names the endpoint and the reason.
+/// Why a connection failed. The message names the endpoint and the reason.
 struct ConnectError: Error, Sendable {
     let reason: String
 

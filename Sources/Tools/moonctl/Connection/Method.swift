@@ -4,7 +4,7 @@ struct Method: Sendable {
     /// Whether the call is repeated when the server was unavailable. As in etcd's client, this applies to reads.
     let isRepeatable: Bool
 
-    /// Whether the call is made as a user. `Authenticate` makes one of a name and a password.
+    /// Whether the call is made as a user. `Authenticate` exchanges a name and a password for a token.
     let needsToken: Bool
 
     private init(
@@ -54,13 +54,13 @@ struct Method: Sendable {
     static let roleList = Method("Auth/RoleList", repeatable: true)
     static let roleDelete = Method("Auth/RoleDelete")
     static let roleGrantPermission = Method("Auth/RoleGrantPermission")
-    /// Of Moonraft only. It can be sent twice (StateMachine/Import/ImportStep.swift).
+    /// Only Moonraft has it. It is idempotent (StateMachine/Import/ImportStep.swift).
     static let importData = Method("Migration/Import", in: "moonraftpb", repeatable: true)
     static let lock = Method("Lock/Lock", in: "v3lockpb")
     static let campaign = Method("Election/Campaign", in: "v3electionpb")
     static let observe = Method("Election/Observe", in: "v3electionpb")
     static let roleRevokePermission = Method("Auth/RoleRevokePermission")
-    // A piece that is there already stays as it is.
+    // A chunk that is there already stays as it is.
     static let pluginPutPiece = Method("Plugins/PutPiece", in: "moonraftpb", repeatable: true)
     static let pluginPutSet = Method("Plugins/PutSet", in: "moonraftpb")
     static let pluginActivate = Method("Plugins/Activate", in: "moonraftpb")

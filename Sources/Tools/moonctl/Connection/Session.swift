@@ -79,7 +79,7 @@ final class Session {
         output.flush()
     }
 
-    /// Prints an answer that is only a text. For programs it becomes an object with one field.
+    /// Prints a result that is only a line of text. For programs it becomes an object with one field.
     func line(_ text: String) {
         let object = ReadableValue.map([.init(name: "message", value: .text(text))])
         switch options.format {

@@ -2,8 +2,9 @@ import Configuration
 
 /// How to reach one cluster: some of the global flags, under a name.
 struct ClusterContext: Equatable, Sendable {
-    /// Flags that belong together. If the command line or the environment has one of a group, none of the group comes from
-    /// a context: a name with somebody else's password, or a certificate with a foreign key, would be of no use.
+    /// Flags that belong together. If the command line or the environment has one of a group, none of the group comes
+    /// from a context: a name with another user's password, or a certificate with another certificate's key, would be
+    /// of no use.
     static let groups: [[String]] = [
         ["endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery"],
         ["user", "password", "auth-jwt-token"],
@@ -27,7 +28,7 @@ struct ClusterContext: Equatable, Sendable {
 
     var endpoints: [String] { values["endpoints"]?.split(separator: ",").map(String.init) ?? [] }
 
-    /// Where it leads, for people.
+    /// The cluster's address, for display.
     var place: String { values["endpoints"] ?? values["discovery-srv"].map { "SRV records of \($0)" } ?? "" }
 
     /// The user without the password.

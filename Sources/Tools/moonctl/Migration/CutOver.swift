@@ -1,16 +1,16 @@
 import RPC
 import StateMachine
 
-/// The moment at which clients change from etcd to the new cluster: etcd refuses writes, the last revisions and the leases
-/// arrive, and the new cluster opens.
+/// The moment at which clients switch from etcd to the new cluster: etcd refuses writes, the last revisions and the
+/// leases arrive, and the new cluster opens.
 struct CutOver {
     /// A write to etcd waits at most this long before etcd accepts it again.
     private static let longest = Duration.seconds(5)
     /// How long a call may take meanwhile.
     private static let callTimeout = Duration.seconds(2)
-    /// How much may be spent on asking for the times of leases.
+    /// The time budget for querying the TTLs of leases.
     private static let leaseTime = Duration.milliseconds(300)
-    /// How long to try what decides which cluster accepts writes.
+    /// How long to retry the calls that decide which cluster accepts writes.
     private static let patience = Duration.seconds(30)
 
     private let from: Session
@@ -31,8 +31,8 @@ struct CutOver {
     }
 
     /// - Parameters:
-    ///   - accounts: what the new cluster has.
-    ///   - known: the times of the leases a moment ago.
+    ///   - accounts: the users and roles that the new cluster has.
+    ///   - known: recently read TTLs of the leases.
     func run(_ accounts: SourceAccounts, _ known: [Int64: LeaseTime]) async throws {
         let signals = HeldSignals()
         defer { signals.release() }
@@ -73,7 +73,7 @@ struct CutOver {
             throw Migration.Stop("etcd has \(count) keys at revision \(revision), but \(target.keyCount) have arrived")
         }
         var version = try await source.accountsVersion()
-        // Then only a snapshot can tell.
+        // Then only a snapshot shows whether they changed.
         if version == nil {
             let snapshot = try await SourceSnapshot.fetch(from, Pace(bytesPerSecond: nil))
             version = try snapshot.summary().accounts.version
@@ -92,7 +92,7 @@ struct CutOver {
             do throws(RPCStatus) {
                 try target.finish()
             } catch {
-                // An earlier try has succeeded, and its answer was lost.
+                // An earlier attempt has succeeded, and its response was lost.
                 if error.message != ApplyError.notImporting.text { throw error }
             }
         }

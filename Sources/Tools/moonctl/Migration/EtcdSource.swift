@@ -5,16 +5,16 @@ import StateMachine
 import SwiftProtobuf
 import Wire
 
-/// The running etcd from which data moves. All calls block, except those that are marked `async`.
+/// The running etcd from which data is migrated. All calls block, except those that are marked `async`.
 final class EtcdSource {
     private let client: ClusterClient
     /// How long a call may take.
     var timeout = Duration.seconds(10)
 
-    /// How many calls are under way at once when there is one for each lease.
+    /// How many calls are in flight at once when there is one for each lease.
     private static let callsAtOnce = 256
-    /// "moonraft" in ASCII. The alarm of a cut-over names this member, which no cluster has, so a later run can tell it
-    /// from an alarm about damaged data.
+    /// "moonraft" in ASCII. The alarm of a cut-over names this member, which no cluster has, so a later run can
+    /// distinguish it from an alarm about damaged data.
     private static let alarmMember: UInt64 = 0x6D6F_6F6E_7261_6674
 
     init(_ client: ClusterClient) { self.client = client }
@@ -34,7 +34,7 @@ final class EtcdSource {
         return Place(cluster: reply.header.clusterID, revision: reply.header.revision)
     }
 
-    /// Servers answer this also while data moves in.
+    /// Servers also serve this during an import.
     func clusterID() throws(RPCStatus) -> UInt64 {
         let reply: Etcdserverpb_StatusResponse = try call(.status, Etcdserverpb_StatusRequest())
         return reply.header.clusterID
@@ -70,7 +70,7 @@ final class EtcdSource {
 
     // MARK: Users and roles
 
-    /// Nil if etcd does not tell. Reads what was acknowledged before the call.
+    /// Nil if etcd does not report it. Reads what was acknowledged before the call.
     func accountsVersion() async throws(RPCStatus) -> SourceAccounts.Version? {
         do throws(RPCStatus) {
             let reply: Etcdserverpb_AuthStatusResponse = try call(.authStatus, Etcdserverpb_AuthStatusRequest())
@@ -78,7 +78,7 @@ final class EtcdSource {
         } catch {
             if error.code != .unimplemented { throw error }
         }
-        // etcd 3.4 has the revision only among its metrics. The member may be behind until it has answered a read.
+        // etcd 3.4 has the revision only among its metrics. The member may be behind until it has served a read.
         _ = try place()
         guard let page = try? await client.page("/metrics"), page.status == 200 else { return nil }
         let name = "\netcd_debugging_auth_revision "
@@ -89,7 +89,7 @@ final class EtcdSource {
         return SourceAccounts.Version(revision: revision, isEnabled: try isAuthEnabled())
     }
 
-    /// A login without a name never succeeds, and the error tells whether users could log in.
+    /// A login without a name never succeeds, and the error shows whether users could log in.
     private func isAuthEnabled() throws(RPCStatus) -> Bool {
         do throws(RPCStatus) {
             let _: Etcdserverpb_AuthenticateResponse = try call(.authenticate, Etcdserverpb_AuthenticateRequest())
@@ -123,15 +123,15 @@ final class EtcdSource {
 
     // MARK: Leases
 
-    /// The times of all leases, by their id.
+    /// The TTLs of all leases, by their id.
     ///
-    /// etcd tells them one by one. After the deadline, the leases in `known` that have not been asked for get all of their
-    /// time, as after a change of etcd's leader.
+    /// etcd reports them one by one. After the deadline, the leases in `known` that have not been queried get their
+    /// full TTL, as after a change of etcd's leader.
     func leases(
         known: [Int64: LeaseTime] = [:], deadline: ContinuousClock.Instant? = nil
     ) throws(RPCStatus) -> [Int64: LeaseTime] {
         let list: Etcdserverpb_LeaseLeasesResponse = try call(.leaseLeases, Etcdserverpb_LeaseLeasesRequest())
-        // New ones come first, then those that end soon.
+        // New ones come first, then those that expire soon.
         var rest = list.leases.map(\.id).sorted { known[$0]?.left ?? 0 < known[$1]?.left ?? 0 }[...]
         var found: [Int64: LeaseTime] = [:]
         while let next = rest.first {
@@ -170,7 +170,7 @@ struct LeaseTime {
         var writer = ByteWriter(capacity: 32)
         writer.int64(1, id)
         writer.int64(2, granted)
-        // A lease that has just ended is revoked by the new cluster.
+        // A lease that has just expired is revoked by the new cluster.
         writer.int64(3, max(1, left))
         return writer.bytes
     }

@@ -1,7 +1,7 @@
 import Glibc
 import Synchronization
 
-/// Holds back the signals that end a command, while it must not end halfway. Only one may exist at a time.
+/// Defers the signals that end a command, while it must not end halfway. Only one may exist at a time.
 struct HeldSignals {
     private static let numbers = [SIGINT, SIGTERM, SIGHUP]
     /// The last signal that arrived; 0 for none.
@@ -25,7 +25,7 @@ struct HeldSignals {
     /// How many have arrived.
     var count: Int { Self.arrivals.load(ordering: .relaxed) }
 
-    /// Signals work again. The last one that arrived takes effect now.
+    /// Stops deferring signals. The last one that arrived takes effect now.
     func release() {
         for (number, handler) in zip(Self.numbers, handlers) { signal(number, handler) }
         let number = Self.last.load(ordering: .relaxed)

@@ -3,24 +3,24 @@ import MVCC
 import RPC
 import StateMachine
 
-/// The Moonraft cluster into which data moves. All calls block.
+/// The Moonraft cluster into which data is imported. All calls block.
 final class ImportTarget {
-    /// How much of a step's lists is sent at once. The new cluster syncs its log for each step, and longer syncs would stop
-    /// others who use the same disk. Servers accept messages of 1.5 MiB by default.
+    /// How much of a step's lists is sent at once. The new cluster syncs its log for each step, and longer syncs would
+    /// stall other processes that use the same disk. Servers accept messages of 1.5 MiB by default.
     static let batchBytes = 256 << 10
     /// The cluster reads all its records for a hash.
     private static let hashTimeout = Duration.seconds(600)
 
     private let client: ClusterClient
     private let source: UInt64
-    /// Steps of earlier runs count no more once this one has begun.
+    /// Steps of earlier runs no longer count once this one has begun.
     private let run = UInt64.random(in: 1...UInt64.max)
     /// How long a step may take.
     var timeout = Duration.seconds(30)
     /// The newest record that the cluster has.
     private(set) var last = Revision(main: 0, sub: 0)
     private(set) var keyCount: Int64 = 0
-    /// The cluster whose data is moving in; 0 for none.
+    /// The cluster whose data is being imported; 0 for none.
     private(set) var currentSource: UInt64 = 0
 
     init(_ client: ClusterClient, source: UInt64) {
@@ -108,14 +108,14 @@ final class ImportTarget {
     }
 }
 
-/// Records on their way, as encoded fields 3 of steps.
+/// Records waiting to be sent, as encoded fields 3 of steps.
 struct RecordBatch {
     private var full: [[UInt8]] = []
     private var writer = ByteWriter(capacity: ImportTarget.batchBytes)
     private(set) var count = 0
 
     var isFull: Bool { !full.isEmpty || writer.count >= ImportTarget.batchBytes }
-    /// What one step each can carry. Only a record that is longer than that alone makes a longer step.
+    /// The records, split into steps. A step exceeds the limit only if a single record does.
     var steps: [[UInt8]] { full + [writer.bytes] }
 
     /// - Parameter key: as in etcd's bucket `key`.

@@ -4,7 +4,7 @@ import RPC
 import StateMachine
 import Wire
 
-/// `migrate`: moves a running etcd into an empty Moonraft cluster.
+/// `migrate`: migrates a running etcd into an empty Moonraft cluster.
 struct MigrateCommand: ClientCommand {
     static let configuration = CommandConfiguration(
         commandName: "migrate", abstract: "Moves the data of a running etcd into an empty Moonraft cluster.",
@@ -58,7 +58,7 @@ struct MigrateCommand: ClientCommand {
         }
     }
 
-    /// The options for etcd in the place of those for Moonraft.
+    /// The options for etcd in place of those for Moonraft.
     private func source() throws(CommandError) -> MigrateCommand {
         let endpoints = endpoints.flatMap(GlobalFlags.list)
         if endpoints.isEmpty { throw .badArguments("--from must name the endpoints of etcd") }

@@ -7,37 +7,37 @@ import StateMachine
 import Storage
 import Wire
 
-/// Brings everything from a running etcd into an empty Moonraft cluster, and keeps following until the cut-over.
+/// Copies everything from a running etcd into an empty Moonraft cluster, and keeps following until the cut-over.
 ///
-/// 1. A snapshot brings users and roles, then the history with its revisions.
-/// 2. A watch brings every later revision.
+/// 1. A snapshot provides users and roles, then the history with its revisions.
+/// 2. A watch provides every later revision.
 /// 3. The new cluster's HashKV must be that of the snapshot.
 /// 4. ``CutOver`` ends all writes to etcd and opens the new cluster. Until then it serves no clients.
 ///
-/// All steps can be repeated, so after a lost connection ``run()`` begins again and passes over what has arrived.
+/// All steps can be repeated, so after a lost connection ``run()`` begins again and skips what has arrived.
 final class Migration {
-    /// Why it cannot go on.
+    /// Why the migration cannot continue.
     struct Stop: Error {
         let reason: String
 
         init(_ reason: String) { self.reason = reason }
     }
 
-    /// How often to tell the revision once the clusters are level.
+    /// How often to print the revision once the new cluster has caught up.
     private static let quietInterval = Duration.seconds(60)
 
     private let from: Session
     private let to: Session
     private let isCutOverWanted: Bool
     private let bytesPerSecond: Int64?
-    /// What the snapshot said about users and roles. Nil until all its records have arrived and were proven.
+    /// The users and roles in the snapshot. Nil until all its records have arrived and were verified.
     private var proven: SourceAccounts?
     private var reportedAt = ContinuousClock.now
     private var recordCount = 0
     private var isToldLevel = false
-    /// etcd's revision when it was last asked for.
+    /// etcd's revision when it was last queried.
     private var goal: Int64 = 0
-    /// On a terminal instead of a line each second, until both clusters are level.
+    /// Replaces the line per second on a terminal, until the new cluster has caught up.
     private let bar = ProgressBar("Copying", in: .count("revisions"))
 
     /// - Parameter bytesPerSecond: how much to read from etcd at most; nil for no limit.
@@ -80,7 +80,7 @@ final class Migration {
         }
     }
 
-    /// Clusters with equal addresses and tokens have the same id, so the source must be no etcd either.
+    /// Clusters with equal addresses and tokens have the same id, so the source must also not be an etcd.
     private func isSame(_ source: UInt64) throws -> Bool {
         guard try EtcdSource(to.client).clusterID() == source else { return false }
         do throws(RPCStatus) {
@@ -91,7 +91,7 @@ final class Migration {
         return true
     }
 
-    /// Takes the place of earlier runs.
+    /// Supersedes earlier runs.
     ///
     /// - Returns: false if the cut-over is over.
     private func begin(_ source: EtcdSource, _ target: ImportTarget) throws -> Bool {
@@ -158,7 +158,7 @@ final class Migration {
         return summary.accounts
     }
 
-    /// Users and roles come first, so that nobody without a right can reach the data.
+    /// Users and roles come first, so no client without permission can reach the data.
     private func send(_ accounts: SourceAccounts, _ target: ImportTarget) throws {
         try target.replace(accounts)
         guard accounts.version.isEnabled else { return }
@@ -213,7 +213,7 @@ final class Migration {
             try forward(changes, target, timeout: .milliseconds(50))
             if ContinuousClock.now < nextLook { continue }
             nextLook = .now + .seconds(1)
-            // Also tells this run if another one has taken its place.
+            // Also detects whether another run has superseded this one.
             try target.add([])
             let revision = try source.place().revision
             report(target, of: revision)

@@ -1,11 +1,11 @@
 import NIOCore
 import RPC
 
-/// A call whose answer has not been read yet.
+/// A call whose response has not been read yet.
 typealias PendingCall = EventLoopFuture<Result<UnaryReply, RPCStatus>>
 
 extension EventLoopFuture<Result<UnaryReply, RPCStatus>> {
-    /// Blocks until the answer is there.
+    /// Blocks until the response is there.
     func reply() throws(RPCStatus) -> [UInt8] {
         let result: Result<UnaryReply, RPCStatus>
         do { result = try wait() } catch { throw RPCStatus(.unavailable, "\(error)") }

@@ -4,7 +4,8 @@ import Storage
 
 /// The HashKV of a cluster that has exactly the records of a snapshot.
 ///
-/// etcd could tell it as well, but would have to read all its records for that while its clients wait for the same disk.
+/// etcd could compute it as well, but would have to read all its records for that while its clients wait for the same
+/// disk.
 struct SnapshotHash {
     private let summary: SourceSnapshot.Summary
     private var value: UInt32

@@ -18,7 +18,8 @@ final class SourceChanges {
         let isTemporary: Bool
     }
 
-    /// Room for what arrives while the snapshot is on its way. Beyond that etcd keeps the changes, which costs it more.
+    /// The buffer for changes that arrive during the snapshot transfer. Beyond that etcd keeps the changes, which costs
+    /// it more.
     private static let bufferBytes = 64 << 20
 
     private let client: ClusterClient

@@ -1,7 +1,7 @@
 import DequeModule
 
-/// Notices when etcd compacts its history, which no call tells. Without that, the copy would keep everything for as long as
-/// it follows.
+/// Detects when etcd compacts its history, which no call reports. Without that, the copy would keep everything for as
+/// long as it follows.
 struct SourceCompactions {
     private static let interval = Duration.seconds(60)
     private static let maximumMarks = 1000
@@ -14,7 +14,7 @@ struct SourceCompactions {
 
     /// - Parameters:
     ///   - current: etcd's revision.
-    ///   - isCompacted: asks etcd about a revision.
+    ///   - isCompacted: queries etcd about a revision.
     /// - Returns: the newest revision up to which the copy can be compacted as well; nil for none.
     mutating func newest(
         _ current: Int64, at now: ContinuousClock.Instant, isCompacted: (Int64) throws -> Bool

@@ -170,7 +170,7 @@ private struct ReceivedBytes {
             }
             rest = rest.dropFirst(count)
         }
-        // Otherwise the system would write hundreds of megabytes at once, and everybody's disk would stand still.
+        // Otherwise the system would write hundreds of megabytes at once, and the disk would stall for every process.
         _ = moonraft_write_back(descriptor, Int64(start), Int64(count), 0)
         buffer.removeSubrange(..<max(0, buffer.count - Self.digestBytes))
     }

@@ -2,7 +2,7 @@ import FoundationEssentials
 import SwiftProtobuf
 import Wire
 
-// Answers about users and roles.
+// Responses about users and roles.
 
 extension Etcdserverpb_AuthStatusResponse: Report {
     static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
@@ -21,7 +21,7 @@ extension Etcdserverpb_AuthStatusResponse: Report {
     }
 }
 
-/// An answer that contains only a header.
+/// A response that contains only a header.
 protocol AuthChangeReply: SwiftProtobuf.Message, Sendable {
     var header: Etcdserverpb_ResponseHeader { get }
     var hasHeader: Bool { get }

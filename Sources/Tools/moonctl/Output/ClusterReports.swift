@@ -1,7 +1,7 @@
 import SwiftProtobuf
 import Wire
 
-// Answers about members and alarms.
+// Responses about members and alarms.
 
 extension Etcdserverpb_MemberListResponse: Report {
     static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf, .table] }

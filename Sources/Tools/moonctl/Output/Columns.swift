@@ -9,7 +9,7 @@ struct Columns {
         rows = table.rows.map { $0.map(Self.line) }
     }
 
-    /// Finds the rows in an answer: its first list of things, or else the answer itself. Things within things become
+    /// Finds the rows in a response: its first list of objects, or else the response itself. Nested objects become
     /// columns too.
     init(_ value: ReadableValue) {
         let (name, items) = Self.items(value)
@@ -17,7 +17,7 @@ struct Columns {
         let cells = items.map { item in
             var cells: [String: String] = [:]
             for cell in Self.cells(item, name: name) {
-                // Two things of one row may have fields of the same name, such as a pair and its previous one.
+                // Two objects of one row may have fields of the same name, such as a pair and its previous one.
                 let name = cells[cell.name] == nil ? cell.name : cell.path
                 cells[name] = cell.text
                 if !names.contains(name) { names.append(name) }
@@ -28,7 +28,7 @@ struct Columns {
         rows = cells.map { cells in names.map { Self.line(cells[$0] ?? "") } }
     }
 
-    /// The things that become rows, and their name.
+    /// The objects that become rows, and their name.
     private static func items(_ value: ReadableValue) -> (name: String, [ReadableValue]) {
         if case .list(let values) = value { return ("value", values) }
         if case .map(let members) = value {
@@ -39,7 +39,7 @@ struct Columns {
 
     private struct Cell {
         let name: String
-        /// With the names of the things around it.
+        /// Includes the names of the enclosing objects.
         let path: String
         let text: String
     }

@@ -1,6 +1,6 @@
 import FoundationEssentials
 
-/// The answer of a command as a value. `text` is etcdctl's JSON; ``ReadableValue`` is made for people and scripts.
+/// The response of a command as a value. `text` is etcdctl's JSON; ``ReadableValue`` is made for people and scripts.
 /// Members keep their order.
 indirect enum JSONValue {
     case null

@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Wire
 
-// Answers of the KV service.
+// Responses of the KV service.
 
 extension Etcdserverpb_RangeResponse: Report {
     func simple(_ output: inout Output, _ style: OutputStyle) {

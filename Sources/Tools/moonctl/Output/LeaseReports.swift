@@ -1,7 +1,7 @@
 import SwiftProtobuf
 import Wire
 
-// Answers of the lease service. As in the Go client, their JSON contains the header's members next to their own.
+// Responses of the lease service. As in the Go client, their JSON contains the header's members next to their own.
 // Their protobuf output is the server's message.
 
 extension Etcdserverpb_LeaseGrantResponse: Report {
@@ -24,7 +24,7 @@ extension Etcdserverpb_LeaseGrantResponse: Report {
     }
 }
 
-/// The output names the revoked lease, but the server's answer does not contain it.
+/// The output names the revoked lease, but the server's response does not contain it.
 struct LeaseRevokeReport: Report {
     let id: Int64
     let reply: Etcdserverpb_LeaseRevokeResponse

@@ -1,7 +1,7 @@
 import SwiftProtobuf
 import Wire
 
-// Answers about changes of the membership and of the leader.
+// Responses about changes of the membership and of the leader.
 
 /// A member was added. The output says how to start it.
 struct MemberAddReport: Report {

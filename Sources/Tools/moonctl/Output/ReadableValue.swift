@@ -1,7 +1,7 @@
 import FoundationEssentials
 
-/// An answer as `--output` shows it. It has the fields of etcdctl's JSON, and all of them, also those with default values.
-/// Keys and values are text, ids are hexadecimal as commands take them, and enumerations have names.
+/// A response as `--output` shows it. It has the fields of etcdctl's JSON, and all of them, also those with default
+/// values. Keys and values are text, ids are hexadecimal as commands take them, and enumerations have names.
 indirect enum ReadableValue: Equatable {
     case null
     case bool(Bool)
@@ -15,7 +15,7 @@ indirect enum ReadableValue: Equatable {
         let value: ReadableValue
     }
 
-    /// The only field of a thing that stands for bytes.
+    /// The only field of an object that represents bytes.
     static let binary = "base64"
 
     init(_ value: JSONValue) {
@@ -30,7 +30,7 @@ indirect enum ReadableValue: Equatable {
         case .lease(let id): self = id == 0 ? .null : .text(GoText.leaseID(id))
         case .choice(_, let name): self = .text(name)
         case .bytes(let bytes):
-            // Bytes that are no text must not look like one.
+            // Binary data must not look like text.
             self =
                 String(validating: bytes, as: UTF8.self).map { .text($0) }
                 ?? .map([Member(name: Self.binary, value: .text(bytes.base64EncodedString()))])
@@ -120,10 +120,10 @@ indirect enum ReadableValue: Equatable {
         }
     }
 
-    /// Words that YAML 1.1 or 1.2 reads as something else than text.
+    /// Words that YAML 1.1 or 1.2 reads as something other than a string.
     private static let words: Set<String> = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"]
 
-    /// Whether YAML reads the text as a string without quotes. Careful rather than complete.
+    /// Whether YAML reads the text as a string without quotes. The check is conservative.
     private static func isPlain(_ text: String) -> Bool {
         guard let first = text.utf8.first, UInt8(ascii: "A")...UInt8(ascii: "z") ~= first, first != UInt8(ascii: "`"),
             !(UInt8(ascii: "[")...UInt8(ascii: "^") ~= first), !text.hasSuffix(":")

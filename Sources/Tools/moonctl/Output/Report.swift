@@ -1,11 +1,11 @@
 import SwiftProtobuf
 import Wire
 
-/// How an answer is printed.
+/// How a response is printed.
 enum OutputFormat: String, Sendable {
     /// The values of `--write-out`: etcdctl's formats.
     case simple, fields, json, protobuf, table
-    /// The values of `--output`, which every answer has.
+    /// The values of `--output`, which every response has.
     case readableJSON, yaml, columns
 
     static let writeOut = ["simple", "fields", "json", "protobuf", "table"]
@@ -21,7 +21,7 @@ struct OutputStyle: Sendable {
     var valuesOnly = false
 }
 
-/// An answer that can be printed. The texts match etcdctl's byte for byte.
+/// A response that can be printed. The output matches etcdctl's byte for byte.
 protocol Report {
     static var formats: Set<OutputFormat> { get }
 
@@ -59,7 +59,7 @@ extension Report {
         case .json: output.line(json(style).text)
         case .table: output.text(table().text)
         case .readableJSON:
-            // A program that reads several answers wants each on a line of its own.
+            // A program that reads several responses wants each on a line of its own.
             output.line(ReadableValue(json(style)).json(isIndented: Palette.output.isTerminal, .output))
         case .yaml: output.text("---\n" + ReadableValue(json(style)).yaml(.output))
         case .columns:
@@ -89,7 +89,7 @@ extension Output {
 }
 
 extension Etcdserverpb_ResponseHeader {
-    /// The members of the header. Answers of the lease service contain them without a `header` key.
+    /// The members of the header. Responses of the lease service contain them without a `header` key.
     var members: JSONObject {
         var object = JSONObject()
         object.unlessZero("cluster_id", id: clusterID)

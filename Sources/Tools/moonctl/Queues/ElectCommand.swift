@@ -2,7 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import Wire
 
-/// `elect`: takes part in an election until a signal arrives, or shows who wins.
+/// `elect`: campaigns in an election until a signal arrives, or observes the leader.
 struct ElectCommand: ClientCommand {
     static let configuration = CommandConfiguration(
         commandName: "elect", abstract: "Observes and participates in leader election.",
@@ -14,7 +14,7 @@ struct ElectCommand: ClientCommand {
               moonctl elect --listen scheduler
             """)
 
-    /// etcdctl's sessions last so long without a sign of life.
+    /// The TTL of etcdctl's sessions.
     private static let ttl: Int64 = 60
 
     @Argument(help: "The name of the election.") var name: RawArgument
@@ -41,7 +41,7 @@ struct ElectCommand: ClientCommand {
         }
         try session.print(try await session.pair(won.leader.key, lostText: "the election was lost at once"))
         try await Interruption.wait(with: lease)
-        // The lease takes the leader's key along.
+        // Revoking the lease deletes the leader's key.
         try await lease.revoke(session)
     }
 }

@@ -55,7 +55,7 @@ struct LockCommand: ClientCommand {
 }
 
 extension Session {
-    /// The key that shows the place in a queue.
+    /// The key that holds the position in a queue.
     func pair(_ key: Data, lostText: String) async throws(CommandError) -> Etcdserverpb_RangeResponse {
         var request = Etcdserverpb_RangeRequest()
         request.key = key

@@ -5,7 +5,7 @@ import Wire
 extension Session {
     private static let pause = Duration.milliseconds(500)
 
-    /// Prints each new leader of an election. Goes on after a lost connection.
+    /// Prints each new leader of an election. Resumes after a lost connection.
     func observe(_ election: Data) async throws(CommandError) {
         var request = V3electionpb_LeaderRequest()
         request.name = election

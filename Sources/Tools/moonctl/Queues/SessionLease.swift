@@ -2,8 +2,8 @@ import RPC
 import Synchronization
 import Wire
 
-/// A lease that is renewed in the background, as long as the process runs. Its keys go away soon after the
-/// process has died.
+/// A lease that is renewed in the background, as long as the process runs. Its keys are deleted soon after the process
+/// has died.
 final class SessionLease: Sendable {
     private static let retryPause = Duration.milliseconds(500)
 
@@ -49,7 +49,7 @@ final class SessionLease: Sendable {
         hasEnded.store(true, ordering: .relaxed)
     }
 
-    /// Gives the lease back, so that nobody has to wait.
+    /// Revokes the lease, so other clients need not wait for it to expire.
     func revoke(_ session: Session) async throws(CommandError) {
         var request = Etcdserverpb_LeaseRevokeRequest()
         request.id = id

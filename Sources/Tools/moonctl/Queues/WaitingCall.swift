@@ -1,8 +1,8 @@
 import RPC
 import SwiftProtobuf
 
-/// A call that may wait for others for any length of time. It is made again after a lost connection: the server knows the
-/// caller's place in the queue by the lease.
+/// A call that may wait for others for any length of time. It is retried after a lost connection: the server knows the
+/// caller's position in the queue by the lease.
 struct WaitingCall {
     private static let pause = Duration.milliseconds(100)
 

@@ -1,12 +1,12 @@
 import Wire
 
-/// What `top` shows: the figures of a cluster, computed from the answers of its members.
+/// What `top` shows: the statistics of a cluster, computed from the responses of its members.
 struct ClusterOverview: Sendable {
     enum Role: String, Sendable {
         case leader, follower, learner
-        /// Runs, but does not tell its state, for example because the login fails.
+        /// Runs, but does not report its state, for example because the login fails.
         case up
-        /// Does not answer.
+        /// Does not respond.
         case down
     }
 
@@ -16,7 +16,7 @@ struct ClusterOverview: Sendable {
         var endpoint = ""
         var role = Role.down
         var version = ""
-        /// Why it does not answer.
+        /// Why it does not respond.
         var failure = ""
         var fileBytes: UInt64 = 0
         var usedBytes: UInt64 = 0
@@ -28,7 +28,7 @@ struct ClusterOverview: Sendable {
         var requestsPerSecond: Double?
         var connections: UInt64?
         var watchers: UInt64?
-        /// Watchers that have not got everything yet, and the events that wait for them.
+        /// Watchers that have not caught up, and the events that wait for them.
         var slowWatchers: UInt64?
         var pendingEvents: UInt64?
         /// 1 is one core.
@@ -61,12 +61,12 @@ struct ClusterOverview: Sendable {
     /// Calls that were slow enough for the log, per second.
     private(set) var slowCalls = 0.0
     private(set) var alarms: [String] = []
-    /// Whether a member that does not tell its state knows a leader.
+    /// Whether a member that does not report its state knows a leader.
     private(set) var hasUnknownLeader = false
 
     init(_ state: [String: MemberHistory]) {
         let answers = state.values.filter { $0.failure == nil }.compactMap(\.new)
-        // The member that is furthest knows the members best.
+        // The most advanced member has the newest membership.
         let newest = answers.max {
             ($0.status.raftTerm, $0.status.raftIndex) < ($1.status.raftTerm, $1.status.raftIndex)
         }
@@ -85,7 +85,7 @@ struct ClusterOverview: Sendable {
             if let found { rest[found.key] = nil }
             members.append(Self.member(known, found, leader))
         }
-        // Endpoints that belong to no member, or that nobody could tell anything about.
+        // Endpoints that belong to no member, or about which nothing is known.
         for (endpoint, history) in rest.sorted(by: { $0.key < $1.key }) {
             if newest != nil, history.failure == nil { continue }
             let role: Role = history.knowsLeader == nil ? .down : .up
@@ -129,7 +129,7 @@ struct ClusterOverview: Sendable {
         return member
     }
 
-    /// The leader knows how far the others are. etcd's leader does not tell, but the positions in the log do.
+    /// The leader knows the lag of its followers. etcd's leader does not report it, but the log indexes show it.
     private static func addLag(_ member: inout Member, _ sample: MemberSample?, _ leader: MemberSample?) {
         guard let leader, leader.status.header.memberID != member.id else { return }
         let id = String(member.id, radix: 16)

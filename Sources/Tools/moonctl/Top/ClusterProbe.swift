@@ -8,9 +8,10 @@ struct ProbeFailure: Error, Sendable {
     var knowsLeader: Bool?
 }
 
-/// Asks all members for their state again and again, each on its own, so that a dead one delays nobody.
+/// Polls all members for their state, each independently, so a dead member does not delay the others.
 ///
-/// It begins with the endpoints of the command line. Members that are not among them are asked at their own client URLs.
+/// It begins with the endpoints of the command line. Members that are not among them are polled at their own client
+/// URLs.
 final class ClusterProbe: Sendable {
     /// More than any cluster has members.
     private static let maximumEndpoints = 32
@@ -27,7 +28,7 @@ final class ClusterProbe: Sendable {
     /// The endpoints with what is known about them.
     var state: [String: MemberHistory] { histories.withLock { $0 } }
 
-    /// Begins to ask an endpoint. Does nothing if it is asked already.
+    /// Starts polling an endpoint. Does nothing if it is already being polled.
     func follow(_ endpoint: Endpoint) {
         let isNew = histories.withLock { histories in
             guard histories[endpoint.text] == nil, histories.count < Self.maximumEndpoints else { return false }
@@ -50,7 +51,7 @@ final class ClusterProbe: Sendable {
     }
 
     private func sample(_ endpoint: Endpoint, _ client: ClusterClient) async -> Result<MemberSample, ProbeFailure> {
-        // A member that hangs is seen soon, and asked again soon after it is back.
+        // A member that hangs is detected soon, and polled again soon after it is back.
         let timeout = min(options.commandTimeout, max(interval, .seconds(1)))
         let status: Etcdserverpb_StatusResponse
         let members: Etcdserverpb_MemberListResponse
@@ -79,7 +80,7 @@ final class ClusterProbe: Sendable {
     /// Follows the members that no known endpoint belongs to.
     private func followOthers(_ sample: MemberSample) {
         let state = state
-        // An endpoint that has not answered yet may belong to any of them.
+        // An endpoint that has not responded yet may belong to any of them.
         if state.values.contains(where: { !$0.isSettled }) { return }
         let known = Set(state.values.compactMap { $0.new?.status.header.memberID })
         for member in sample.members where !known.contains(member.id) {

@@ -1,6 +1,6 @@
 import Wire
 
-/// What one member says about itself at one time.
+/// What one member reports about itself at one time.
 struct MemberSample: Sendable {
     /// The series that `top` uses.
     static let series: Set<String> = [
@@ -29,7 +29,7 @@ struct MemberSample: Sendable {
 struct MemberHistory: Sendable {
     private(set) var old: MemberSample?
     private(set) var new: MemberSample?
-    /// Why the last attempt failed; nil after an answer.
+    /// Why the last attempt failed; nil after a response.
     private(set) var failure: String?
     /// Set if the last attempt failed although the member runs.
     private(set) var knowsLeader: Bool?
@@ -47,7 +47,7 @@ struct MemberHistory: Sendable {
         }
     }
 
-    /// Whether there is enough to say how fast things go.
+    /// Whether there are enough samples to compute rates.
     var isReady: Bool { failure != nil || old != nil }
 
     // MARK: Between the two samples

@@ -7,7 +7,7 @@ struct MetricsPage: Sendable {
 
     private var families: [String: [Series]] = [:]
 
-    /// Passes over lines that are malformed, so that a future format cannot hide everything else.
+    /// Skips lines that are malformed, so that a future format cannot hide everything else.
     /// - Parameter names: the series that are wanted. The page has many others.
     init(_ bytes: [UInt8], names: Set<String>) {
         for line in bytes.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {

@@ -2,7 +2,7 @@ import ArgumentParser
 import CTerminal
 import Glibc
 
-/// `top`: what the cluster is doing now. A live view on a terminal, one look otherwise.
+/// `top`: what the cluster is doing now. A live view on a terminal, a single snapshot otherwise.
 struct TopCommand: ClientCommand {
     static let configuration = CommandConfiguration(
         commandName: "top", abstract: "Shows members, requests, space, lag and alarms, and keeps the view up to date.",
@@ -25,7 +25,7 @@ struct TopCommand: ClientCommand {
     func run() async throws(CommandError) {
         let session = try Session(self, printing: TopReport.self)
         let interval = max(Self.shortestInterval, interval)
-        // Asks for a password, if there is one to ask for, before the members are asked all at once.
+        // Prompts for a password, if one is needed, before all members are polled at once.
         let probe = ClusterProbe(session.options, interval: interval)
         for endpoint in session.client.endpoints { probe.follow(endpoint) }
         let isLive = !once && session.options.format == .simple && Screen.isPossible
@@ -53,7 +53,7 @@ struct TopCommand: ClientCommand {
         while true {
             let now = ContinuousClock.now
             let isResized = screen.size != size
-            // Until the first answers are there, every moment counts.
+            // Until the first responses are there, every moment counts.
             let isWaiting = probe.state.values.contains { !$0.isReady }
             if now - shown >= (isWaiting ? shortestInterval : interval) || isResized {
                 shown = now
@@ -127,7 +127,7 @@ final class Screen {
             if poll(&descriptor, 1, 0) <= 0 { return nil }
         }
         var byte: UInt8 = 0
-        // A terminal that is gone is as good as a quit.
+        // A terminal that is gone counts as quitting.
         return read(STDIN_FILENO, &byte, 1) == 1 ? Character(Unicode.Scalar(byte)) : "q"
     }
 }

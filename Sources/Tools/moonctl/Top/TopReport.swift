@@ -1,6 +1,6 @@
 import Progress
 
-/// The overview as text: for the live view, for one look, and for programs.
+/// The overview as text: for the live view, for a single snapshot, and for programs.
 struct TopReport: Report {
     static var formats: Set<OutputFormat> { [.simple, .json, .table] }
 
@@ -123,7 +123,7 @@ struct TopReport: Report {
         return whole(value)
     }
 
-    /// Members can say anything, also what is no number.
+    /// Members can report any value, including NaN.
     private static func whole(_ value: Double) -> String { Int(exactly: value.rounded()).map { "\($0)" } ?? "?" }
 
     private static func percent(_ share: Double) -> String { whole(share * 100) + " %" }
