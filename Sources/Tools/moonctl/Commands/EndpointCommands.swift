@@ -47,8 +47,8 @@ struct EndpointCommands: AsyncParsableCommand {
         }
     }
 
-    /// An endpoint is healthy if it responses a linearizable read and has no alarm. A "permission denied" error counts
-    /// as a response, because it comes after consensus on the read.
+    /// An endpoint is healthy if it serves a linearizable read and has no alarm. A "permission denied" error counts as
+    /// a response, because it comes after consensus on the read.
     private static func check(
         _ endpoint: Endpoint, _ options: GlobalOptions
     ) async -> EndpointHealthReport.Entry {
