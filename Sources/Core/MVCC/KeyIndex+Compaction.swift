@@ -2,7 +2,7 @@
 // leaves that have become small.
 
 extension KeyIndex {
-    /// Most older versions that one call of `compactLeaf` removes. A single key can have millions.
+    /// The maximum number of older versions that one call of `compactLeaf` removes. A single key can have millions.
     static let versionsPerStep = 10_000
 
     /// Removes the versions that a compaction at `revision` makes unreachable from the leaf for `key`.

@@ -1,11 +1,11 @@
 /// The limits of a store.
 package struct MVCCConfiguration: Sendable {
-    /// Most keys (or records, for history and hash) read per hold of the read lock.
+    /// The maximum number of keys (or records, for history and hash) read per hold of the read lock.
     package var rangeChunkKeys = 1_000
-    /// Most record bytes copied per hold of the read lock.
+    /// The maximum number of record bytes copied per hold of the read lock.
     package var rangeChunkBytes = 1 << 20
-    /// Most long reads that can be between two chunks at the same time. A further read keeps the read lock until it
-    /// is done. That is correct, but blocks writers for longer.
+    /// The maximum number of long reads that can be between two chunks at the same time. A further read keeps the read
+    /// lock until it is done. That is correct, but blocks writers for longer.
     package var pinnedReaders = 64
     /// First and largest size of a chunk in the record buffer. Larger records get their own chunk.
     package var recordChunkBytes = 16 << 10

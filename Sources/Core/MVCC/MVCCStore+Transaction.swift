@@ -171,7 +171,7 @@ extension MVCCStore {
         return batch
     }
 
-    /// Most changes for which memory is kept between transactions.
+    /// The maximum number of changes for which memory is kept between transactions.
     private static let keptChanges = 1_024
 
     @inline(__always) private func nextRevision() -> Revision {

@@ -60,7 +60,7 @@ package struct RangeQuery {
         sortOrder == SortOrder.none && sortTarget != SortTarget.key ? SortOrder.ascend : sortOrder
     }
 
-    /// Most keys read before sorting and filtering; nil for all.
+    /// The maximum number of keys read before sorting and filtering; nil for all.
     var fetchLimit: Int? {
         let isDefaultOrder =
             sortOrder == SortOrder.none

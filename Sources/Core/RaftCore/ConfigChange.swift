@@ -10,7 +10,7 @@
 ///
 /// A change without steps leaves the joint configuration.
 package struct ConfigChange: Sendable, Equatable {
-    /// Most steps in one change. This is enough to replace a large cluster at once.
+    /// The maximum number of steps in one change. This is enough to replace a large cluster at once.
     package static let maxChanges = 64
 
     /// How the membership changes from the old to the new one.

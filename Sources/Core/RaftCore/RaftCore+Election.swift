@@ -28,8 +28,8 @@ extension RaftCore {
         }
     }
 
-    /// Starts an election. Does nothing if this member leads, may not lead, or must first apply a membership change
-    /// that it knows to be committed: after that change the old members no longer decide.
+    /// Starts an election. Does nothing if this member is the leader, cannot become leader, or must first apply a
+    /// membership change that it knows to be committed: after that change the old members no longer decide.
     mutating func campaign(_ kind: CampaignKind) {
         guard role != .leader, isPromotable, term < RaftLog.maxTerm else { return }
         if hasUnappliedCommittedChange { return }

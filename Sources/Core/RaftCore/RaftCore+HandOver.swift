@@ -3,7 +3,7 @@
 extension RaftCore {
     /// Transfers leadership to a voter (thesis 3.10).
     ///
-    /// Proposals are refused until the target leads or an election timeout has passed. A new target replaces an
+    /// Proposals are refused until the target is the leader or an election timeout has passed. A new target replaces an
     /// earlier one.
     package mutating func transferLeadership(to target: NodeID) throws(TransferError) {
         guard role == .leader else { throw .notLeader(leader: leader) }

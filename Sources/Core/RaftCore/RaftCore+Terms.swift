@@ -67,8 +67,8 @@ extension RaftCore {
     /// Responds to a message with a lower term if the sender needs to know the current term.
     ///
     /// A leader of an old term must learn it. Otherwise a member that returned with a higher term would ignore that
-    /// leader for ever, while all others follow it. A candidate of an old term must learn it, or it would keep
-    /// asking in vain.
+    /// leader forever, while all others follow it. A candidate of an old term must learn it, or it would keep asking in
+    /// vain.
     mutating func answerLowerTerm(_ message: Message) {
         switch message.body {
         case .append, .heartbeat, .snapshot:
@@ -93,7 +93,7 @@ extension RaftCore {
         electionElapsed = 0
     }
 
-    /// Whether this member leads or has recently heard from a leader.
+    /// Whether this member is the leader or has recently heard from a leader.
     private var isInContactWithLeader: Bool {
         configuration.checkQuorum && leader != nil
             && electionElapsed < configuration.electionTicks

@@ -202,8 +202,8 @@ package struct RaftCore: Sendable {
         }
     }
 
-    /// Starts an election now instead of waiting for the timeout. Does nothing if this member leads or may not
-    /// lead.
+    /// Starts an election now instead of waiting for the timeout. Does nothing if this member is the leader or cannot
+    /// become leader.
     package mutating func campaign() {
         campaign(configuration.preVote ? .preVote : .vote)
     }
@@ -289,6 +289,6 @@ extension RaftCore {
     /// Whether this member is the only one, so its own disk is a quorum.
     var isAlone: Bool { progress.count == 1 && confState.voters.count == 1 && confState.voters[0] == id }
 
-    /// Whether this member may lead: it is a voter, and its state is complete.
+    /// Whether this member may become leader: it is a voter, and its state is complete.
     var isPromotable: Bool { confState.isVoter(id) && pendingInstall == nil }
 }

@@ -10,7 +10,7 @@ extension Replica {
     /// Bytes that are applied but not committed to the backend.
     package var pendingBytes: Int { backend.pendingBytes }
 
-    /// Whether a commit to the backend is under way.
+    /// Whether a commit to the backend is in progress.
     package var isCommitting: Bool { backend.isCommitting }
 
     /// Whether a compaction has deletions that are not committed to the backend yet.
@@ -38,8 +38,8 @@ extension Replica {
         return wake
     }
 
-    /// Responds once everything applied so far is committed. Makes the next commit due at once, because the commit
-    /// under way may not hold all of it.
+    /// Responds once everything applied so far is committed. Makes the next commit due at once, because the commit in
+    /// progress may not hold all of it.
     func commitToBackend(_ waiter: any ReplyWaiter) {
         guard backend.commitWaiters.count < configuration.maxCommitWaiters else {
             return answer(waiter, .refused(.tooManyRequests))
@@ -67,7 +67,7 @@ extension Replica {
         commitBackend(now)
     }
 
-    /// Hands everything applied to the backend. No commit may be under way.
+    /// Hands everything applied to the backend. No commit may be in progress.
     ///
     /// - Returns: false when there was nothing to commit.
     @discardableResult
@@ -113,8 +113,8 @@ extension Replica {
             commit: raft.commitIndex)
     }
 
-    /// The changes that are not in the backend yet, for the last commit before the process ends. No commit may be
-    /// under way.
+    /// The changes that are not in the backend yet, for the last commit before the process ends. No commit may be in
+    /// progress.
     ///
     /// - Returns: nil when everything is committed.
     package func lastCommit() -> PendingCommit? {

@@ -1,5 +1,5 @@
-// Decides which members may take part: checks a peer's data directory at the handshake, and makes a new initial member
-// wait.
+// Decides which members may participate: checks a peer's data directory at the handshake, and makes a new initial
+// member wait.
 //
 // At the very first start, a majority cannot tell whether a member is new or has lost its disk, because the members
 // that know may be down. An initial member with an empty log therefore neither votes nor campaigns until all initial
@@ -134,9 +134,9 @@ extension Replica {
 
     // MARK: Releases
 
-    /// Members of earlier releases ignore commands that they do not know, and would keep a different state for ever. A
+    /// Members of earlier releases ignore commands that they do not know, and would keep a different state forever. A
     /// new command is therefore only proposed when all members have reported that they support it. Once it is in the
-    /// log, no older member may take part.
+    /// log, no older member may participate.
     var newestCommandInUse: UInt8 {
         if !machine.plugins.isUnused { return Command.Kind.newest }
         let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
@@ -157,7 +157,7 @@ extension Replica {
 
     // MARK: Meeting
 
-    /// Accepts a peer whose data directory matches. Records it if both members take part.
+    /// Accepts a peer whose data directory matches. Records it if both members participate.
     private func meet(_ greeting: PeerGreeting, _ now: UInt64) -> HandshakeRefusal? {
         let theirs = greeting.standing
         // A joining member hears from the others before it knows that they are members.

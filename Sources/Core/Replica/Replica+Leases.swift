@@ -1,8 +1,7 @@
 // The leader's work on leases: it revokes expired leases and records the remaining time of the others in the log.
 //
-// The number of revocations under way is limited. When some have been applied, the next ones are proposed at once.
-// The number of leases that can expire per second therefore depends on the log's speed, not on the heartbeat
-// interval.
+// The number of revocations in progress is limited. When some have been applied, the next ones are proposed at once.
+// The number of leases that can expire per second therefore depends on the log's speed, not on the heartbeat interval.
 
 import StateMachine
 
@@ -27,7 +26,7 @@ extension Replica {
         }
     }
 
-    /// Proposes revocations, up to the limit of those under way.
+    /// Proposes revocations, up to the limit of those in progress.
     func revokeExpiredLeases(now: UInt64) {
         guard tendsLeases else { return }
         let expired = machine.expiredLeases(now: leaseClock.read(now), max: configuration.maxExpiredLeases)

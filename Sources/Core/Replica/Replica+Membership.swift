@@ -6,7 +6,7 @@ import RaftCore
 import StateMachine
 
 extension Replica {
-    /// Queues a change if this member leads. Otherwise forwards it to the leader.
+    /// Queues a change if this member is the leader. Otherwise forwards it to the leader.
     func changeMembership(_ changes: [MembershipChange], _ requester: Requester, since: UInt64) {
         let list = ChangeList(changes)
         guard let encoded = list.encoded else {

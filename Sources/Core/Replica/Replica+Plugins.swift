@@ -4,7 +4,7 @@
 import RaftCore
 import StateMachine
 
-/// The activation that this member last saw under way. A new leader restarts the timeout.
+/// The activation that this member last saw in progress. A new leader restarts the timeout.
 struct ActivationWatch {
     let id: UInt64
     let since: UInt64

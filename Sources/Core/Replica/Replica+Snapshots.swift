@@ -16,7 +16,7 @@ import StateMachine
 extension Replica {
     // MARK: Sending
 
-    /// Whether there are snapshots to send and no commit is under way.
+    /// Whether there are snapshots to send and no commit is in progress.
     var mayCopy: Bool { !owedSnapshots.isEmpty && !backend.isCommitting }
 
     /// Requests the snapshots to send, together with a commit of everything applied.
@@ -86,7 +86,7 @@ extension Replica {
         installing?.stage = .marking(sequence)
     }
 
-    /// Whether the marker is durable and neither a commit nor a rebuild of the backend's file is under way.
+    /// Whether the marker is durable and neither a commit nor a rebuild of the backend's file is in progress.
     var mayInstall: Bool {
         guard case .marked? = installing?.stage else { return false }
         return !backend.isCommitting && defragmentation.underWay == nil

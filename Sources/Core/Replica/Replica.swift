@@ -5,7 +5,7 @@
 // run the same code.
 //
 // Files: +Apply (log to state), +Proposals (commands into the log), +Forwarded (requests of followers), +Reads (read
-// index and lease renewals), +Leases (expiry), +Handshakes (who may take part), +Membership, +Snapshots, +Backend
+// index and lease renewals), +Leases (expiry), +Handshakes (who may participate), +Membership, +Snapshots, +Backend
 // (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Duties (everything triggered by time),
 // +Divergence, +Lag and +Facts (reports for the operator). Interface holds the inputs, responses and effects, State the
 // parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.

@@ -19,7 +19,7 @@ package struct ReplicaConfiguration: Sendable {
     package var compactionBatch = 1000
     /// Pause between two steps, in milliseconds (`compaction-sleep-interval`).
     package var compactionPauseMilliseconds: UInt64 = 10
-    /// Most revocations of expired leases that are not applied yet.
+    /// The maximum number of revocations of expired leases that are not applied yet.
     package var maxExpiredLeases = 1000
     package var autoCompaction = AutoCompaction.off
     package var quotaCompaction = QuotaCompaction()
@@ -45,7 +45,7 @@ package struct ReplicaConfiguration: Sendable {
     package var quickCommitNanoseconds: UInt64 = 2_000_000
     /// Bytes of forwarded commands in one message to the leader. A single larger command is still sent.
     package var maxForwardBytes = 1 << 20
-    /// Membership changes that wait for the one under way; further ones are refused.
+    /// Membership changes that wait for the one in progress; further ones are refused.
     package var maxQueuedChanges = 16
     /// Runs of other members whose request numbers are remembered, to detect repeated requests.
     package var maxKnownRuns = 1024
@@ -55,8 +55,8 @@ package struct ReplicaConfiguration: Sendable {
     package var strictReconfiguration = true
     /// Requests that wait for a commit to the backend (Hash, Snapshot); further ones are refused.
     package var maxCommitWaiters = 1024
-    /// Most learners at one time (etcd `max-learners`). Each one costs the leader a full log stream, although no
-    /// write waits for it. The leader's setting applies.
+    /// The maximum number of learners at one time (etcd `max-learners`). Each one costs the leader a full log stream,
+    /// although no write waits for it. The leader's setting applies.
     package var maximumLearners = 1
     /// A proposal that takes at least this long is reported to its waiter; `.max`: never. It is a fraction of
     /// `log.slow-request`, because a request also spends time elsewhere.

@@ -91,7 +91,7 @@ extension StateMachine {
 extension StateMachine {
     package var leaseCount: Int { lessor.count }
 
-    /// Renews a lease on the leader. The caller must have confirmed that this member still leads; otherwise a
+    /// Renews a lease on the leader. The caller must have confirmed that this member is still the leader; otherwise a
     /// deposed leader would acknowledge a keepalive (etcd issues 14758 and 20590).
     package func leaseRenew(_ id: Int64, now: LeaseTime) -> LeaseRenewal {
         lessor.renew(id, now: now)
@@ -102,7 +102,7 @@ extension StateMachine {
         lessor.status(id, now: now, withKeys: withKeys)
     }
 
-    /// The leases that expire next, at most `limit`. Nil unless this member leads.
+    /// The leases that expire next, at most `limit`. Nil unless this member is the leader.
     package func nextLeases(_ limit: Int, now: LeaseTime) -> [EndingLease]? { lessor.next(limit, now: now) }
 
     /// The keys of a lease as of the last applied entry; nil when the lease does not exist.
@@ -128,8 +128,8 @@ extension StateMachine {
         return mayRead ? leaseIDs() : nil
     }
 
-    /// Expired leases for which the caller must propose `Command.leaseRevoke(id:origin: .core)` now; empty unless
-    /// this member leads. The number of revocations under way is limited, so call this again when some have been
+    /// Expired leases for which the caller must propose `Command.leaseRevoke(id:origin: .core)` now; empty unless this
+    /// member is the leader. The number of revocations in progress is limited, so call this again when some have been
     /// applied. A lease is returned again if its revocation is not applied within the retry interval.
     package func expiredLeases(now: LeaseTime, max limit: Int) -> [Int64] {
         importing == nil ? lessor.expired(now: now, max: limit) : []
@@ -149,13 +149,13 @@ extension StateMachine {
         return min(revocation, lessor.nextCheckpoint ?? .never)
     }
 
-    /// Makes this member the primary lessor. Call it when this member leads and has applied everything that earlier
-    /// leaders proposed. Each lease restarts with the remaining time of its last checkpoint, or else with its full
-    /// TTL, plus `extendMilliseconds` (etcd: the election timeout).
+    /// Makes this member the primary lessor. Call it when this member is the leader and has applied everything that
+    /// earlier leaders proposed. Each lease restarts with the remaining time of its last checkpoint, or else with its
+    /// full TTL, plus `extendMilliseconds` (etcd: the election timeout).
     package func promote(now: LeaseTime, extendMilliseconds: Int64) {
         lessor.promote(now: now, extendMilliseconds: extendMilliseconds)
     }
 
-    /// Call it when this member no longer leads.
+    /// Call it when this member is no longer the leader.
     package func demote() { lessor.demote() }
 }

@@ -120,7 +120,7 @@ package enum Command {
     ///
     /// - Parameters:
     ///   - caller: the user who issues it; nil while authentication is off.
-    ///   - activation: the activation whose plugins judged the request; 0 for none.
+    ///   - activation: the activation whose plugins evaluated the request; 0 for none.
     package static func encode(
         kind: Kind, origin: Origin = .client, body: UnsafeRawBufferPointer, caller: Caller? = nil,
         activation: UInt64 = 0
@@ -148,7 +148,7 @@ package enum Command {
     package struct Parts {
         package var kind: Kind
         package var origin: Origin
-        /// The activation whose plugins judged the request; 0 for none.
+        /// The activation whose plugins evaluated the request; 0 for none.
         package var activation: UInt64 = 0
         /// An encoded `Caller`; empty when there is none.
         package var caller: UnsafeRawBufferPointer

@@ -22,12 +22,12 @@ final class Lease {
     /// key for each key that the user adds.
     var writer: (user: AuthName, authRevision: UInt64)?
 
-    /// When the lease expires; `never` unless this member leads.
+    /// When the lease expires; `never` unless this member is the leader.
     var expiry = LeaseTime.never
     /// The lease's position in the expiry queue. A renewal only changes `expiry`, so it costs no queue operation.
     /// The lease is queued again when its old position comes up.
     var queuedAt: LeaseTime?
-    /// How much a proposed revocation counts towards the limit of revocations under way; 0 when none is proposed.
+    /// How much a proposed revocation counts towards the limit of revocations in progress; 0 when none is proposed.
     var revocationWeight = 0
     /// Whether the lease has been renewed, or may have been renewed under an earlier leader.
     var isRenewed = false

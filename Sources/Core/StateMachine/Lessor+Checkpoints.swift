@@ -24,8 +24,7 @@ extension Lessor {
     private static let leastRecordedMilliseconds: Int64 = 2000
     private static let leastClockPauseMilliseconds: Int64 = 1000
 
-    /// The remaining time that a new leader gives the lease: what is left since its last checkpoint, or the full
-    /// TTL.
+    /// The remaining time that a new leader gives the lease: the time left since its last checkpoint, or the full TTL.
     func millisecondsLeft(_ lease: Lease) -> Int64 {
         if lease.remainingSeconds == 0 { return 1000 * lease.ttlSeconds }
         return max(0, 1000 * lease.remainingSeconds - (clock - lease.checkpointedAt))

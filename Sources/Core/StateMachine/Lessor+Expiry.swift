@@ -7,8 +7,8 @@
 import HeapModule
 
 extension Lessor {
-    /// Most queue entries that one call examines. After a change of leader the leases of all clients have the same
-    /// position, and nearly all have been renewed by then.
+    /// The maximum number of queue entries that one call examines. After a change of leader the leases of all clients
+    /// have the same position, and nearly all have been renewed by then.
     static let mostVisits = 10_000
 
     func renew(_ id: Int64, now: LeaseTime) -> LeaseRenewal {
@@ -35,7 +35,8 @@ extension Lessor {
             keys: withKeys ? lease.sortedKeys : [])
     }
 
-    /// The leases that expire next unless they are renewed, and their remaining time. Nil unless this member leads.
+    /// The leases that expire next unless they are renewed, and their remaining time. Nil unless this member is the
+    /// leader.
     ///
     /// The queue does not know of renewals, so this looks at ``mostNextVisits`` leases at most. If more of them have been
     /// renewed, it can miss one.
@@ -77,8 +78,8 @@ extension Lessor {
     }
 
     /// Expired leases whose revocation must be proposed now. Leases whose earlier revocation was not applied come
-    /// first, then the others by expiry. Returns at most `limit` leases and respects the limit of revocations under
-    /// way; call it again when some have been applied.
+    /// first, then the others by expiry. Returns at most `limit` leases and respects the limit of revocations in
+    /// progress; call it again when some have been applied.
     func expired(now: LeaseTime, max limit: Int) -> [Int64] {
         guard isPrimary else { return [] }
         var found: [Int64] = []
@@ -152,7 +153,7 @@ package enum LeaseRenewal: Equatable, Sendable {
     /// The lease has expired and its revocation has been proposed, so it can no longer be renewed. Respond with TTL 0,
     /// preferably after the revocation has been applied.
     case expired
-    /// This member does not lead, so it cannot renew leases.
+    /// This member is not the leader, so it cannot renew leases.
     case notLeader
 }
 
@@ -174,7 +175,7 @@ package struct EndingLease: Equatable, Sendable {
 /// The state of a lease.
 package struct LeaseStatus: Equatable, Sendable {
     package var grantedTTLSeconds: Int64
-    /// Remaining time in whole seconds; 0 when expired; nil unless this member leads.
+    /// Remaining time in whole seconds; 0 when expired; nil unless this member is the leader.
     package var remainingSeconds: Int64?
     /// Ascending; empty unless requested.
     package var keys: [[UInt8]]

@@ -24,10 +24,10 @@ final class Lessor {
     private(set) var isPrimary = false
     /// Leases whose revocation has not been proposed, by the time at which it is due.
     var expiries = Heap<LeaseDeadline>()
-    /// Leases whose revocation has been proposed, by the time at which to propose it again. Kept apart from
-    /// `expiries`, because retries must go on even when the limit of revocations under way is reached.
+    /// Leases whose revocation has been proposed, by the time at which to propose it again. Kept apart from `expiries`,
+    /// because retries must continue even when the limit of revocations in progress is reached.
     var retries = Heap<LeaseDeadline>()
-    /// Number of leases and keys whose revocation is under way.
+    /// Number of leases and keys whose revocation is in progress.
     var pendingWeight = 0
     /// Leases without a checkpoint, by the time at which to check whether they need one.
     var unrecorded = Heap<LeaseDeadline>()

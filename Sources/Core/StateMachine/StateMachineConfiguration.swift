@@ -15,22 +15,23 @@ package struct StateMachineConfiguration: Sendable {
     package var maximumLeaseTTLSeconds: Int64 = 9_000_000_000
     /// Largest response of a transaction in bytes. Above it, further ranges are not read and the response is an error.
     package var maximumReplyBytes = TxnReader.maximumReplyBytes
-    /// Most active alarms. Needed because a client can name any member id. Replicated.
+    /// The maximum number of active alarms. Needed because a client can name any member id. Replicated.
     package var maximumAlarms = 1024
-    /// Most members, including learners. Replicated.
+    /// The maximum number of members, including learners. Replicated.
     package var maximumMembers = 64
 
     /// How long after its end a lease is revoked. Clients that renew at the last moment rely on this, because etcd
     /// only looks for expired leases twice a second.
     package var leaseGraceMilliseconds: Int64 = 500
-    /// Most expired leases and keys whose revocation may be under way; a single larger lease is still allowed. A
-    /// client's write waits behind at most this many, and tens of thousands of leases can still expire per second.
+    /// The maximum number of expired leases and keys whose revocation may be in progress; a single larger lease is
+    /// still allowed. A client's write waits behind at most this many, and tens of thousands of leases can still expire
+    /// per second.
     package var outstandingLeaseRevokes = 2000
     /// An expired lease is returned again if its revocation has not been applied after this time.
     package var leaseRevokeRetryMilliseconds: Int64 = 3000
     /// Longest time between two updates of the lease clock while a checkpoint depends on it.
     package var leaseCheckpointIntervalMilliseconds: Int64 = 300_000
-    /// Most leases in one checkpoint command.
+    /// The maximum number of leases in one checkpoint command.
     package var leaseCheckpointsPerCommand = 1000
 
     package static let defaultQuotaBytes: Int64 = 2 * 1024 * 1024 * 1024

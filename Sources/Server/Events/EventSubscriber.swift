@@ -35,8 +35,8 @@ package final class EventSubscriber: Sendable {
     private let notify: @Sendable () -> Void
 
     /// - Parameters:
-    ///   - maxEvents: most events in the queue (`limits.event-queue-length`).
-    ///   - maxBytes: most bytes in the queue (`limits.event-queue-bytes`).
+    ///   - maxEvents: the maximum number of events in the queue (`limits.event-queue-length`).
+    ///   - maxBytes: the maximum number of bytes in the queue (`limits.event-queue-bytes`).
     ///   - isActive: false to queue nothing until `activate()`.
     ///   - notify: called on the publishing thread when an empty queue gets an event. Must not block.
     package init(

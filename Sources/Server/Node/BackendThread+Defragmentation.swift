@@ -21,7 +21,7 @@ extension BackendThread {
     private static let rebuildStepBytes = 4 << 20
     /// Deletions repeated in one transaction; each may change a page.
     private static let rebuildDeletions = 20_000
-    /// Most deletions recorded during a rebuild (64 MB).
+    /// The maximum number of deletions recorded during a rebuild (64 MB).
     private static let maxNotedDeletions = 4_000_000
 
     /// Rebuilds the file. The new file holds every commit queued before this call and every commit made during the

@@ -1,4 +1,4 @@
-// `--force-new-cluster`: one member continues alone with its own data after the others are lost for good (etcd
+// `--force-new-cluster`: one member continues alone with its own data after the others are lost permanently (etcd
 // server/etcdserver/bootstrap.go).
 //
 // The member keeps its data, its id and the cluster's id. It becomes the only voter. The other members count as

@@ -23,7 +23,7 @@ package final class Mailbox<Item: Sendable>: Sendable {
     private let wakeDescriptor: Int32
     private let capacity: Int
 
-    /// - Parameter capacity: most items that `offer` queues. `post` ignores it.
+    /// - Parameter capacity: the maximum number of items that `offer` queues. `post` ignores it.
     package init(capacity: Int) {
         self.capacity = capacity
         self.wakeDescriptor = moonraft_eventfd_create()

@@ -23,7 +23,7 @@ package struct NodeOptions: Sendable {
     package var backend = BackendConfiguration()
     package var store = MVCCConfiguration()
     package var machine = StateMachineConfiguration()
-    /// Most requests queued for the replica (`limits.replica-mailbox`).
+    /// The maximum number of requests queued for the replica (`limits.replica-mailbox`).
     package var mailboxCapacity = 16_384
     /// A store with this many records saves its key index at a clean stop. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000

@@ -66,7 +66,7 @@ import Synchronization
     package let snapshotsInstalled = Atomic<UInt64>(0)
     /// How often this member resigned as leader because its disk stalled.
     package let stallResignations = Atomic<UInt64>(0)
-    /// How far the followers are behind, while this member leads.
+    /// How far the followers are behind, while this member is the leader.
     package let followerLag = Mutex<[FollowerLag]>([])
     /// True while a received snapshot is being installed.
     package let isInstalling = Atomic<Bool>(false)

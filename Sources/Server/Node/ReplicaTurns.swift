@@ -32,7 +32,7 @@ final class ReplicaTurns: Sendable {
         nonisolated(unsafe) var loop: ReplicaDriver?
     }
 
-    /// Most turns in a row that a helping thread runs before the replica's own thread takes over.
+    /// The maximum number of turns in a row that a helping thread runs before the replica's own thread takes over.
     private static let helpingTurns = 8
     /// The replica's thread is woken for a new deadline only if it is at least this much earlier than its planned
     /// wake-up.

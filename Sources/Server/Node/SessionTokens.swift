@@ -12,13 +12,13 @@ package final class SessionTokens: Sendable {
         var expires: UInt64
     }
 
-    /// Most tokens kept. When the table is full, the quarter that would expire next is evicted.
+    /// The maximum number of tokens kept. When the table is full, the quarter that would expire next is evicted.
     static let maximumCount = 65_536
 
     private let sessions = Mutex<[[UInt8]: Session]>([:])
     private let lifetimeNanoseconds: UInt64
 
-    /// - Parameter lifetimeNanoseconds: how long a token that nobody uses stays valid (etcd's `auth-token-ttl`).
+    /// - Parameter lifetimeNanoseconds: how long an unused token stays valid (etcd's `auth-token-ttl`).
     package init(lifetimeNanoseconds: UInt64) { self.lifetimeNanoseconds = lifetimeNanoseconds }
 
     /// The user of a token; nil when the token is not valid. Restarts the token's lifetime.

@@ -7,7 +7,7 @@
 //              4 target's member id   5 sender's name   6 sender's peer URLs*   7 product version
 //              8 lowest product version   9 cluster token   10 plugin digest
 //              14 incarnation of the data directory   15 random number of this run of the process
-//              16 does not take part yet   17 known incarnations* {1 member id, 2 incarnation}
+//              16 does not participate yet   17 known incarnations* {1 member id, 2 incarnation}
 //              18 newest known command   19 log index of the known membership
 //              welcome to a lookup: 11 etcdserverpb.Member*
 //              refusal: 12 code   13 text
@@ -86,7 +86,7 @@ enum GreetingError: Error, Equatable {
 struct Greeting: Equatable {
     static let magic = Array("MRPEER".utf8)
     static let protocolVersion: UInt16 = 1
-    /// Most URLs and plugins. A Hello with more is malformed.
+    /// The maximum number of URLs and plugins. A Hello with more is malformed.
     static let maxURLs = 64
     static let maxPlugins = 1024
 

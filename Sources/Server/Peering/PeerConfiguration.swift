@@ -17,7 +17,7 @@ package struct PeerConfiguration: Sendable {
     package var connectTimeout = TimeAmount.seconds(3)
     /// If a new member has not been reached after this time, this is reported.
     package var firstContactGrace = TimeAmount.seconds(10)
-    /// Most accepted connections with an unfinished handshake. Further ones are closed at once.
+    /// The maximum number of accepted connections with an unfinished handshake. Further ones are closed at once.
     package var maxPendingHandshakes = 64
 
     /// The wait before a peer is dialled again. It doubles with each failure, from the first value up to the
@@ -25,8 +25,9 @@ package struct PeerConfiguration: Sendable {
     package var retryMinimum = TimeAmount.milliseconds(50)
     package var retryMaximum = TimeAmount.seconds(2)
 
-    /// Most messages that wait for a peer's socket. At either limit the newest are dropped and counted: the queued
-    /// messages are a part of the log without gaps, and an append after a gap is useless to its receiver.
+    /// The maximum number of messages that wait for a peer's socket. At either limit the newest are dropped and
+    /// counted: the queued messages are a part of the log without gaps, and an append after a gap is useless to its
+    /// receiver.
     package var maxQueuedMessages = 4096
     package var maxQueuedBytes = 64 << 20
     /// Messages are encoded into buffers of about this size.
@@ -43,7 +44,7 @@ package struct PeerConfiguration: Sendable {
     /// A process that was heard from within this time counts as running, so another process with its id is refused.
     /// Members ping each other every `pingInterval`.
     package var rivalSilence = TimeAmount.seconds(3)
-    /// Most peers at a time that are admitted although this member does not know them yet.
+    /// The maximum number of peers at a time that are admitted although this member does not know them yet.
     package var maxNewcomers = 16
     /// How long a removed member stays connected, so that it can learn of its removal.
     package var removalGrace = TimeAmount.seconds(2)
@@ -58,15 +59,15 @@ package struct PeerConfiguration: Sendable {
     package var maxSnapshotBytes: UInt64 = 64 << 30
     /// Reading pauses when this many received snapshot bytes wait for the disk.
     package var maxSnapshotBacklogBytes = 1 << 20
-    /// Most outgoing transfers. Further ones fail at once, and the leader requests them again later.
+    /// The maximum number of outgoing transfers. Further ones fail at once, and the leader requests them again later.
     package var maxOutgoingSnapshots = 2
     /// A transfer without progress for this long is ended, on both sides.
     package var snapshotIdleTimeout = TimeAmount.seconds(30)
     /// Longest time from the last byte sent until the receiver confirms that the file is durable.
     package var snapshotDurableTimeout = TimeAmount.minutes(2)
 
-    /// Most log lines per minute about unknown peers (failed handshakes, foreign protocols). The next line contains
-    /// the number of omitted ones.
+    /// The maximum number of log lines per minute about unknown peers (failed handshakes, foreign protocols). The next
+    /// line contains the number of omitted ones.
     package var maxStrangerNotesPerMinute = 20
 
     /// For `https://` URLs, of this member and of others.

@@ -14,7 +14,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         case dialling
         case greeting(PeerConnection, since: NIODeadline)
         case open(PeerConnection)
-        /// Stopped for good: the peer was removed, or the transport is closing.
+        /// Stopped permanently: the peer was removed, or the transport is closing.
         case stopped
     }
 
@@ -83,7 +83,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         if retiredAt == nil { retiredAt = now }
     }
 
-    /// Stops the link for good.
+    /// Stops the link permanently.
     func stop(_ reason: String) {
         let old = state
         state = .stopped

@@ -76,7 +76,7 @@ package final class PeerTransport: Sendable {
             }
     }
 
-    /// Sets the members, with or without this one, and the ids that were removed for good. Dials new members.
+    /// Sets the members, with or without this one, and the ids that were removed permanently. Dials new members.
     /// Removed ones stay connected for a short time, so that they can learn of their removal.
     package func setMembers(_ members: [Member], removed: Set<NodeID>) {
         loop.execute { [hub] in hub.setMembers(members, removed: removed) }
@@ -88,7 +88,7 @@ package final class PeerTransport: Sendable {
         loop.execute { [hub] in hub.greet(as: standing) }
     }
 
-    /// Passes on the host's decision about a Hello. Unless it is rejected, the peer may send messages.
+    /// Delivers the host's decision about a Hello. Unless it is rejected, the peer may send messages.
     package func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) {
         loop.execute { [hub] in hub.answer(handshake, refusal) }
     }

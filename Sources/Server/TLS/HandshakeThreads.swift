@@ -16,7 +16,8 @@ package final class HandshakeThreads: @unchecked Sendable {
 
     package typealias Job = @Sendable () -> Void
 
-    /// Most queued jobs, for all connections. Two threads need a few seconds for them, and no client waits longer.
+    /// The maximum number of queued jobs, for all connections. Two threads need a few seconds for them, and no client
+    /// waits longer.
     package static let maximumWaiting = 4096
 
     private let limit: Int

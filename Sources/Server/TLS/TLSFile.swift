@@ -86,7 +86,7 @@ package struct TLSCertificateFacts: Sendable, Equatable {
     /// Unix time. For revocations, when the next list is due.
     package let expires: Int64
 
-    /// Most certificates that are inspected in one file. Larger bundles are system trust stores.
+    /// The maximum number of certificates that are inspected in one file. Larger bundles are system trust stores.
     private static let maximumPerFile = 16
 
     static func all(in part: TLSFiles.Part, _ bytes: [UInt8]) -> [TLSCertificateFacts] {

@@ -157,7 +157,7 @@ extension Checker {
     func renewed(_ operation: Operation, lease id: Int64, seconds: Int64?) {
         guard let seconds, seconds > 0 else {
             let record = leases[id]
-            // An expired lease may be refused while its revocation is under way.
+            // An expired lease may be refused while its revocation is in progress.
             let mayBeGone =
                 record?.endedAt != nil || record?.ttlSeconds ?? 0 == 0
                 || (record?.promisedUntil ?? 0) <= now

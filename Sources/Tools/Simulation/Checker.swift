@@ -201,7 +201,7 @@ final class Checker {
     /// Checks state machine safety (thesis 3.6): when one member treats an entry as committed, no member may ever
     /// see another entry at its index.
     ///
-    /// - Parameter mayExtend: whether the member leads, or did when the turn began. Other members learn commits
+    /// - Parameter mayExtend: whether the member is the leader, or was when the turn began. Other members learn commits
     ///   from a leader.
     func committed(
         through index: LogIndex, after before: LogIndex, by member: NodeID, log: LogMirror,
@@ -334,7 +334,7 @@ final class Checker {
         }
     }
 
-    /// Checks that a write only passes if it was judged by the plugins that are active at its position in the log.
+    /// Checks that a write only passes if it was evaluated by the plugins that are active at its position in the log.
     private func checkPlugins(_ entry: AppliedEntry, _ kind: Operation.Kind, judgedUnder judged: UInt64) {
         let isOld = kind.isJudgedByPlugins && judged != activation
         require(

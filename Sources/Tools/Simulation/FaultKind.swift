@@ -9,7 +9,7 @@ enum FaultKind: CaseIterable {
     case partition
     /// Messages are lost in one direction only.
     case oneWay
-    /// The leader receives nothing, nobody receives the leader's messages, or both.
+    /// The leader receives nothing, no member receives the leader's messages, or both.
     case isolateLeader
     /// Links are blocked one after the other and released in another order.
     case swizzle

@@ -71,7 +71,7 @@ extension Operation.Kind {
         }
     }
 
-    /// Whether plugins must have judged the request when it is applied.
+    /// Whether plugins must have evaluated the request when it is applied.
     var isJudgedByPlugins: Bool {
         switch self {
         case .put, .add, .delete, .swap, .grant, .revoke, .compact: true

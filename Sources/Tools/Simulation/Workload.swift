@@ -43,7 +43,7 @@ extension Simulation {
         let waiter = OperationWaiter(number: number)
         if let plain = kind.command(number) {
             let (command, caller) = entry(plain, by: user, at: member)
-            // The plugins that the member has at this moment judge the request.
+            // The plugins that the member has at this moment evaluate the request.
             let activation = member.process?.replica.machine.plugins.activation ?? 0
             checker.asked[number] = (kind, caller, activation)
             let judged = Command.judged(command, under: activation)

@@ -42,8 +42,8 @@ package struct Effects: Sendable {
     package var peers: [Member]?
     /// Removed members whose connections the transport must refuse. Set together with `peers`.
     package var removedPeers: [NodeID] = []
-    /// Commit this to the backend in one transaction, then report `ReplicaInput.backendCommitted`. At most one
-    /// commit is under way.
+    /// Commit this to the backend in one transaction, then report `ReplicaInput.backendCommitted`. At most one commit
+    /// is in progress.
     package var commit: PendingCommit?
     /// Rebuild the backend's file in its state after `commit`, then report `defragmented`.
     package var defragment = false
@@ -68,8 +68,8 @@ package struct Effects: Sendable {
     package var hashCompaction: Int64?
     /// Log events for the operator, in the order in which they happened.
     package var facts: [NodeFact] = []
-    /// How far the followers are behind, while this member leads. Set when it has changed; empty after this member
-    /// stops leading.
+    /// How far the followers are behind, while this member is the leader. Set when it has changed; empty after this
+    /// member stops leading.
     package var followerLag: [FollowerLag]?
     /// A warning for the operator, for example about a rejected message.
     package var complaint: String?

@@ -30,7 +30,7 @@ package enum ReplicaAnswer: Sendable {
     case leaseAccess(isAllowed: Bool)
     /// Nil when the user lacks permission to list them.
     case leases([Int64]?)
-    /// Nil unless this member leads.
+    /// Nil unless this member is the leader.
     case nextLeases([EndingLease]?)
     case members([Member])
     case alarms([Alarm])

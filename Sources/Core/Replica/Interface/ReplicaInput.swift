@@ -76,7 +76,7 @@ package struct InstalledSnapshot: Sendable {
 package struct Proposal: Sendable {
     /// An encoded `Command`.
     package let entry: [UInt8]
-    /// Nil when nobody waits, as for the core's own commands.
+    /// Nil when no client waits, as for the core's own commands.
     package let waiter: (any ReplyWaiter)?
 
     package init(entry: [UInt8], waiter: (any ReplyWaiter)?) {

@@ -7,7 +7,7 @@ import StateMachine
 
 /// Changes that take effect together.
 package struct ChangeList: Sendable, Equatable {
-    /// Most changes in one list.
+    /// The maximum number of changes in one list.
     package static let maxChanges = 16
     static let maxChangeBytes = 1 << 16 - 1
 

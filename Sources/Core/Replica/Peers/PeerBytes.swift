@@ -23,7 +23,7 @@ struct PeerWriter {
     private let bytes: UnsafeMutableRawBufferPointer
     private(set) var count = 0
 
-    /// The most bytes of a varint.
+    /// The maximum number of bytes of a varint.
     static let maxVarint = 10
 
     init(_ bytes: UnsafeMutableRawBufferPointer) { self.bytes = bytes }

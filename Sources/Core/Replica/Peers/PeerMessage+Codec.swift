@@ -46,7 +46,7 @@ extension PeerMessage {
     /// An upper bound for the number of bytes that `encode` writes. It is close, because payloads are counted
     /// exactly.
     package var encodedSizeBound: Int {
-        // The kind, both ids, and the most numbers that any kind has outside its lists.
+        // The kind, both ids, and the largest count of numbers that any kind has outside its lists.
         var bound = 17 + 10 * PeerWriter.maxVarint
         switch self {
         case .raft(let message):

@@ -1,6 +1,6 @@
 // Records which data directory belongs to each member id.
 //
-// A member's votes and acknowledgements bind it for ever. A member that has lost its disk has forgotten them and could
+// A member's votes and acknowledgements bind it forever. A member that has lost its disk has forgotten them and could
 // help to elect a leader that lacks writes it once acknowledged. Every data directory therefore has a random number,
 // its incarnation, and every member stores the incarnations of the others on its disk. Members exchange these tables at
 // the handshake, and a peer is in the table before its first message reaches Raft. An incarnation never changes: a
@@ -19,7 +19,8 @@ package struct Roster: Equatable, Sendable {
         package var newestCommand = Command.Kind.newestKnownToAll
     }
 
-    /// Most entries; far more than a cluster has members. Removed members are dropped. A longer table is malformed.
+    /// The maximum number of entries; far more than a cluster has members. Removed members are dropped. A longer table
+    /// is malformed.
     static let maxEntries = 256
 
     /// Ascending by id.
@@ -137,7 +138,7 @@ package struct HandshakeRefusal: Equatable, Sendable {
         case otherHistory
         /// The peer's release does not support commands that the cluster uses.
         case oldRelease
-        /// One of them does not take part yet. This is normal.
+        /// One of them does not participate yet. This is normal.
         case waiting
     }
 

@@ -8,7 +8,7 @@ struct BackendSchedule {
     /// Bytes handed to the backend but not yet committed.
     private(set) var frozenBytes = 0
     private(set) var isCommitting = false
-    /// Whether the commit under way deletes records.
+    /// Whether the commit in progress deletes records.
     private(set) var isCommittingDeletions = false
     var nextCommit: UInt64 = 0
     /// The backend holds everything up to this index.
@@ -22,7 +22,7 @@ struct BackendSchedule {
     var compactionWaiters: [PendingAnswer] = []
     /// Waiters that need everything applied so far in the backend.
     var commitWaiters: [PendingAnswer] = []
-    /// Waiters whose deletions or state are in the commit under way.
+    /// Waiters whose deletions or state are in the commit in progress.
     var committingWaiters: [PendingAnswer] = []
 
     init(releasedIndex: LogIndex) { self.releasedIndex = releasedIndex }
@@ -65,6 +65,6 @@ struct CompactionUnderWay {
     /// How many compactions this one stands for. A later compaction replaces an unfinished earlier one.
     var requests = 1
     var records = 0
-    /// The commit under way contains the last deletions.
+    /// The commit in progress contains the last deletions.
     var isCommitting = false
 }

@@ -4,8 +4,8 @@ import RaftCore
 /// The length of the log at past ticks. It gives the age of an entry to within about one tick.
 struct LogAges {
     private var marks: Deque<(index: LogIndex, at: UInt64)> = []
-    /// Most marks kept. At this limit every second mark is dropped: a member that is far behind needs old marks,
-    /// but not exact ones.
+    /// The maximum number of marks kept. At this limit every second mark is dropped: a member that is far behind needs
+    /// old marks, but not exact ones.
     static let maxMarks = 128
 
     mutating func note(_ index: LogIndex, at now: UInt64) {

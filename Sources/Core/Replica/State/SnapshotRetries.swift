@@ -3,8 +3,8 @@
 
 import RaftCore
 
-/// The failed transfers, at most one per member. Until a retry is due, Raft believes that the transfer is still
-/// under way and does not ask for another.
+/// The failed transfers, at most one per member. Until a retry is due, Raft believes that the transfer is still in
+/// progress and does not ask for another.
 struct SnapshotRetries {
     private struct Failed {
         let peer: NodeID

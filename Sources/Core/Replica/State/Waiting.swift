@@ -63,7 +63,7 @@ struct Waiting {
     var uncertain: [WaiterQueue.Slot] = []
     /// The term of the last applied entry. Entries of earlier terms that are not applied by now never will be.
     var appliedTerm: Term = 0
-    /// Requests that were sent to a leader and membership changes under way, by their number in this run. Numbers
+    /// Requests that were sent to a leader and membership changes in progress, by their number in this run. Numbers
     /// ascend with time, so `taggedOrder` finds the oldest.
     var tagged: [UInt64: Tagged] = [:]
     /// The same numbers in ascending order. Numbers that are no longer in `tagged` are skipped.

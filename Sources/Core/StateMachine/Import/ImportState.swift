@@ -1,7 +1,7 @@
 import KVCodec
 import MVCC
 
-/// A migration from etcd that is under way. While there is one, the cluster serves no clients.
+/// A migration from etcd that is in progress. While there is one, the cluster serves no clients.
 package struct ImportState: Equatable, Sendable {
     /// The id of the cluster that the data comes from.
     package var source: UInt64

@@ -13,8 +13,8 @@
 //
 // A step can be sent again when its response was lost: records that have arrived are skipped.
 //
-// The response: 2 main and 3 sub of the newest record, 4 source, 5 the number of keys; 0 when no migration is under
-// way.
+// The response: 2 main and 3 sub of the newest record, 4 source, 5 the number of keys; 0 when no migration is in
+// progress.
 
 import KVCodec
 import MVCC

@@ -15,7 +15,7 @@ extension Command.Kind {
 }
 
 extension StateMachine {
-    /// Refuses a client's request that was judged by plugins other than the active ones.
+    /// Refuses a client's request that was evaluated by plugins other than the active ones.
     ///
     /// - Throws: `pluginsChanged`.
     func checkActivation(_ command: Command.Parts) throws(ApplyError) {

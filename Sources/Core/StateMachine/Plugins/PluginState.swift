@@ -1,8 +1,8 @@
 // The plugins that the cluster shares: packages, numbered sets of bindings, and which set is active.
 //
 // A set takes effect at one position in the log. Every activation has an id, and a client's write carries the id of the
-// activation whose plugins judged it. When the write is applied and another one is active by then, all members refuse
-// it alike, and the member that proposed it judges it again.
+// activation whose plugins evaluated it. When the write is applied and another one is active by then, all members
+// refuse it alike, and the member that proposed it evaluates it again.
 
 import DequeModule
 import KVCodec
@@ -10,9 +10,9 @@ import KVCodec
 /// The packages and sets of the cluster. An immutable copy can be read on any thread.
 package struct PluginState: Sendable {
     // Limits. Replicated: they are constants of the product.
-    /// The most bytes of all packages together.
+    /// The maximum number of bytes of all packages together.
     package static let maximumBytes = 32 << 20
-    /// The most bytes in one chunk of a package.
+    /// The maximum number of bytes in one chunk of a package.
     package static let maximumPieceBytes = 1 << 20
     package static let maximumPieces = 64
     package static let maximumBindingBytes = 256 << 10
@@ -35,7 +35,7 @@ package struct PluginState: Sendable {
     package private(set) var activation: UInt64 = 0
     /// The sets that were active before, oldest first.
     package private(set) var history: Deque<UInt64> = []
-    /// The activation under way.
+    /// The activation in progress.
     package private(set) var pending: PluginActivation?
     /// The last activations that have ended, oldest first.
     package private(set) var outcomes: Deque<PluginActivation> = []

@@ -1,10 +1,10 @@
-// Judges the requirements of a command before it is applied.
+// Evaluates the requirements of a command before it is applied.
 
 import KVCodec
 import MVCC
 
 extension StateMachine {
-    /// Judges requirements against the state before the command, and against its totals after it.
+    /// Evaluates requirements against the state before the command, and against its totals after it.
     ///
     /// - Returns: which requirements are not met, as in `ApplyResult.unmet`, and whether one of them forbids the
     ///   command.

@@ -24,9 +24,10 @@ package struct Requirement: Equatable, Sendable {
         self.isAdvisory = isAdvisory
     }
 
-    /// Most requirements of one command.
+    /// The maximum number of requirements of one command.
     package static let maximumCount = 256
-    /// Most bytes of the requirements of one command. An entry may be larger than a request by this much.
+    /// The maximum size in bytes of the requirements of one command. An entry may be larger than a request by this
+    /// much.
     package static let maximumBytes = 64 << 10
 
     package static func encode(_ requirements: [Requirement]) -> [UInt8] {

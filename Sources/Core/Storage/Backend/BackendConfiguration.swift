@@ -4,7 +4,7 @@ package struct BackendConfiguration: Sendable {
     /// grows as it is used. The size is fixed while the backend is open, because LMDB would move the mapping while
     /// readers use it. Choose the quota plus room for pinned pages.
     package var mapBytes: UInt64
-    /// Most readers that can exist at the same time.
+    /// The maximum number of readers that can exist at the same time.
     package var maxReaders: UInt32
     /// How much the file may grow while a snapshot of it is read, in bytes. Pages of the snapshot cannot be reused
     /// in that time. Above this limit, and in any case before the map is full, reading the snapshot fails. Nil: a

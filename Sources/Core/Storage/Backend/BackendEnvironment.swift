@@ -29,7 +29,7 @@ final class BackendEnvironment: @unchecked Sendable {
             mdb_env_set_maxdbs(pointer, UInt32(BackendBucket.allCases.count)), "set buckets of")
         try check(mdb_env_set_maxreaders(pointer, maxReaders), "set readers of")
         try check(mdb_env_open(pointer, path, UInt32(MDB_NOTLS), 0o600), "open")
-        // Free the slots of killed processes; they would pin their pages for ever.
+        // Free the slots of killed processes; they would pin their pages forever.
         var stale: Int32 = 0
         try check(mdb_reader_check(pointer, &stale), "check readers of")
     }

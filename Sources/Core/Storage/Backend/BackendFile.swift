@@ -36,7 +36,8 @@ package struct BackendFile {
     private static let dataVersion: UInt64 = 1
     private static let pageSizes = 512...65_536
     private static let metaBytes = 152
-    /// Most free pages that may be missing at the end of a file. A single transaction leaves fewer unwritten.
+    /// The maximum number of free pages that may be missing at the end of a file. A single transaction leaves fewer
+    /// unwritten.
     private static let maxMissingPages: UInt64 = 1 << 20
 
     /// The root of a tree and the numbers that it claims.

@@ -1,4 +1,4 @@
-/// Bytes that do not change while they are read, such as a file that nobody writes to. Any thread.
+/// Bytes that do not change while they are read, such as a file that is no longer written. Any thread.
 package protocol ByteSource: AnyObject, Sendable {
     var byteCount: UInt64 { get }
 

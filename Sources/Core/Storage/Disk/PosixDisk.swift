@@ -152,7 +152,7 @@ package final class PosixDisk: Disk, Sendable {
             if count > 0 {
                 done += count
             } else if count == 0 {
-                // No progress and no error: treat it as a full disk instead of looping for ever.
+                // No progress and no error: treat it as a full disk instead of looping forever.
                 throw DiskError(.write, path: file.path, .system(ENOSPC))
             } else if errno != EINTR {
                 throw DiskError(.write, path: file.path, .system(errno))

@@ -67,7 +67,7 @@ final class WALSegmentWriter {
     ///
     /// - Parameters:
     ///   - range: both ends are at the start of a block, or before `offset`.
-    ///   - limit: the most bytes to write; a multiple of `DiskFile.blockBytes`.
+    ///   - limit: the maximum number of bytes to write; a multiple of `DiskFile.blockBytes`.
     /// - Returns: the part of `range` that is left.
     func writeZeros(in range: Range<UInt64>, limit: Int) throws(DiskError) -> Range<UInt64> {
         // Records may have overtaken the zeros.

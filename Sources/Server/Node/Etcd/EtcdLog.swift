@@ -174,7 +174,7 @@ struct EtcdLog {
     }
 }
 
-/// A file that nobody writes to.
+/// A file that is no longer written.
 final class OpenFile: ByteSource {
     private let file: DiskFile
     let byteCount: UInt64

@@ -14,7 +14,8 @@ package final class FactLog: Sendable {
         case stop
     }
 
-    /// Most events waiting to be written. Beyond this limit events are omitted and counted in their topic's summary.
+    /// The maximum number of events waiting to be written. Beyond this limit events are omitted and counted in their
+    /// topic's summary.
     private static let queueLength = 1_024
 
     private let queue = Mailbox<Item>(capacity: queueLength)

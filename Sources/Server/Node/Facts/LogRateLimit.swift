@@ -9,7 +9,7 @@ struct LogRateLimit {
     static let linesPerPeriod = 10
     /// Length of a period in nanoseconds.
     static let period: UInt64 = 60_000_000_000
-    /// Most topics counted separately. Further ones share one count for their kind.
+    /// The maximum number of topics counted separately. Further ones share one count for their kind.
     static let maximumTopics = 1_000
 
     /// The newest of several omitted events.

@@ -70,7 +70,7 @@ ctls_context *_Nullable ctls_context_create(
 void ctls_context_free(ctls_context *_Nonnull context);
 
 // OpenSSL's name of a cipher suite that is given by its standard or OpenSSL name; null if OpenSSL does not have it.
-// `is_tls13` tells to which of the two lists it belongs.
+// `is_tls13` says which of the two lists it belongs to.
 const char *_Nullable ctls_cipher_name(const char *_Nonnull name, int *_Nonnull is_tls13);
 
 // ---- sessions ----

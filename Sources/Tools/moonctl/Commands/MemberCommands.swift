@@ -226,7 +226,7 @@ struct MoveLeaderCommand: ClientCommand {
         try session.print(MoveLeaderReport(from: leader, to: target, reply: reply))
     }
 
-    /// The first endpoint whose member says that it leads. Members that cannot be reached are skipped; etcdctl
+    /// The first endpoint whose member says that it is the leader. Members that cannot be reached are skipped; etcdctl
     /// stops there.
     private static func findLeader(
         _ session: Session

@@ -68,7 +68,7 @@ struct ClientSecurity: Sendable {
     }
 }
 
-/// One TLS handshake that is under way.
+/// One TLS handshake that is in progress.
 struct Handshake: Sendable {
     let transport: TransportHandlers
     private let outcome: EventLoopPromise<Void>

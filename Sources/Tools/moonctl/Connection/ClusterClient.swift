@@ -262,7 +262,7 @@ final class ClusterClient {
         return try await HTTPExchange.send("GET", path, to: connected, options.security, timeout: options.dialTimeout)
     }
 
-    /// Opens a stream as the user in the options. Tries to connect until `deadline`, or for ever without one.
+    /// Opens a stream as the user in the options. Tries to connect until `deadline`, or forever without one.
     /// - Parameter failed: called each time no endpoint could be reached.
     func stream(
         _ method: Method, metadata extra: [(String, String)] = [],

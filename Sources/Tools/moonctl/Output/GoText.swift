@@ -1,4 +1,4 @@
-/// Texts in the formats of Go's fmt and strconv. Scripts that use etcdctl parse them.
+/// Strings in the formats of Go's fmt and strconv. Scripts that use etcdctl parse them.
 enum GoText {
     static func quote(_ text: String) -> String { quote(Array(text.utf8)) }
 
