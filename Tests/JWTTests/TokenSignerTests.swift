@@ -95,7 +95,7 @@ import Text
         #expect(verify(#"{"username":"ann","revision":1}"#, .hs512) == "the algorithm is not accepted")
         #expect(verify(#"{"username":"ann"}"#) == "the claim revision is missing")
         #expect(verify(#"{"revision":1}"#) == "the claim username is missing")
-        #expect(verify(#"{"username":1,"revision":1}"#) == "the claim username is not a text")
+        #expect(verify(#"{"username":1,"revision":1}"#) == "the claim username is not a string")
         for revision in ["-1", "1e300", "\"1\""] {
             #expect(verify(#"{"username":"ann","revision":\#(revision)}"#) == "the claim revision is not a revision")
         }

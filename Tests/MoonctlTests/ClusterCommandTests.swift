@@ -85,7 +85,7 @@ import Testing
     }
 
     @Test func aReplacementThatGivesUpSaysWhatItWaitedFor() throws {
-        let hint = "\nRun the same command again to go on from here."
+        let hint = "\nRun the same command again to continue from here."
         server.on(
             "MemberPromote", .refusal("etcdserver: can only promote a learner member which is in sync with leader"))
         for (fields, reason) in [("", "has not started"), ("name: 'd'", "is not in sync yet")] {

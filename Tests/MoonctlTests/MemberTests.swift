@@ -68,7 +68,7 @@ struct MemberTests {
         #expect(
             plan.problem(founders)
                 == "there is no member c, and none with the peer URLs of a new one. If it was removed to be "
-                + "replaced, go on with: moonctl member add d --learner --peer-urls=http://d:2380")
+                + "replaced, continue with: moonctl member add d --learner --peer-urls=http://d:2380")
         #expect(
             ReplacePlan(old: 0xC, name: "a", peerURLs: ["http://d:2380"]).problem(all)
                 == #"member a is already called "a""#)

@@ -14,12 +14,12 @@ import Wire
 
     @Test func eachCommandNamesItsTarget() throws {
         server.on("Activate", "activation { set: 4 revision: 1 }")
-        let done = Outcome.printed("Set 4 is in force already")
+        let done = Outcome.printed("Set 4 is already active")
         try console.expect("plugin activate", sends: ["Activate"], done)
         try console.expect("plugin activate 4", sends: ["Activate set: 4"], done)
         try console.expect("plugin rollback", sends: ["Activate target: PREVIOUS"], done)
         server.on("Activate", "activation { revision: 1 }")
-        try console.expect("plugin deactivate", sends: ["Activate target: NONE"], .printed("No set is in force"))
+        try console.expect("plugin deactivate", sends: ["Activate target: NONE"], .printed("No set is active"))
     }
 
     @Test func anActivationWaitsForItsOwnEndAndNamesWhoWasAway() throws {
@@ -28,10 +28,10 @@ import Wire
         server.on(
             "List", "\(earlier)", "\(earlier) ended { id: 7 set: 4 revision: 9 agreed: 1 } ended { id: 8 set: 5 }")
         server.on("MemberList", "members { ID: 1 name: 'a' } members { ID: 2 name: 'b' } members { ID: 26 }")
-        let away = ["b", "1a"].map { "Member \($0) was away and loads the set before it serves requests again\n" }
+        let away = ["b", "1a"].map { "Member \($0) was offline and loads the set before it serves requests again\n" }
         try console.expect(
             "plugin activate", sends: ["Activate", "List", "List", "MemberList"],
-            Outcome(out: "Set 4 is in force after revision 9\n", err: away.joined()))
+            Outcome(out: "Set 4 is active after revision 9\n", err: away.joined()))
     }
 
     @Test func aRefusedOrUnfinishedActivationFails() throws {
@@ -90,7 +90,7 @@ import Wire
         try console.write("", to: "README")
         server.on("List", "head: 3 active: 2")
         server.on("PutSet", "number: 4")
-        let done = "Set 4 pushed: p 1.2.3\n`moonctl plugin activate` puts it in force\n"
+        let done = "Set 4 pushed: p 1.2.3\n`moonctl plugin activate` activates it\n"
         #expect(
             try console.run("plugin push p README") == Outcome(out: done, err: "Left out README: it is not a plugin\n"))
         let request = try pushedSet()

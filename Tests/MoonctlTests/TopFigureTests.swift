@@ -70,10 +70,10 @@ import Wire
         let lines = lines(try busy())
         #expect(
             lines.prefix(3) == [
-                "Cluster 1a revision 20 keys 12", "2 of 3 members answer leader m1, term 3", "Alarm: full",
+                "Cluster 1a revision 20 keys 12", "2 of 3 members respond leader m1, term 3", "Alarm: full",
             ])
         #expect(lines.contains("m2 follower 2.5 9.0 kB 2.0 kB 20 % 11 (500 ms) 6 7 8 (9 events) 25 % 4.0 kB <4 ms"))
-        #expect(lines.last == "m3 down: no answer yet")
+        #expect(lines.last == "m3 down: no response yet")
     }
 
     @Test func programsGetTheSameFigures() throws {
@@ -145,8 +145,8 @@ import Wire
         member.add(.failure(ProbeFailure(reason: "no login", knowsLeader: true)))
         let silent = lines(ClusterOverview(["a": member]))
         #expect(
-            silent.contains("1 of 1 members answer leader unknown")
-                && silent.last == "a up, but tells nothing: no login")
+            silent.contains("1 of 1 members respond leader unknown")
+                && silent.last == "a up, but reports nothing: no login")
         member.add(.success(sample))
         let overview = ClusterOverview(["a": member])
         #expect(overview.members.first?.role == .leader && !overview.hasUnknownLeader)

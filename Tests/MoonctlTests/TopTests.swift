@@ -81,7 +81,7 @@ struct TopTests {
 
         let lines = TopReport(overview: overview).lines(.plain)
         #expect(lines[0] == "Cluster c   revision 10")
-        #expect(lines[1] == "2 of 3 members answer   leader m1, term 3")
+        #expect(lines[1] == "2 of 3 members respond   leader m1, term 3")
         #expect(lines.contains { $0.hasPrefix("m2") && $0.contains("40 (7.5 s)") && $0.contains("50 %") })
         #expect(lines.contains("m3      down: Connection refused"))
         #expect(lines.contains { $0.hasPrefix("Put") && $0.contains("5.9 ms  <64 ms") })
@@ -98,7 +98,7 @@ struct TopTests {
         var down = MemberHistory()
         down.add(.failure(ProbeFailure(reason: "no route")))
         let lines = TopReport(overview: ClusterOverview(["a:1": down])).lines(.plain)
-        #expect(lines[1] == "0 of 1 members answer   no leader")
+        #expect(lines[1] == "0 of 1 members respond   no leader")
         #expect(lines.last == "a:1     down: no route")
     }
 

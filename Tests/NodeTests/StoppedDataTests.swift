@@ -194,6 +194,6 @@ import Testing
         let error = #expect(throws: BackendFileFault.self) {
             try check(&inspection, "meta", Array(StateKey.importing.utf8), [1])
         }
-        #expect(error.map { "\($0)".contains("while data was moving in from etcd") } == true)
+        #expect(error.map { "\($0)".contains("while data was being imported from etcd") } == true)
     }
 }

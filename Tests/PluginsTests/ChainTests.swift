@@ -66,7 +66,7 @@ import Testing
             }
         }
         for (body, text) in [
-            ("return nil", "the hook returned nil; return true to agree, or false and a text to refuse"),
+            ("return nil", "the hook returned nil; return true to allow, or false and a message to reject"),
             ("return pcall(function() return false, 'no' end)", "the hook returned true and more"),
             ("return pcall(function() return nil, 'no' end)", "the hook returned true and more"),
             ("return 'no'", "the hook returned a string"),

@@ -51,9 +51,9 @@ import Testing
             end
             fails('unexpected character at byte 1', 'x', 'a', 1)
             fails('repeated key at byte 11', '{"a":1,"a":2}', 'b', 1)
-            fails('the document is no object', '[1]', 'a', 1)
-            fails('a.b is no object', '{"a":{"b":1}}', 'a.b.c', 1)
-            fails('a is no array', '{"a":{}}', { 'a', 1 }, 1)
+            fails('the document is not an object', '[1]', 'a', 1)
+            fails('a.b is not an object', '{"a":{"b":1}}', 'a.b.c', 1)
+            fails('a is not an array', '{"a":{}}', { 'a', 1 }, 1)
             fails('a.3 does not exist', '{"a":[1]}', { 'a', 3 }, 1)
             assert(not pcall(json.set, '{}', '', nil) and not pcall(json.set, '{}', { true }, 1))
             assert(not pcall(json.set, '{}', 'a', print) and not pcall(json.set, '{}', { 'a', 1 }, 1))

@@ -59,7 +59,7 @@ import Testing
         #expect(try ticksToTheEnd(cluster) == 51)
         let plugins = try cluster.replica(2).machine.plugins
         let outcome = try #require(plugins.outcomes.last)
-        #expect(plugins.active == 0 && outcome.member == silent && outcome.reason == "no answer within 5 seconds")
+        #expect(plugins.active == 0 && outcome.member == silent && outcome.reason == "no response within 5 seconds")
         #expect(cluster.facts[2]?.last == .pluginsDecided(outcome, MemberName(id: silent, name: "m\(silent)")))
     }
 

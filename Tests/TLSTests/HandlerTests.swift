@@ -79,7 +79,7 @@ import Testing
         let server = try TestServer(authority.serverOptions(), threads: threads)
         let client = try server.client(authority.clientOptions())
         #expect(server.say("hello", client).hasPrefix("unavailable"))
-        #expect(server.firstRefusal() == "busy: too many handshakes wait")
+        #expect(server.firstRefusal() == "busy: too many handshakes are queued")
     }
 
     /// A flood of new connections does not hold up the clients that have been answered already.

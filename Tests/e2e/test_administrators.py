@@ -78,7 +78,7 @@ def test_a_plugin_that_authenticates_cannot_be_removed_without_a_login(tmp_path)
     with Stream(server, "/v3/console/activity", {}, timeout=20) as watching:
         assert watching.next() is not None
         done = activate_guard(server.ctl_flags, tmp_path)
-        assert "Set 1 is in force" in done.stdout
+        assert "Set 1 is active" in done.stdout
         # A stream that was opened before ends.
         assert any("administrator" in line for line in iter(watching.line, ""))
 
@@ -89,7 +89,7 @@ def test_a_plugin_that_authenticates_cannot_be_removed_without_a_login(tmp_path)
 
     as_ops = [*server.ctl_flags, "--auth-jwt-token", TOKENS["ops"]]
     assert "auth" in plugin(as_ops, "status").stdout
-    assert "No set is in force" in plugin(as_ops, "deactivate").stdout
+    assert "No set is active" in plugin(as_ops, "deactivate").stdout
 
 
 def test_with_users_only_root_manages_plugins(tmp_path):
@@ -130,7 +130,7 @@ def test_the_admin_socket_needs_no_login_and_only_its_owner_can_open_it(tmp_path
     server.kill()
     server.start()
     assert "auth" in eventually(lambda: plugin(flags, "status", check=False).stdout)
-    assert "No set is in force" in plugin(flags, "deactivate").stdout
+    assert "No set is active" in plugin(flags, "deactivate").stdout
 
 
 def test_a_second_member_does_not_take_over_a_live_admin_socket(tmp_path, admin_socket):

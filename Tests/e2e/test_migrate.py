@@ -197,7 +197,7 @@ def test_users_move_too(tmp_path):
         assert everything(client) == expected
         accounts.token(client, "bob", "new")
     check_people(new)
-    assert "has moved in already" in migrate(new.address, old.address, *ROOT_USER, "--cut-over").stdout
+    assert "has already been imported" in migrate(new.address, old.address, *ROOT_USER, "--cut-over").stdout
     new.stop()
     old.stop()
 
@@ -254,7 +254,8 @@ def test_a_break_of_either_side(tmp_path):
     told = migrate(new.address, old.address, "--cut-over").stdout
     assert "the new cluster accepts writes" in told
     told = tool.communicate(timeout=20)[0].decode()
-    assert tool.returncode == 1 and ("has taken over" in told or "no data is moving in from this cluster" in told), told
+    assert tool.returncode == 1, told
+    assert "has taken over" in told or "no data is being imported from this cluster" in told, told
     with old.client() as before, new.client() as after:
         assert everything(after) == everything(before)
         assert hashes(after, [0]) == hashes(before, [0])
@@ -339,7 +340,7 @@ def test_only_etcd_fills_the_cluster(tmp_path):
     assert "revision 2, 1 keys" in told and "new cluster: empty" in told
     tool = following(new.address, old.address)
     eventually(lambda: is_level(old, new), 20)
-    waiting = "moonraft: data is moving in from etcd; clients are served after the cut-over"
+    waiting = "moonraft: data is being imported from etcd; clients are served after the cut-over"
     with new.client() as client:
         for call in [lambda: client.put(b"mine", b""), lambda: client.delete(b"k"), lambda: client.grant(10),
                      lambda: client.compact(2), lambda: client.call("Auth.RoleAdd", name="r"), lambda: client.get(b"k"),
@@ -366,7 +367,7 @@ def test_only_etcd_fills_the_cluster(tmp_path):
     assert done.returncode == 1 and "data of another etcd cluster" in done.stderr, done
     migrate(new.address, old.address, "--cut-over")
     done = migrate(new.address, other.address, check=False)
-    assert done.returncode == 1 and "data can only move into an empty cluster" in done.stderr
+    assert done.returncode == 1 and "data can only be imported into an empty cluster" in done.stderr
     for server in (old, other, new):
         server.stop()
 
@@ -626,6 +627,6 @@ def test_as_operators_do_it(tmp_path):
                 with client.watch(metadata=client.metadata) as watch:
                     watch.create(b"\0", b"\0", start_revision=expected["revision"])
                     assert watch.events(1)[0].kv.key == b"late"
-        assert "has moved in already" in migrate(target, *source).stdout
+        assert "has already been imported" in migrate(target, *source).stdout
     for member in members[1:]:
         member.stop()

@@ -40,16 +40,16 @@ def test_top_shows_the_members_and_what_they_do(cluster, whole):
     leader, (first, second) = cluster.wait_leader(), cluster.followers()
     # One endpoint is enough: the members tell of each other.
     with Terminal([moonctl_binary(), "--endpoints", first.address, "top", "--interval=300ms"]) as terminal:
-        terminal.wait_for(r"3 of 3 members answer   leader %s" % leader.name)
+        terminal.wait_for(r"3 of 3 members respond   leader %s" % leader.name)
         # Until it shows, because rates need two looks with puts between them.
         eventually(lambda: leader.client.put(b"top", b"x") and re.search(r"Put +[\d.]+ ", terminal.read()), 10)
         second.kill()
-        terminal.wait_for(r"2 of 3 members answer")
+        terminal.wait_for(r"2 of 3 members respond")
         terminal.wait_for(r"%s +.{0,9}down: " % second.name)
         second.spawn()
         eventually(lambda: accepts(second), 15)
         terminal.text = ""
-        terminal.wait_for(r"3 of 3 members answer")
+        terminal.wait_for(r"3 of 3 members respond")
         terminal.resize(30, 4)
         terminal.read()
         terminal.text = ""
@@ -68,7 +68,7 @@ def test_top_shows_the_members_and_what_they_do(cluster, whole):
                          ids=lambda n: n.name)
 def test_whatever_ends_top_the_terminal_is_as_before(server, number):
     with Terminal([moonctl_binary(), "--endpoints", server.address, "top"]) as terminal:
-        terminal.wait_for("1 of 1 members answer")
+        terminal.wait_for("1 of 1 members respond")
         assert not terminal.is_restored()
         terminal.process.send_signal(number)
         assert terminal.finish() == -number
@@ -77,7 +77,7 @@ def test_whatever_ends_top_the_terminal_is_as_before(server, number):
 
 def test_a_stopped_top_gives_the_terminal_back_for_as_long(server):
     with Terminal([moonctl_binary(), "--endpoints", server.address, "top", "--interval=200ms"]) as terminal:
-        terminal.wait_for("1 of 1 members answer")
+        terminal.wait_for("1 of 1 members respond")
         terminal.process.send_signal(signal.SIGTSTP)
         eventually(lambda: terminal.read() and terminal.is_restored())
         # It stops only after that, and would miss a SIGCONT that comes earlier.
@@ -85,7 +85,7 @@ def test_a_stopped_top_gives_the_terminal_back_for_as_long(server):
         terminal.process.send_signal(signal.SIGCONT)
         eventually(lambda: terminal.read() and not terminal.is_restored())
         terminal.text = ""
-        terminal.wait_for("1 of 1 members answer")
+        terminal.wait_for("1 of 1 members respond")
         terminal.type("q")
         assert terminal.finish() == 0 and terminal.is_restored()
 
@@ -95,7 +95,7 @@ def test_top_in_a_pipe_prints_once(cluster, whole):
     lost.kill()
     arguments = [endpoints(cluster), "top", "--interval=300ms"]
     text = moonctl(*arguments).stdout
-    assert ESCAPE not in text and "2 of 3 members answer" in text
+    assert ESCAPE not in text and "2 of 3 members respond" in text
     found = json.loads(moonctl(*arguments, "-o", "json").stdout)
     roles = {member["name"]: member["role"] for member in found["members"]}
     assert roles.pop(lost.name) == "down" and sorted(roles.values()) == ["follower", "leader"]
@@ -104,7 +104,7 @@ def test_top_in_a_pipe_prints_once(cluster, whole):
     assert by_name[leader.name]["ID"] == "%x" % leader.id
     assert by_name[leader.name]["requests_per_second"] >= 0 and by_name[leader.name]["dbSize"] > 0
     nobody = moonctl("--endpoints", lost.address, "top", "--once", check=False)
-    assert nobody.returncode == 1 and "no member answers" in nobody.stderr
+    assert nobody.returncode == 1 and "no member responds" in nobody.stderr
 
 
 def test_top_does_not_call_a_member_down_whose_login_fails(tmp_path, binary):
@@ -116,18 +116,18 @@ def test_top_does_not_call_a_member_down_whose_login_fails(tmp_path, binary):
         def top(secret, *more):
             return moonctl(endpoints(cluster), "--user", "root:" + secret, "top", "--interval=300ms", *more, check=False)
 
-        eventually(lambda: "3 of 3 members answer   leader unknown" in top("wrong").stdout, 15)
+        eventually(lambda: "3 of 3 members respond   leader unknown" in top("wrong").stdout, 15)
 
         leader.kill()
         other.kill()
-        eventually(lambda: "1 of 3 members answer   no leader" in top(password("root")).stdout, 20)
+        eventually(lambda: "1 of 3 members respond   no leader" in top(password("root")).stdout, 20)
         done = top(password("root"), "-o", "json")
         roles = {member["endpoint"]: member["role"] for member in json.loads(done.stdout)["members"]}
         assert roles == {last.address: "up", leader.address: "down", other.address: "down"}
         assert done.returncode == 1 and "a majority" in done.stderr
 
         other.spawn()
-        eventually(lambda: re.search(r"2 of 3 members answer   leader \w+, term", top(password("root")).stdout), 30)
+        eventually(lambda: re.search(r"2 of 3 members respond   leader \w+, term", top(password("root")).stdout), 30)
 
 
 def test_top_works_with_etcd(tmp_path):

@@ -180,7 +180,7 @@ def test_one_field_changes_and_every_other_byte_stays(cluster):
         member.client.put(b"/stamped/a", b'{ "z": 1.50, "a": [ ],\t"updated": {"by": "x"} }')
         assert member.client.get(b"/stamped/a").value == b'{ "z": 1.50, "a": [ ],\t"updated": {"by": "anonymous"} }'
         assert failure(member.client.put, b"/stamped/a", b"[1]") == (
-            "INVALID_ARGUMENT", "plugin stamp: the document is no object")
+            "INVALID_ARGUMENT", "plugin stamp: the document is not an object")
 
 
 def test_fifty_large_documents_pass_a_json_policy(cluster):

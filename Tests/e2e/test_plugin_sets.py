@@ -182,11 +182,11 @@ def test_push_finds_mistakes_in_the_code(shared):
 def test_a_set_that_forbids_everything_can_be_taken_back(shared):
     """The command also tells the outcome then."""
     deny = "return { authz = function() return false end }"
-    assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is in force after revision")
+    assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is active after revision")
     folder = shared.plugins.write("broken", ["init"], "return { init = function() end }", '[config.list]\ntype = "file"\n')
     shared.ctl("push", str(folder), shared.bindings('[[plugin]]\nname = "broken"\nconfig = { list = "missing" }\n'))
     assert "No such file or directory\nNothing has changed" in shared.ctl("activate", check=False).stderr
-    assert shared.ctl("deactivate").stdout.startswith("No set is in force after revision")
+    assert shared.ctl("deactivate").stdout.startswith("No set is active after revision")
     assert shared.cluster.list()[0].client.put(b"k")
 
 
@@ -198,7 +198,7 @@ def test_a_rollback_does_not_remove_all_plugins(shared):
         assert done.returncode == 1 and "moonctl plugin deactivate" in done.stderr
         assert failure(member.client.put, b"longer")[1] == "plugin limit: too long"
     shared.ctl("deactivate")
-    assert shared.ctl("rollback").stdout.startswith("Set 1 is in force")
+    assert shared.ctl("rollback").stdout.startswith("Set 1 is active")
 
 
 def test_a_new_version_for_the_shadow_is_not_enforced(shared):
@@ -435,7 +435,7 @@ def test_sets_are_listed_compared_and_taken_back(shared):
     # A member that is behind still refuses what the set before forbids. A list waits until it has caught up.
     shared.list(via=third)
     assert client.put(b"longer") and failure(client.put, b"a longer")[1] == "plugin limit: too long"
-    assert shared.ctl("activate").stdout == "Set 2 is in force already\n"
+    assert shared.ctl("activate").stdout == "Set 2 is already active\n"
     assert [s["state"] for s in shared.list()["sets"]] == ["old", "active"]
     shared.ctl("rollback")
     assert failure(client.put, b"longer")[1] == "plugin limit: too long"

@@ -223,7 +223,7 @@ struct Inflights: Sendable {
     var isFull: Bool { count >= capacity || bytes >= maxBytes }
 
     mutating func add(_ lastIndex: LogIndex, bytes size: Int) {
-        precondition(!isFull, "\(count) appends of \(bytes) bytes are under way")
+        precondition(!isFull, "\(count) appends of \(bytes) bytes are in flight")
         sent.append(Sent(lastIndex: lastIndex, bytes: size))
         bytes += size
     }

@@ -84,7 +84,7 @@ extension StateMachine {
     /// Sets the members of a new cluster, as given by the configuration that all of them share, and counts `index`
     /// as applied. Client URLs are empty until each member publishes its own.
     package func found(members: [Member], index: UInt64, term: UInt64) {
-        precondition(memberByID.isEmpty, "a cluster of \(memberByID.count) members founded again")
+        precondition(memberByID.isEmpty, "a cluster of \(memberByID.count) members bootstrapped again")
         noteApplied(index: index, term: term)
         for member in members {
             memberByID[member.id] = Member(

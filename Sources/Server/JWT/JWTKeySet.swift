@@ -123,7 +123,7 @@ package final class JWTKeySet: Sendable {
 
     private static func key(pem: String) throws(JWTError) -> Key {
         guard let key = PublicKey(pem: Array(pem.utf8)) else {
-            throw JWTError("a PEM block is no RSA, P-256, P-384, P-521 or Ed25519 public key")
+            throw JWTError("a PEM block is not an RSA, P-256, P-384, P-521 or Ed25519 public key")
         }
         return Key(id: nil, algorithm: nil, material: .key(try checked(key)))
     }

@@ -84,7 +84,7 @@ package struct TokenSigner: Sendable {
         // etcd allows no clock skew.
         options.leeway = 0
         let claims = try verifier.verify(token, options, now: now)
-        guard let user = claims["username"]?.string else { throw JWTError("the claim username is not a text") }
+        guard let user = claims["username"]?.string else { throw JWTError("the claim username is not a string") }
         guard let revision = claims["revision"]?.number.flatMap({ UInt64(exactly: $0.rounded(.down)) }) else {
             throw JWTError("the claim revision is not a revision")
         }

@@ -313,7 +313,7 @@ final class ReplicaDriver {
         if answers.count == 1, answers[0].isEmpty { return answers[0] = batch }
         for pending in batch {
             let loop = pending.waiter.loopIndex
-            precondition(answers.indices.contains(loop), "answer for loop \(loop) of \(answers.count)")
+            precondition(answers.indices.contains(loop), "response for loop \(loop) of \(answers.count)")
             if answers[loop].isEmpty { answers[loop].reserveCapacity(batch.count) }
             answers[loop].append(pending)
         }

@@ -154,7 +154,7 @@ package final class TLSHandler: ChannelDuplexHandler {
                 handler.continueAfter(step, context)
             }
         }
-        if !isAccepted { refuse(context, TLSRefusal(.busy, "too many handshakes wait")) }
+        if !isAccepted { refuse(context, TLSRefusal(.busy, "too many handshakes are queued")) }
     }
 
     private func answer(_ context: ChannelHandlerContext, _ client: PlainTextClient) {

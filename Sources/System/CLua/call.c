@@ -185,7 +185,7 @@ static void bad_result(moonraft_vm *vm, const char *what, const char *advice) {
     vm->text_count = (size_t)snprintf(vm->text, MAX_TEXT, "the hook returned %s; %s", what, advice);
 }
 
-static const char advice[] = "return true to agree, or false and a text to refuse";
+static const char advice[] = "return true to allow, or false and a message to reject";
 
 // Reads a rejection: its message and its code. A malformed rejection is an error, but it still refuses.
 static void take_refusal(lua_State *L, moonraft_vm *vm) {
@@ -194,7 +194,8 @@ static void take_refusal(lua_State *L, moonraft_vm *vm) {
         if (lua_isnoneornil(L, i) || lua_type(L, i) == LUA_TSTRING) continue;
         vm->outcome.verdict = MOONRAFT_VERDICT_BAD_REFUSAL;
         vm->text_count = (size_t)snprintf(
-            vm->text, MAX_TEXT, "the hook refused with a %s; its text and code must be strings", luaL_typename(L, i));
+            vm->text, MAX_TEXT, "the hook rejected with a %s; its message and code must be strings",
+            luaL_typename(L, i));
         return;
     }
     if (lua_type(L, 2) == LUA_TSTRING) vm->text_count = copy_string(L, 2, vm->text, MAX_TEXT);

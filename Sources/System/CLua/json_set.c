@@ -197,7 +197,7 @@ int json_set(lua_State *L) {
         step++;
         int is_object = push_step(L, step) == LUA_TSTRING;
         lua_Integer wanted = is_object ? 0 : lua_tointeger(L, -1), number = 0;
-        if (*p != (is_object ? '{' : '[')) return fail(L, step - 1, is_object ? "is no object" : "is no array");
+        if (*p != (is_object ? '{' : '[')) return fail(L, step - 1, is_object ? "is not an object" : "is not an array");
         const char *open = p + 1;
         member m = {0}, previous = {0};
         int found = 0, any = *skip_space(open) != '}' && *skip_space(open) != ']';

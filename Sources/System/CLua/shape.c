@@ -44,7 +44,7 @@ static int types_of(lua_State *L, const char *path, const char *text, size_t cou
             if (strlen(names[i].name) == length && memcmp(names[i].name, text, length) == 0) found = names[i].types;
         if (!found) {
             lua_pushlstring(L, text, length);
-            return luaL_error(L, "%s: \"%s\" is no type", path, lua_tostring(L, -1));
+            return luaL_error(L, "%s: \"%s\" is not a type", path, lua_tostring(L, -1));
         }
         types |= found;
         if (!bar) return types;

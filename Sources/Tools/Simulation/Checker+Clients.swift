@@ -107,7 +107,7 @@ extension Checker {
                     if tag.field == field { found = try reader.int64(tag) } else { try reader.skip(tag) }
                 }
             } catch {
-                fail("a reply cannot be read")
+                fail("a response cannot be read")
             }
             return found
         }
@@ -134,7 +134,7 @@ extension Checker {
         if !isSerializable {
             require(
                 revision >= operation.floor,
-                "read \(operation.number) on member \(operation.member) is answered at revision \(revision), but "
+                "read \(operation.number) on member \(operation.member) is served at revision \(revision), but "
                     + "\(operation.floor) was known when it was asked")
             acknowledgedRevision = max(acknowledgedRevision, revision)
         }

@@ -339,7 +339,7 @@ final class Checker {
         let isOld = kind.isJudgedByPlugins && judged != activation
         require(
             (entry.result.error == .pluginsChanged) == isOld,
-            "entry \(entry.index) was judged under activation \(judged), \(activation) is in force, and it gives "
+            "entry \(entry.index) was evaluated under activation \(judged), \(activation) is active, and it gives "
                 + "\(String(describing: entry.result.error))")
     }
 

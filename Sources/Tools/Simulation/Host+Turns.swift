@@ -83,7 +83,7 @@ extension Simulation {
         }
         for pending in effects.answers {
             guard let waiter = pending.waiter as? OperationWaiter else { continue }
-            checker.require(!waiter.isAnswered, "operation \(waiter.number) is answered twice")
+            checker.require(!waiter.isAnswered, "operation \(waiter.number) gets two responses")
             waiter.isAnswered = true
             answered(waiter.number, pending.answer, member, process)
         }

@@ -118,7 +118,7 @@ struct KeyHistory {
                     }
                 }
             } catch {
-                return "the reply cannot be read"
+                return "the response cannot be read"
             }
             return nil
         }

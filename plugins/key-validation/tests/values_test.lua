@@ -95,7 +95,7 @@ end)
 
 test("a shape that cannot work does not load", function(t)
   local function load(fields) return t.load_error{ config = { rules = { { prefix = "/", fields = fields } } } } end
-  t.contains(load{ name = "text" }, '"text" is no type')
+  t.contains(load{ name = "text" }, '"text" is not a type')
   t.contains(load{ ["spec.port"] = "integer" }, 'needs an entry for "spec"')
-  t.contains(load{ name = "" }, "is no type")
+  t.contains(load{ name = "" }, "is not a type")
 end)

@@ -124,7 +124,7 @@ package struct Recovered {
             guard !members.isEmpty else {
                 throw RecoveryError(
                     description: """
-                        the log in "\(options.walDirectory)" belongs to a founding member, but the backend is \
+                        the log in "\(options.walDirectory)" belongs to an initial member, but the backend is \
                         empty; remove the data folder and add the member again
                         """)
             }
@@ -169,7 +169,7 @@ package struct Recovered {
             guard machine.appliedIndex == 0 else {
                 throw RecoveryError(
                     description: """
-                        the backend holds the founding state of a cluster, so this member cannot join another one
+                        the backend holds the bootstrap state of a cluster, so this member cannot join another one
                         """)
             }
         }

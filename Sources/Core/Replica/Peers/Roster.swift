@@ -32,7 +32,7 @@ package struct Roster: Equatable, Sendable {
 
     /// Adds a member that is not in the table yet.
     mutating func add(_ id: NodeID, _ instance: UInt64) {
-        precondition(self[id] == nil, "member \(id) is on the roster already")
+        precondition(self[id] == nil, "member \(id) is already in the incarnation table")
         let position = entries.firstIndex { $0.id > id } ?? entries.endIndex
         entries.insert(Entry(id: id, instance: instance), at: position)
     }

@@ -153,6 +153,6 @@ final class RenewalAfterCheckpoint: ReplyWaiter {
     var loopIndex: Int { -1 }
 
     func replicaAnswered(_ answer: ReplicaAnswer) {
-        preconditionFailure("a renewal's checkpoint was answered outside the replica")
+        preconditionFailure("a renewal's checkpoint completed outside the replica")
     }
 }

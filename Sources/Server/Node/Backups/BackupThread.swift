@@ -187,7 +187,7 @@ package final class BackupThread: Sendable {
             case nil: continue
             }
         }
-        throw Self.behind("no answer within \(Self.answerSeconds) s")
+        throw Self.behind("no response within \(Self.answerSeconds) s")
     }
 
     private static func behind(_ reason: String) -> BackupFault {

@@ -37,7 +37,7 @@ struct SnapshotInspection {
             }
             guard !key.elementsEqual(StateKey.importing.utf8) else {
                 throw BackendFileFault(
-                    "bucket meta", "was saved while data was moving in from etcd, so it is incomplete")
+                    "bucket meta", "was saved while data was being imported from etcd, so it is incomplete")
             }
             guard report.meta.read(key, value) else { throw Self.fault(name, key) }
         default:

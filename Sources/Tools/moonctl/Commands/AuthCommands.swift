@@ -63,7 +63,7 @@ struct AuthCommands: AsyncParsableCommand {
             commandName: "disable", abstract: "Disables authentication.",
             discussion: """
                 EXAMPLES:
-                  # Let everybody in again
+                  # Allow requests without a user again
                   moonctl --user=root auth disable
                 """)
         static let isDangerous = true

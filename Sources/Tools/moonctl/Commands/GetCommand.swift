@@ -14,7 +14,7 @@ struct GetCommand: ClientCommand {
               moonctl get config/color --print-value-only
               # All keys below config/, without their values
               moonctl get --prefix config/ --keys-only
-              # With revisions and leases, as JSON with plain texts
+              # With revisions and leases, as JSON with plain strings
               moonctl get --prefix config/ -o json
               # The value as it was at revision 120
               moonctl get config/color --rev=120

@@ -37,7 +37,7 @@ struct ReplacePlan: Equatable {
         let new = newcomer(members)
         if new == nil, !wasRemoved, !members.contains(where: { $0.id == old }) {
             return "there is no member \(hex(old)), and none with the peer URLs of a new one. If it was removed to "
-                + "be replaced, go on with: \(addition)"
+                + "be replaced, continue with: \(addition)"
         }
         if let new {
             if !new.name.isEmpty && new.name != name {
@@ -149,7 +149,7 @@ struct MemberReplace: ClientCommand {
                     .error,
                     step == .start
                         ? "the new member has not started" : "the new member is not in sync yet",
-                    hint: "Run the same command again to go on from here.")
+                    hint: "Run the same command again to continue from here.")
             }
             try? await Task.sleep(for: pollInterval)
         }

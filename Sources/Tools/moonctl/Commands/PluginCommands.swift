@@ -29,7 +29,7 @@ struct PluginCommands: AsyncParsableCommand {
 
     struct Status: ClientCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Prints what each plugin was asked and decided.",
+            commandName: "status", abstract: "Prints the calls and decisions of each plugin.",
             discussion: """
                 EXAMPLES:
                   # What they have decided

@@ -64,7 +64,7 @@ struct PluginPush: ClientCommand {
         let reply: Moonraftpb_PluginPutSetResponse = try await session.call(.pluginPutSet, request)
         session.line(
             "Set \(reply.number) pushed: \(set.packages.map { "\($0.name) \($0.version)" }.joined(separator: ", "))")
-        session.line("`\(Program.name) plugin activate` puts it in force")
+        session.line("`\(Program.name) plugin activate` activates it")
     }
 
     /// A pattern such as `plugins/*` also finds other files and folders. A misspelled name, or a plugin that has lost

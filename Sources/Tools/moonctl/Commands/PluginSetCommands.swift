@@ -144,7 +144,7 @@ enum PluginSetCommands {
         let reply: Moonraftpb_PluginActivateResponse = try await session.call(.pluginActivate, request)
         if reply.activation.revision > 0 {
             let set = reply.activation.set
-            return session.line(set == 0 ? "No set is in force" : "Set \(set) is in force already")
+            return session.line(set == 0 ? "No set is active" : "Set \(set) is already active")
         }
         let deadline = ContinuousClock.now + wait
         var pause = Duration.milliseconds(100)
@@ -152,7 +152,7 @@ enum PluginSetCommands {
             // A member that is behind, or has just lost its leader, does not know the outcome yet.
             guard let state = try await setsUnlessLockedOut(session) else {
                 let set = reply.activation.set
-                session.line(set == 0 ? "No set is in force" : "Set \(set) is in force")
+                session.line(set == 0 ? "No set is active" : "Set \(set) is active")
                 return session.warn("From now on, managing plugins needs other credentials than those of this command")
             }
             if let ended = state.ended.last(where: { $0.id == reply.activation.id }) {
@@ -200,9 +200,9 @@ enum PluginSetCommands {
                 hint: "Nothing has changed.")
         }
         let set = ended.set == 0 ? "No set" : "Set \(ended.set)"
-        session.line("\(set) is in force after revision \(ended.revision)")
+        session.line("\(set) is active after revision \(ended.revision)")
         for member in members where !ended.agreed.contains(member.id) {
-            session.warn("Member \(name(of: member.id)) was away and loads the set before it serves requests again")
+            session.warn("Member \(name(of: member.id)) was offline and loads the set before it serves requests again")
         }
     }
 }

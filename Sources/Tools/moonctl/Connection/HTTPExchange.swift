@@ -37,7 +37,7 @@ enum HTTPExchange {
             try await handshake?.complete(before: channel.closeFuture, timeout: timeout.timeAmount)
             let promise = loop.makePromise(of: HTTPClientConnection.Response.self)
             let timer = loop.scheduleTask(in: timeout.timeAmount) {
-                promise.fail(HandshakeFailure("no answer within \(GoDuration.text(timeout))"))
+                promise.fail(HandshakeFailure("no response within \(GoDuration.text(timeout))"))
             }
             defer { timer.cancel() }
             loop.execute { connection.send(head) { promise.completeWith($0) } }

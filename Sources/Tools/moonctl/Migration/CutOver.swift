@@ -98,8 +98,9 @@ struct CutOver {
         }
         guard let reason else { return }
         throw Migration.Stop(
-            "everything has arrived, but the new cluster does not answer (\(reason)). etcd refuses writes. Run the same command "
-                + "again when the new cluster is back; if it is lost, `etcdctl alarm disarm` opens etcd")
+            "everything has arrived, but the new cluster does not respond (\(reason)). etcd refuses writes. "
+                + "Run the same command again when the new cluster is back; if it is lost, "
+                + "`etcdctl alarm disarm` opens etcd")
     }
 
     /// Lets etcd accept writes again.

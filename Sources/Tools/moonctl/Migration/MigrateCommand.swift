@@ -10,9 +10,9 @@ struct MigrateCommand: ClientCommand {
         commandName: "migrate", abstract: "Moves the data of a running etcd into an empty Moonraft cluster.",
         discussion: """
             EXAMPLES:
-              # Show what would move
+              # Show what would be migrated
               moonctl migrate --from=10.0.0.1:2379 --dry-run
-              # Follow a running etcd, and take its place
+              # Follow a running etcd, and replace it
               moonctl migrate --from=10.0.0.1:2379 --cut-over
             """)
     static let isDangerous = true
@@ -26,10 +26,10 @@ struct MigrateCommand: ClientCommand {
     @Option(help: "CA bundle for the certificates of etcd.", completion: .file()) var fromCacert: String?
     @Option(help: "Certificate that identifies this client to etcd.", completion: .file()) var fromCert: String?
     @Option(help: "Key of that certificate.", completion: .file()) var fromKey: String?
-    @Flag(help: "Switch over as soon as both are level. etcd then rejects writes.") var cutOver = false
+    @Flag(help: "Switch over once the copy has caught up. etcd then rejects writes.") var cutOver = false
     @Option(help: "MiB a second to read from etcd at most; 0 for no limit. (default: 16)", transform: GoNumber.integer)
     var rate: Int64 = 16
-    @Flag(help: "Only show what would move, and what would not.") var dryRun = false
+    @Flag(help: "Only show what would be migrated and what would not.") var dryRun = false
     @OptionGroup(title: "Global options") var global: GlobalFlags
 
     func run() async throws(CommandError) {

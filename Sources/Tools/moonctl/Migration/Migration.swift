@@ -99,10 +99,10 @@ final class Migration {
             try target.begin()
         } catch {
             if error.message == ApplyError.importing.text {
-                throw Stop("data of another etcd cluster is moving in already")
+                throw Stop("data of another etcd cluster is already being imported")
             }
             guard error.message == ApplyError.importOver.text else { throw error }
-            tell("the data of this etcd cluster has moved in already, and the new cluster accepts writes")
+            tell("the data of this etcd cluster has already been imported, and the new cluster accepts writes")
             if try !source.refusesWrites() {
                 bar.erase()
                 to.warn("Warning: etcd accepts writes again, and they do not reach the new cluster")
@@ -258,7 +258,7 @@ final class Migration {
     private func tellLevel() {
         if isToldLevel { return }
         isToldLevel = true
-        tell("level with etcd")
+        tell("caught up with etcd")
         if !isCutOverWanted {
             tell("following every change. To switch over, run the same command with --cut-over")
         }

@@ -34,7 +34,7 @@ struct WaitingCall {
             case .message(let bytes): return bytes
             case .closed(let status, _):
                 if status.code == .unavailable || session.client.forgetToken(refusedWith: status.message) { return nil }
-                throw status.code == .ok ? RPCStatus(.internal, "the server ended the call without an answer") : status
+                throw status.code == .ok ? RPCStatus(.internal, "the server ended the call without a response") : status
             case .timedOut:
                 if Interruption.hasCome {
                     stream.cancel()

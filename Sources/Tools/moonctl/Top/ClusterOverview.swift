@@ -89,7 +89,7 @@ struct ClusterOverview: Sendable {
         for (endpoint, history) in rest.sorted(by: { $0.key < $1.key }) {
             if newest != nil, history.failure == nil { continue }
             let role: Role = history.knowsLeader == nil ? .down : .up
-            members.append(Member(endpoint: endpoint, role: role, failure: history.failure ?? "no answer yet"))
+            members.append(Member(endpoint: endpoint, role: role, failure: history.failure ?? "no response yet"))
         }
         hasUnknownLeader = state.values.contains { $0.knowsLeader == true }
         addWork(Array(state.values))
@@ -104,7 +104,7 @@ struct ClusterOverview: Sendable {
         member.endpoint = found?.key ?? known.clientUrls.first ?? ""
         addLag(&member, found?.value.new, leader)
         guard let history = found?.value, let sample = history.new, history.failure == nil else {
-            member.failure = found?.value.failure ?? (known.name.isEmpty ? "not started yet" : "no answer yet")
+            member.failure = found?.value.failure ?? (known.name.isEmpty ? "not started yet" : "no response yet")
             if found?.value.knowsLeader != nil { member.role = .up }
             return member
         }

@@ -39,9 +39,9 @@ struct TopCommand: ClientCommand {
         }
         let overview = ClusterOverview(probe.state)
         try session.print(TopReport(overview: overview))
-        if overview.members.allSatisfy({ $0.role == .down }) { throw CommandError(.error, "no member answers") }
+        if overview.members.allSatisfy({ $0.role == .down }) { throw CommandError(.error, "no member responds") }
         if overview.members.allSatisfy({ $0.role == .down || $0.role == .up }) {
-            throw CommandError(.error, "no member tells its state. A login needs a valid user and a majority")
+            throw CommandError(.error, "no member reports its state. A login needs a valid user and a majority")
         }
     }
 

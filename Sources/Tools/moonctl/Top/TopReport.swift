@@ -23,7 +23,7 @@ struct TopReport: Report {
         var head = "Cluster \(String(overview.clusterID, radix: 16))   revision \(overview.revision)"
         if let keys = overview.keys { head += "   keys \(keys)" }
         var lines = [head]
-        let count = "\(up) of \(members.count) members answer"
+        let count = "\(up) of \(members.count) members respond"
         let noLeader: String = overview.hasUnknownLeader ? "leader unknown" : palette.paint("no leader", .red)
         lines.append(
             (up < members.count ? palette.paint(count, .red) : count) + "   "
@@ -74,7 +74,7 @@ struct TopReport: Report {
     private static func row(_ member: ClusterOverview.Member, _ palette: Palette) -> [Cell] {
         let name = Cell(member.name.isEmpty ? member.endpoint : member.name)
         if member.role == .down { return [name, Cell("down: " + member.failure, .red)] }
-        if member.role == .up { return [name, Cell("up, but tells nothing: " + member.failure, .yellow)] }
+        if member.role == .up { return [name, Cell("up, but reports nothing: " + member.failure, .yellow)] }
         let share = member.quotaBytes > 0 ? Double(member.usedBytes) / Double(member.quotaBytes) : nil
         let lag = member.lagEntries.map { entries in
             "\(entries)" + (member.lagSeconds.map { $0 >= 0.1 ? " (\(time($0)))" : "" } ?? "")
