@@ -5,7 +5,7 @@ local rules
 local exempt_roles -- nil if there are none
 local counts_deletes -- whether a rule limits how many keys one request deletes
 
--- A key as it may stand in an error text.
+-- A key as it may stand in an error message.
 local function show(key)
   if #key > 80 then key = key:sub(1, 77) .. "..." end
   return '"' .. key:gsub("[^ -~]", "?") .. '"'

@@ -15,7 +15,7 @@ package struct APIOptions: Sendable {
     /// Nil: no quota (`storage.quota`).
     package var quotaBytes: Int64?
     /// How long a write waits for a compaction or for earlier writes if it does not fit into the quota. It is below the
-    /// 5 s that etcdctl waits for an answer.
+    /// 5 s that etcdctl waits for a response.
     package var maxSpaceWait = Duration.seconds(3)
     /// Idle time after which a watcher gets a progress notification, if its client asked for them
     /// (`watch.progress-notify-interval`).
@@ -23,15 +23,15 @@ package struct APIOptions: Sendable {
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
     package var eventQueueLength = 8_192
     package var eventQueueBytes = 64 << 20
-    /// Longest reply in bytes; a longer one is refused (`limits.max-response-bytes`).
+    /// Longest response in bytes; a longer one is refused (`limits.max-response-bytes`).
     package var maxResponseBytes = Int(Int32.max)
-    /// The most watchers on one stream. Further ones are cancelled at once.
+    /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
     /// Requests are refused while more than this many committed entries wait to be applied. The limit is high because a
     /// new leader commits all waiting entries at once.
     package var maxApplyLag: UInt64 = 50_000
-    /// The most bytes of writes that may wait in one event loop, for a slow disk or a new leader. Further writes are
-    /// refused.
+    /// The maximum number of bytes of writes that may wait in one event loop, for a slow disk or a new leader. Further
+    /// writes are refused.
     package var maxWaitingWriteBytes = 256 << 20
     /// Unary requests slower than this are logged; `.max` turns the log off (`log.slow-request`).
     package var slowRequestNanoseconds: UInt64 = 300_000_000
@@ -39,19 +39,19 @@ package struct APIOptions: Sendable {
     package var servesCallDurations = false
     /// Returns the number of dropped log lines.
     package var droppedLogLines: @Sendable () -> Int = { 0 }
-    /// Writes the metrics of parts that this module does not know, such as TLS and backups.
+    /// Writes the metrics of components that this module does not know, such as TLS and backups.
     package var otherMetrics: @Sendable (inout Exposition) -> Void = { _ in }
-    /// The most keys that a range may examine on the event loop. Larger ranges go to the range thread.
+    /// The maximum number of keys that a range may examine on the event loop. Larger ranges go to the range thread.
     package var maxLoopRangeKeys: Int64 = 2_000
 
-    /// How long a request that is served without a leader waits for one, to learn whether its user still has the right
-    /// to it.
+    /// How long a request that can be served without a leader waits for one, to check that its user still has
+    /// permission.
     package var leaderWait = TimeAmount.seconds(1)
-    /// Makes and checks signed tokens (`auth.token`). Nil for simple tokens.
+    /// Issues and verifies signed tokens (`auth.token`). Nil for simple tokens.
     package var signedTokens: SignedTokens?
-    /// How expensive new password hashes are (`auth.bcrypt-cost`).
+    /// The bcrypt cost of new password hashes (`auth.bcrypt-cost`).
     package var passwordCost = 10
-    /// Whether clients with TLS must show a certificate (`client-cert-auth`, `trusted-ca-file`).
+    /// Whether clients with TLS must present a certificate (`client-cert-auth`, `trusted-ca-file`).
     package var asksForClientCertificates = false
     /// Rules for requests over HTTP (`clients.json-gateway`, `clients.cors`, `clients.hosts`).
     package var http = HTTPAccess()

@@ -84,7 +84,7 @@ package final class APIServer: Sendable {
         console?.loops = rpc.loops
     }
 
-    /// Receivers of the replica's answers, one for each event loop.
+    /// Receivers of the replica's responses, one for each event loop.
     package var sinks: [any AnswerSink] { rpc.loops.map { LoopAnswers($0) } }
 
     /// The event loop, if there is only one.
@@ -123,8 +123,8 @@ package final class APIServer: Sendable {
         return server
     }
 
-    /// Closes all connections gracefully and stops the range thread. The loops keep running so that pending answers and
-    /// audit records still arrive.
+    /// Closes all connections gracefully and stops the range thread. The loops keep running so that pending responses
+    /// and audit records still arrive.
     package func drain() throws {
         try metricsServer.withLock { $0 }?.close()
         try rpc.drainAndClose()
@@ -146,17 +146,17 @@ package final class APIServer: Sendable {
     }
 }
 
-/// Makes every client of the metrics port a stranger.
+/// Treats every client of the metrics port as unauthenticated.
 private final class NobodyLogsIn: LoginPolicy {
     var requiresLogin: Bool { true }
 }
 
-/// Asks for a read index while no client is served yet.
+/// Requests a read index before the server accepts clients.
 private final class ReadBeforeStart: ReplyWaiter {
     let loopIndex = 0
     private let outcome = Mutex<Bool?>(nil)
 
-    /// Nil before the answer.
+    /// Nil until the replica responds.
     var isConfirmed: Bool? { outcome.withLock { $0 } }
 
     func replicaAnswered(_ answer: ReplicaAnswer) {

@@ -71,7 +71,7 @@ struct ClusterMember {
 
     /// Reads all tables of a file.
     ///
-    /// - Throws: the first mistake, with its place; two members with one name or URL are a mistake.
+    /// - Throws: the first error, with its place; two members with one name or URL are an error.
     static func list(_ value: TOMLValue) throws(ConfigurationError) -> [ClusterMember] {
         guard let elements = value.array else {
             throw ConfigurationError(

@@ -6,7 +6,7 @@ import Text
 
 /// An address in URL form, `http://HOST:PORT` or `unix:///PATH`, as listeners and advertised addresses are written.
 ///
-/// Rules and error texts follow etcd's `client/pkg/types/urls.go`.
+/// Rules and error messages follow etcd's `client/pkg/types/urls.go`.
 package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStringConvertible {
     package enum Scheme: String, Sendable { case http, https, unix, unixs }
 

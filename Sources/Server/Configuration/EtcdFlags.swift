@@ -1,4 +1,4 @@
-/// The flags of etcd 3.4 to 3.7 that have no setting here, each judged by its value. The same holds for the `ETCD_`
+/// The flags of etcd 3.4 to 3.7 that have no setting here, each evaluated by its value. The same holds for the `ETCD_`
 /// variable of a flag and for its key in etcd's configuration file.
 ///
 /// A start script may name any of them as long as it asks for nothing that would be missed: what is off, empty or the
@@ -15,7 +15,7 @@ package enum EtcdFlags {
         case refused(String)
     }
 
-    /// Flags that are judged alike.
+    /// Flags that are evaluated alike.
     struct Rule: Sendable {
         let names: [String]
         /// A boolean flag takes its value after an equals sign only; alone it means true.
@@ -73,7 +73,7 @@ package enum EtcdFlags {
     /// The known flag that a variable such as `ETCD_LOGGER` stands for.
     static func flag(ofVariable name: String) -> String? { flagsByVariable[name] }
 
-    /// Judges the value of a known flag.
+    /// Evaluates the value of a known flag.
     ///
     /// - Parameter source: how the flag was given, which begins every text: `--logger` or `ETCD_LOGGER`.
     /// - Returns: what to log.
@@ -112,7 +112,7 @@ package enum EtcdFlags {
         }
     }
 
-    /// `--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=false`: each gate is judged like a flag.
+    /// `--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=false`: each gate is evaluated like a flag.
     private static func gateRemarks(_ text: String) throws(SettingText.Problem) -> [Remark] {
         var remarks: [Remark] = []
         for part in text.split(separator: ",") {

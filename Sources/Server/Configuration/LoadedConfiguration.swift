@@ -283,7 +283,7 @@ package struct LoadedConfiguration: Sendable {
             // An empty variable counts as unset, as in etcd.
             let given = setting.environmentNames.filter { environment[$0]?.isEmpty == false }
             guard let name = given.first, let text = environment[name] else { continue }
-            // The former and the present name of a flag may both be set for the sake of several versions of etcd.
+            // The former and the current name of a flag may both be set for the sake of several versions of etcd.
             if given.contains(where: { environment[$0] != text }) {
                 throw ConfigurationError(
                     message: "environment variables \(given.joined(separator: " and ")) set the same thing; unset one")
@@ -298,8 +298,8 @@ package struct LoadedConfiguration: Sendable {
         try checkUnknown(environment, known: known)
     }
 
-    /// Variables of etcd without a setting are judged like their flags; others that only look as if they were meant for
-    /// us (a container platform makes some) are warned about.
+    /// Variables of etcd without a setting are evaluated like their flags; others that only look as if they were meant
+    /// for us (a container platform makes some) are warned about.
     private mutating func checkUnknown(
         _ environment: [String: String], known: Set<String>
     ) throws(ConfigurationError) {

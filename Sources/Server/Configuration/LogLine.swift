@@ -3,8 +3,8 @@ import Text
 
 /// One log record as it is being written.
 ///
-/// Text from outside (keys, user names, error texts) is escaped, so that it can neither end the line nor
-/// make a field.
+/// Text from outside (keys, user names, error messages) is escaped, so that it can neither end the line nor make a
+/// field.
 struct LogLine {
     private let isJSON: Bool
     private let out = TextBuffer(capacity: 256)

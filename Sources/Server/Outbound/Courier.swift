@@ -24,7 +24,7 @@ final class Courier: @unchecked Sendable {
     private var phase = Phase.idle
     private var carrier: (any Carrier)?
     private var pace = CourierPace(most: 1, patience: 0)
-    /// Tells the outcome of the present carrier's parcel from that of an earlier one.
+    /// Tells the outcome of the current carrier's parcel from that of an earlier one.
     private var shift = 0
     private var lines = LogRateLimit()
 

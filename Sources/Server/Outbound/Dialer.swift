@@ -14,7 +14,7 @@ struct Dialer: Sendable {
     private let credentials: TLSCredentials
     private let threads: HandshakeThreads
 
-    /// Reads the certificates, so that a mistake in them is found when the sink is opened.
+    /// Reads the certificates, so that an error in them is found when the sink is opened.
     init(
         on loop: any EventLoop, _ options: DeliveryOptions, protocols: [String] = [], threads: HandshakeThreads
     ) throws(SinkError) {

@@ -122,7 +122,7 @@ struct AuditQueryCommand: ParsableCommand {
 
     private func makeQuery() throws -> AuditQuery {
         var query = AuditQuery()
-        // People copy the whole end of an error text.
+        // People copy the whole end of an error message.
         query.id = id.map { text in
             let start = text.hasPrefix("[id ") ? text.dropFirst(4) : text[...]
             return String(start.hasSuffix("]") ? start.dropLast() : start)

@@ -62,7 +62,7 @@ final class ClientTLS: Sendable {
         }
     }
 
-    /// Looks for changed files from time to time, so that a mistake is reported before the next client comes.
+    /// Looks for changed files from time to time, so that an error is reported before the next client comes.
     func watchFiles(on eventLoop: any EventLoop) { threads.watchFiles(of: [credentials], on: eventLoop) }
 
     func stop() { threads.stop() }

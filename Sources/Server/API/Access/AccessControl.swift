@@ -1,7 +1,7 @@
-// Users and roles in front of requests, as one event loop sees them.
+// Authenticates and authorizes requests on one event loop.
 //
-// The loop keeps its own copy of the users and roles and renews it when one word of the node's status has changed. So a
-// request without authentication costs one load, and one with a known token costs a comparison of its bytes.
+// The loop keeps its own copy of the users and roles, and refreshes it when one atomic value of the node's status
+// changes. So a request costs one atomic load without authentication, and one byte comparison with a cached token.
 
 import KVCodec
 import Node
@@ -14,9 +14,9 @@ final class AccessControl {
     /// The decision about a request, and its user if that is known.
     typealias Authorization = (decision: Decision, user: SignedInUser?)
 
-    /// Most tokens whose users this loop remembers. At the limit it forgets all and looks them up again.
+    /// The size of this loop's token cache. At the limit the cache is cleared.
     private static let maximumRemembered = 4096
-    /// How long a token is remembered. Looking it up again shows that its session is still used.
+    /// How long a token is cached. The next lookup marks its session as still in use.
     private static let rememberedNanoseconds: UInt64 = 1_000_000_000
 
     private struct Remembered {
@@ -26,7 +26,7 @@ final class AccessControl {
     }
 
     private let node: Node
-    /// Checks tokens that the cluster signs. Nil if it gives out simple tokens.
+    /// Verifies tokens that the cluster signs. Nil if it issues simple tokens.
     private let signer: SignedTokens?
     private let askPlugins: PluginLogin
     private var auth = AuthState()
@@ -36,7 +36,7 @@ final class AccessControl {
     private var byToken: [[UInt8]: Remembered] = [:]
     private var last: Remembered?
 
-    /// Asks the plugins about a token that the cluster has not given out. The flag says whether they may read the store.
+    /// Asks the plugins about a token that the cluster has not issued. The flag says whether they may read the store.
     /// Returns the name of the user, empty if no plugin knows the token, or nil if a plugin needs to read the store.
     typealias PluginLogin = (_ call: ServerCall, _ isCurrent: Bool) -> String?
 
@@ -50,11 +50,11 @@ final class AccessControl {
     @inline(__always)
     var isOn: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
 
-    /// Decides about a request.
+    /// Authorizes a request.
     ///
-    /// A refusal is final only on a member that is up to date: it might not know yet that the user has logged in or got
-    /// a role. A request that leads to a command may go on without that, because its user is checked again when the
-    /// command is applied.
+    /// A denial is final only on a member that is up to date. Any other member might not know yet that the user has
+    /// logged in or was granted a role. A request that becomes a command may proceed anyway, because its user is
+    /// checked again when the command is applied.
     ///
     /// - Parameter isCurrent: whether this member has applied everything that was acknowledged before the request.
     func authorize(
@@ -71,7 +71,7 @@ final class AccessControl {
         }
     }
 
-    /// Decides about a request that the server makes for a user whose call may have ended.
+    /// Authorizes a request that the server makes for a user whose call may have ended.
     ///
     /// - Parameter caller: the user as it was at its first request.
     func authorize(
@@ -95,10 +95,10 @@ final class AccessControl {
         }
     }
 
-    /// Whether a watch may go on. The rights of its user may have changed since it began.
+    /// Whether a watch may continue. The permissions of its user may have changed since it was created.
     ///
-    /// - Parameter caller: the user who began it, as it was then; nil if authentication was off.
-    /// - Returns: why it must end; nil if it may go on.
+    /// - Parameter caller: the user who created it, as it was then; nil if authentication was off.
+    /// - Returns: why it must end; nil if it may continue.
     func refusal(ofWatch key: [UInt8], _ rangeEnd: [UInt8], by caller: Caller?) -> RPCStatus? {
         guard isOn else { return nil }
         guard let caller else { return RPCStatus(ApplyError.userNameEmpty) }
@@ -106,14 +106,14 @@ final class AccessControl {
         return user.mayRead(key, rangeEnd) ? nil : .permissionDenied
     }
 
-    /// The user of an earlier request with its present rights; nil if its session has ended since, because the user was
-    /// deleted or got another password.
+    /// The user of an earlier request with its current permissions; nil if its session has ended since, because the
+    /// user was deleted or its password was changed.
     func user(_ caller: Caller) -> SignedInUser? {
         guard let user = user(caller.user), user.sessionsSince <= caller.revision else { return nil }
         return user
     }
 
-    /// A user with its present rights; nil if there is no such user.
+    /// A user with its current permissions; nil if there is no such user.
     func user(_ name: AuthName) -> SignedInUser? {
         refresh()
         if let known = users[name] { return known }
@@ -135,13 +135,13 @@ final class AccessControl {
 
     // MARK: The user of a call
 
-    /// The user of a call that needs none.
+    /// The user of a call that does not require one, if the user is known.
     func userIfKnown(_ call: ServerCall) -> SignedInUser? {
         refresh()
         return try? find(call, isCurrent: false)?.get()
     }
 
-    /// The user of a call, whatever it asks for. Nil if this member must be up to date to tell.
+    /// The user of a call, regardless of its method. Nil if this member must catch up first.
     func user(of call: ServerCall, isCurrent: Bool) -> Result<SignedInUser, RPCStatus>? {
         refresh()
         let found = find(call, isCurrent: isCurrent)
@@ -174,8 +174,8 @@ final class AccessControl {
         } else if let signed = signer?.verify(token) {
             name = AuthName(signed.user)
             if signed.revision != auth.revision {
-                // As in etcd, a change of users and roles ends signed tokens for all keys, and clients log in again. They
-                // still serve to manage users and the cluster.
+                // As in etcd, a change of users or roles invalidates signed tokens for access to keys, and clients log
+                // in again. The tokens remain valid for managing users and the cluster.
                 if usesKeys { return .failure(RPCStatus(ApplyError.authRevisionOld)) }
                 let user = user(Caller(user: name, revision: signed.revision))
                 return user.map { .success($0) } ?? .failure(.invalidToken)
@@ -183,7 +183,7 @@ final class AccessControl {
         } else {
             guard let found = askPlugins(call, isCurrent) else { return nil }
             if found.isEmpty { return .failure(.invalidToken) }
-            // Not remembered here: the answer may hold for this call alone. Plugins have a cache of their own.
+            // Not cached here, because the result may be valid only for this call. Plugins have their own cache.
             return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
@@ -194,13 +194,13 @@ final class AccessControl {
         return .success(user)
     }
 
-    /// Without a token, the connection names the user.
+    /// Without a token, the connection identifies the user.
     private func certified(_ call: ServerCall) -> Result<SignedInUser, RPCStatus> {
         guard let name = call.connectionUser else { return .failure(RPCStatus(ApplyError.userNameEmpty)) }
         return user(name).map { .success($0) } ?? .failure(.permissionDenied)
     }
 
-    /// The token of a call. As in etcd, `token` wins over `authorization`, and "Bearer " may stand before it.
+    /// The token of a call. As in etcd, `token` takes precedence over `authorization`, and "Bearer " may precede it.
     private static func withToken<Result>(_ call: ServerCall, _ body: (UnsafeRawBufferPointer) -> Result) -> Result? {
         func withoutScheme(_ value: UnsafeRawBufferPointer) -> Result {
             let scheme = "Bearer ".utf8
@@ -212,8 +212,8 @@ final class AccessControl {
 }
 
 extension ServerCall {
-    /// The user whom the connection proves: root on the admin socket, or the common name of a verified certificate. A
-    /// gateway uses its own certificate for all its clients, so its name means nothing.
+    /// The user that the connection authenticates: root on the admin socket, or the common name of a verified
+    /// certificate. A gateway uses its own certificate for all its clients, so its name is ignored.
     var connectionUser: AuthName? {
         if peer.isAdminSocket { return AuthState.root }
         guard let name = certificateName, !name.isEmpty, !metadata.contains("grpcgateway-accept") else { return nil }

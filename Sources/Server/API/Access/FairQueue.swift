@@ -1,6 +1,6 @@
 import DequeModule
 
-/// A queue that serves its senders in turn, so that one sender's flood does not keep the others waiting.
+/// A queue that serves its senders round-robin, so one sender's flood does not starve the others.
 struct FairQueue<Sender: Hashable, Job> {
     enum Outcome {
         case added
@@ -17,8 +17,8 @@ struct FairQueue<Sender: Hashable, Job> {
     private let limitForEach: Int
 
     /// - Parameters:
-    ///   - limit: most jobs that may wait.
-    ///   - limitForEach: most jobs of one sender.
+    ///   - limit: the maximum number of queued jobs.
+    ///   - limitForEach: the maximum number of queued jobs of one sender.
     init(limit: Int, limitForEach: Int) {
         self.limit = limit
         self.limitForEach = limitForEach

@@ -1,7 +1,8 @@
 import RPC
 import Synchronization
 
-/// Passwords that wait for a thread. Clients take turns, and no work is done for a stranger that has gone.
+/// Password checks that wait for a thread. Clients are served round-robin, and jobs of disconnected unauthenticated
+/// clients are dropped.
 final class LoginQueue<Job: Sendable>: Sendable {
     private struct Entry {
         let job: Job
@@ -18,7 +19,7 @@ final class LoginQueue<Job: Sendable>: Sendable {
     /// - Parameter drop: called on any thread if the job will not be done.
     /// - Returns: whether the queue has become longer.
     func add(_ job: Job, for call: ServerCall, drop: @escaping @Sendable () -> Void) -> Bool {
-        // Programs on this machine share an address, so there each connection counts by itself.
+        // Local processes share an address, so each local connection counts as a separate client.
         let client = call.peer
         let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
         let entry = Entry(job: job, stranger: call.strangerShare, drop: drop)

@@ -1,5 +1,5 @@
-// What each request needs of its user. Every method passes through here, so none can be forgotten. `UserRights`
-// knows the rights that commands need, because the state machine checks them again.
+// The permissions that each request requires. Every method passes through here, so none can be forgotten. `UserRights`
+// defines the permissions for commands, because the state machine checks them again.
 
 import KVCodec
 import RPC
@@ -15,7 +15,7 @@ extension Method {
         }
     }
 
-    /// Whether the user needs rights to keys.
+    /// Whether the method requires permissions on keys.
     var usesKeys: Bool {
         switch self {
         case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
@@ -27,8 +27,8 @@ extension Method {
 
     var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn }
 
-    /// Whether the method is useful on a member that has no leader. Such a member judges by the users and roles that it
-    /// knows.
+    /// Whether the method is useful on a member that has no leader. Such a member authorizes with the users and roles
+    /// that it knows.
     func isServedWithoutLeader(_ message: UnsafeRawBufferPointer) -> Bool {
         switch self {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
@@ -40,7 +40,7 @@ extension Method {
         }
     }
 
-    /// The command to which the method leads. The state machine checks the user again when it applies the command.
+    /// The command that the method proposes. The state machine checks the user again when it applies the command.
     ///
     /// - Returns: nil if the request is served without a command.
     func command(_ message: UnsafeRawBufferPointer) -> Command.Kind? {
@@ -71,12 +71,12 @@ extension Method {
 }
 
 extension SignedInUser {
-    /// Checks a request. Leases are not judged here, because that takes their keys.
+    /// Checks a request. Leases are not checked here, because that requires their keys.
     ///
     /// - Throws: `permissionDenied`. Errors of a message that cannot be decoded are left to its service.
     func check(_ method: Method, _ message: UnsafeRawBufferPointer) throws(ApplyError) {
         if rights.isRoot { return }
-        // Decoded like in the service: two decoders could disagree about a strange message.
+        // Decoded as in the service: two decoders could disagree about an unusual message.
         if method == .alarm {
             let request: Etcdserverpb_AlarmRequest? = try? decodeMessage(message)
             if let request, request.action != .get { throw .permissionDenied }
@@ -89,7 +89,7 @@ extension SignedInUser {
         case .txn:
             if let txn = try? TxnRequestView(message) { try rights.check(txn) }
         case .watch: try checkWatch(message)
-        // Every user may make these. Leases belong to those who may write their keys.
+        // Every user may call these. Access to a lease depends on write permission for its keys.
         case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures: return
         // These consist of ranges and transactions, which are checked one by one.
         case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign: return
@@ -104,7 +104,7 @@ extension SignedInUser {
         }
     }
 
-    /// The same, with the status of a refusal; nil if the user may make the request.
+    /// The same, but returns the status of a denial; nil if the user may make the request.
     func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
         do throws(ApplyError) {
             try check(method, message)

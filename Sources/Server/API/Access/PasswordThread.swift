@@ -1,4 +1,4 @@
-// Hashes and checks passwords beside the event loops. bcrypt takes tens of milliseconds by design.
+// Hashes and checks passwords off the event loops. bcrypt takes tens of milliseconds by design.
 
 import CSupport
 import Node
@@ -7,10 +7,10 @@ import Synchronization
 
 /// One thread for the passwords of the cluster's users.
 final class PasswordThread: Sendable {
-    /// bcrypt ignores the rest of longer passwords, so they are refused, as in etcd.
+    /// bcrypt truncates longer passwords, so they are refused, as in etcd.
     static let maximumPasswordBytes = Int(MOONRAFT_BCRYPT_PASSWORD_BYTES)
 
-    /// Passwords that may wait, of all clients and of one. A proxy may have many users behind it.
+    /// Limits for queued passwords, in total and per client. A proxy may have many users behind it.
     private static let maximumWaiting = 1024
     private static let maximumWaitingOfOne = 256
 
@@ -24,7 +24,7 @@ final class PasswordThread: Sendable {
     private let isStopping = Atomic<Bool>(false)
     private let thread = Mutex<OwnedThread?>(nil)
     private let cost: Int
-    /// Compared with the passwords of unknown users, so that the time of the answer does not tell who exists.
+    /// Compared with the passwords of unknown users, so the response time does not reveal which users exist.
     private let decoy = Mutex<String?>(nil)
 
     /// - Parameter cost: the cost of new hashes, from 4 to 31.
@@ -48,7 +48,7 @@ final class PasswordThread: Sendable {
 
     /// Checks a client's password. `done` gets an error if too many passwords wait. It runs on any thread.
     ///
-    /// - Parameter hash: nil for a user who does not exist or has no password. The answer is then always false.
+    /// - Parameter hash: nil for a user who does not exist or has no password. The result is then always false.
     func check(
         _ password: [UInt8], against hash: String?, for client: ServerCall,
         _ done: @escaping @Sendable (Result<Bool, RPCStatus>) -> Void
@@ -69,7 +69,7 @@ final class PasswordThread: Sendable {
     }
 
     func stop() {
-        // The calls of the passwords that still wait have ended.
+        // The calls of the remaining queued passwords have already ended.
         isStopping.store(true, ordering: .relaxed)
         signals.post(.stop)
         thread.withLock { $0 }?.join()
@@ -101,7 +101,7 @@ final class PasswordThread: Sendable {
         return String(decoding: hash.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// Whether a text has the form of a bcrypt hash.
+    /// Whether a string has the form of a bcrypt hash.
     static func isHash(_ text: String) -> Bool {
         text.utf8.count == Int(MOONRAFT_BCRYPT_HASH_BYTES) - 1
             && ["$2a$", "$2b$", "$2y$"].contains { text.hasPrefix($0) }

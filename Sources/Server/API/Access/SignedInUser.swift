@@ -2,15 +2,16 @@
 
 import StateMachine
 
-/// A user with the rights that it has at one revision of the users and roles. Shared by its requests on one event loop.
+/// A user with the permissions that it has at one revision of the users and roles. Shared by its requests on one event
+/// loop.
 final class SignedInUser {
     let name: AuthName
     let roles: [AuthName]
     let roleNames: [String]
     let rights: UserRights
-    /// Sessions that began at an earlier revision have ended.
+    /// Sessions that began at an earlier revision are invalid.
     let sessionsSince: UInt64
-    /// For log entries: members check the rights again only if users or roles have changed since.
+    /// For log entries: members check the permissions again only if users or roles have changed since.
     let caller: Caller
 
     /// Nil if there is no such user.
@@ -25,7 +26,7 @@ final class SignedInUser {
     }
 }
 
-/// Signs and checks tokens that members accept without having learnt them (etcd's `--auth-token=jwt`).
+/// Signs and verifies stateless tokens (etcd's `--auth-token=jwt`).
 package struct SignedTokens: Sendable {
     /// Nil if this member has only the public key.
     package let sign: @Sendable (_ user: String, _ revision: UInt64) -> String?

@@ -47,18 +47,18 @@ extension Admission {
         let access = path.access
         guard access.isOn else { return .allow }
         guard method.needsUser else {
-            // Plugins still see who asks.
+            // Plugins still see the caller.
             request.user = access.userIfKnown(call)
             return .allow
         }
         let isFinal = isCurrent || state.readIndex == .unavailable
         let isServedAnyway = method.isServedWithoutLeader(message)
-        // Without a leader, nobody can tell whether permissions have changed. The member then uses those that it knows.
+        // Without a leader, the member cannot know whether permissions have changed. It then uses its local copy.
         let trustsItsState = isFinal || (isServedAnyway && !context.status.hasLeader)
         let (decision, user) =
             client?.caller.map { access.authorize($0, method, message, isCurrent: trustsItsState) }
             ?? access.authorize(call, method, message, isCurrent: trustsItsState)
-        // A denial must wait too, because the next leader may know of a permission that this member has not heard of.
+        // A denial must wait too, because the next leader may know of a permission that this member has not applied.
         guard decision.isAllowed || isFinal else {
             return .wait(for: isServedAnyway ? .readIndexIfPossible : .readIndex)
         }
@@ -66,8 +66,8 @@ extension Admission {
         return decision
     }
 
-    /// The check of the user does not cover a request that the service has made, that a hook has changed, or that has
-    /// waited since.
+    /// The `user` check does not cover a request that the service has made, that a hook has changed, or that has waited
+    /// since.
     private func checkPermissions(_ message: UnsafeRawBufferPointer) -> Decision {
         if let changed = evaluation?.changedMessage {
             return Decision(rejection: changed.withUnsafeBytes { request.refusal(method, $0) })
@@ -76,7 +76,7 @@ extension Admission {
         return Decision(rejection: request.refusal(method, message))
     }
 
-    /// Only root passes the check of the user for such a method.
+    /// Only root passes the `user` check for such a method.
     private func checkAdministrator(_ message: UnsafeRawBufferPointer) -> Decision {
         // These callers do not depend on any plugin, so they can repair a cluster whose plugins do not load.
         if request.user != nil || (call.isRootByConnection && !path.access.isOn) { return .allow }
@@ -85,7 +85,8 @@ extension Admission {
             if !method.isServedWithoutLeader(message) { return .wait(for: .readIndex) }
             if context.status.hasLeader { return .wait(for: .readIndexIfPossible) }
         }
-        // The operator must be able to replace a set that does not load, unless it might have kept this caller out.
+        // The operator must be able to replace a set that does not load, unless it might have denied this caller
+        // access.
         if path.gate?.engine.loadFailure.load(ordering: .relaxed) != .ofPolicies {
             let plugins = checkPlugins()
             guard plugins.isAllowed else { return plugins }
@@ -143,7 +144,7 @@ extension Admission {
         // A request that failed the `login` check is too costly to decode.
         let decodable = check == .login ? UnsafeRawBufferPointer(start: nil, count: 0) : message
         if evaluation?.isRecorded != true {
-            // The `authn` hooks must not see, and log, a wrong token twice.
+            // The `authn` hooks must not see, and log, an invalid token twice.
             request.trail = path.gate?.trail(
                 call, method, decodable, user, isAllowed: false, asksPlugins: status != .invalidToken)
         }

@@ -8,11 +8,11 @@ import Replica
 import StateMachine
 
 extension Admission {
-    /// How long a request waits for the cluster's plugins on this member, and how often it looks for them.
+    /// How long a request waits for the cluster's plugins on this member, and how often it polls for them.
     private static let pluginsTimeout = TimeAmount.seconds(10)
     private static let pluginsInterval = TimeAmount.milliseconds(5)
 
-    /// Calls `resume` once on this event loop: with nil when the dependency is there, or with an error.
+    /// Calls `resume` once on this event loop: with nil when the dependency is available, or with an error.
     func wait(for dependency: Decision.Dependency, then resume: @escaping (RPCStatus?) -> Void) {
         switch dependency {
         case .plugins: waitForPlugins(until: context.loop.now + Self.pluginsTimeout, resume)

@@ -5,9 +5,9 @@ import RPC
 enum AdmissionCheck {
     /// A request that is costly to decode comes from a caller with a login.
     case login
-    /// This member has the plugins that are in force.
+    /// This member has loaded the active plugin set.
     case plugins
-    /// This member serves the call in its present role, and the metadata is valid.
+    /// This member serves the call in its current role, and the metadata is valid.
     case call
     /// Finds the user and checks its roles.
     case user
@@ -107,8 +107,8 @@ struct AdmissionState: Equatable {
     /// The wait has ended.
     ///
     /// - Parameters:
-    ///   - failure: why the dependency is missing; nil if it is there.
-    ///   - isAbandoned: whether the client has left. It may have written a newer value by now.
+    ///   - failure: why the dependency is missing; nil if it is available.
+    ///   - isAbandoned: whether the client has cancelled the call. It may have written a newer value by now.
     ///   - hasOtherPlugins: whether the plugins have been replaced since the `identity` check.
     mutating func resumed(failure: RPCStatus? = nil, isAbandoned: Bool = false, hasOtherPlugins: Bool = false) -> Action
     {

@@ -34,7 +34,7 @@ final class HookEvaluation {
         chain = gate.plugins
     }
 
-    /// Whether other plugins have come into use before the decision was recorded.
+    /// Whether the plugins were replaced before the decision was recorded.
     var isOutdated: Bool { !isRecorded && chain !== gate.plugins }
 
     // MARK: Leases
@@ -45,7 +45,7 @@ final class HookEvaluation {
 
     var leaseIDs: [Int64] { RequestLeases.ids(in: request) }
 
-    /// The lease for which the stopped hook waits.
+    /// The lease for which the suspended hook waits.
     var wantedLease: Int64? { suspension?.replay.wantedLease }
 
     /// - Parameter lease: nil if the wanted lease does not exist.
@@ -118,7 +118,7 @@ final class HookEvaluation {
         return trail
     }
 
-    /// Records and metrics describe only what the client sent. The hooks decide about an import as about a snapshot.
+    /// Records and metrics describe only what the client sent. The hooks treat an import like a snapshot.
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()

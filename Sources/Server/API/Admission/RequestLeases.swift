@@ -19,7 +19,7 @@ struct RequestLeases {
 
     init(_ method: Method) { self.method = method }
 
-    /// The leases that a request uses, without repetitions.
+    /// The leases that a request uses, without duplicates.
     static func ids(in request: PluginRequest) -> [Int64] {
         if request.ops.isEmpty { return [request.lease] }
         var seen: Set<Int64> = [0]

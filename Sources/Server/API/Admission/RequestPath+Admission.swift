@@ -6,7 +6,7 @@ import RPC
 extension [AdmissionCheck] {
     /// A unary request before its service decodes it.
     fileprivate static let unary: Self = [.login, .plugins, .call, .user]
-    /// The same for a method about which no hook decides. It is served while the plugins do not load.
+    /// The same for a method that no hook evaluates. It is served while the plugins fail to load.
     fileprivate static let unaryWithoutHooks: Self = [.login, .call, .user]
     /// A unary request after its service has decoded it, or one that the service has made from it.
     static let decoded: Self = [.permissions] + AdmissionCheck.hooks + [.permissions]
@@ -33,7 +33,7 @@ extension RequestPath {
         }
     }
 
-    /// A unary method that only administrators may call. It is audited, although no hook decides about it.
+    /// A unary method that only administrators may call. It is audited, although no hook evaluates it.
     ///
     /// - Parameter auditsItself: whether `serve` writes the record of an admitted call.
     func administrative(auditsItself: Bool = false, _ serve: @escaping Serve) -> MethodKind {
@@ -50,13 +50,13 @@ extension RequestPath {
         }
     }
 
-    /// Whether users and roles must decide about a request.
+    /// Whether a request must be authorized by users and roles.
     func needsUser(_ method: Method) -> Bool { access.isOn && method.needsUser }
 
     /// Whether the messages of a stream need an admission.
     func needsAdmission(_ method: Method) -> Bool { needsUser(method) || gate?.selects(method) == true }
 
-    /// Decides about one message of a stream.
+    /// Runs admission for one message of a stream.
     func admit(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, checks: [AdmissionCheck] = .message,
         then completion: @escaping Admission.Completion
@@ -64,7 +64,7 @@ extension RequestPath {
         Admission(Request(call, self), method, checks).run(message, then: completion)
     }
 
-    /// Serves a unary request from its beginning, as soon as this member has the plugins that are in force.
+    /// Serves a unary request from its beginning, as soon as this member has loaded the active plugin set.
     func serveAgain(_ call: ServerCall, _ message: UnsafeRawBufferPointer) {
         let method = Self.method(of: call)
         guard case .unary(let handler) = handlers[method.rawValue] else {

@@ -1,10 +1,10 @@
-// Reads new audit records for the console without depending on their disk.
+// Reads new audit records for the console without blocking on their disk.
 
 import Node
 import Plugins
 
-/// Runs each read of an ``AuditTail`` on a thread of its own. While a read hangs, the console gets no records, but
-/// everything else. Confined to the thread of the feed.
+/// Runs each read of an ``AuditTail`` on a separate thread. While a read hangs, the console gets no records, but it
+/// still gets all other data. Confined to the thread of the feed.
 final class AuditFollower {
     private static let waitNanoseconds: UInt64 = 250_000_000
 

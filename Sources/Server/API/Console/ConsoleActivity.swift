@@ -1,4 +1,4 @@
-// Who does what on this member: decisions of plugins, audit records, slow watchers, ending leases.
+// Activity on this member: plugin decisions, audit records, slow watchers and expiring leases.
 
 import FoundationEssentials
 import KVCodec
@@ -34,7 +34,7 @@ final class ConsoleActivity {
         self.policy = policy
     }
 
-    /// Called when somebody begins to watch.
+    /// Called when the first viewer connects.
     func begin() {
         if isWatched { return }
         isWatched = true
@@ -43,7 +43,7 @@ final class ConsoleActivity {
         update([])
     }
 
-    /// Called when nobody watches any more.
+    /// Called when the last viewer disconnects.
     func end() {
         guard isWatched else { return }
         isWatched = false
@@ -69,7 +69,7 @@ final class ConsoleActivity {
             row.keys = UInt64(clamping: lease.keyCount)
             return row
         }
-        // The answer comes on another thread, and is shown with the next message.
+        // The response arrives on another thread, and is shown with the next message.
         _ = node.nextLeases(Self.shownLeases, leases)
         state.plugins = policy?.listJSON ?? "[]"
         let made = policy?.decisions.take() ?? RecentDecisions.Batch()
@@ -90,7 +90,7 @@ final class ConsoleActivity {
         changes = encodeMessage(message)
     }
 
-    /// For a new viewer: the present state, and what happened lately.
+    /// For a new viewer: the current state and recent activity.
     var everything: [UInt8] {
         var message = state
         message.decisions = decisions
@@ -99,7 +99,7 @@ final class ConsoleActivity {
     }
 }
 
-/// Keeps the leader's latest answer about leases. Empty on other members.
+/// Keeps the leader's latest response about leases. Empty on other members.
 private final class NextLeases: ReplyWaiter {
     let loopIndex = 0
     private let leases = Mutex<[EndingLease]>([])

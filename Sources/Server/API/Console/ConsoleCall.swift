@@ -3,7 +3,7 @@
 import RPC
 import StateMachine
 
-/// One call of a console. Users and roles decide about it, then the plugins, as about every request.
+/// One console call. Like every request, it is authorized by users and roles, then by the plugins.
 final class ConsoleCall: CallHandler {
     private let path: RequestPath
     /// Nil while the console is switched off.
@@ -13,7 +13,7 @@ final class ConsoleCall: CallHandler {
     private var isClosed = false
     private var viewer: ConsoleFeed.ViewerID?
     private var caller: Caller?
-    /// Of the plugins that have admitted the caller.
+    /// The generation of the plugins that admitted the caller.
     private var generation: UInt64?
 
     init(_ path: RequestPath, _ feed: ConsoleFeed?, _ method: Method) {
@@ -54,7 +54,7 @@ final class ConsoleCall: CallHandler {
 
     private func send(_ message: [UInt8], _ call: ServerCall) {
         guard call.isOpen else { return }
-        // Rights may have changed since the call began.
+        // Permissions may have changed since the call began.
         if path.access.isOn {
             guard let caller, let user = path.access.user(caller) else { return call.finish(.invalidToken) }
             let refusal = user.refusal(method, UnsafeRawBufferPointer(start: nil, count: 0))
@@ -66,7 +66,7 @@ final class ConsoleCall: CallHandler {
             }
             generation = gate.generation
         }
-        // A browser that does not read misses messages. The next one has the present state.
+        // A browser that does not read misses messages. The next one has the current state.
         if call.isWritable { call.send(message) }
     }
 

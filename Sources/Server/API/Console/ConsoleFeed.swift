@@ -26,7 +26,7 @@ final class ConsoleFeed: @unchecked Sendable {
     private struct State {
         var viewers: [Viewer] = []
         var newestID: ViewerID = 0
-        /// Nil while nobody watches.
+        /// Nil while there are no viewers.
         var thread: OwnedThread?
         var isStopped = false
     }
@@ -85,7 +85,7 @@ final class ConsoleFeed: @unchecked Sendable {
         var woken: [Void] = []
         while true {
             let topics = state.withLock { Set($0.viewers.map(\.topic)) }
-            // Before another thread can begin, because both switch the collection of decisions.
+            // Do this before another thread can start, because both toggle the collection of decisions.
             if !topics.contains(.activity) { activity.end() }
             if topics.isEmpty && isOver() { return }
             let now = monotonicNanoseconds()
@@ -109,7 +109,7 @@ final class ConsoleFeed: @unchecked Sendable {
         }
     }
 
-    /// Gives up the thread if nobody watches. It must end then.
+    /// Releases the thread if there are no viewers. The thread must then exit.
     private func isOver() -> Bool {
         state.withLock { state in
             guard state.viewers.isEmpty else { return false }
@@ -122,7 +122,7 @@ final class ConsoleFeed: @unchecked Sendable {
         }
     }
 
-    /// - Parameter message: nil if there is nothing to tell.
+    /// - Parameter message: nil if there is nothing to report.
     private func deliver(_ topic: Topic, toNew isNew: Bool, _ message: () -> [UInt8]?) {
         let receivers = state.withLock { state -> [Viewer] in
             let found = state.viewers.filter { $0.topic == topic && $0.isNew == isNew }
@@ -138,7 +138,7 @@ final class ConsoleFeed: @unchecked Sendable {
         for receiver in receivers { receiver.deliver(message) }
     }
 
-    /// What one event loop knows.
+    /// The statistics of one event loop.
     struct LoopSample: Sendable {
         var statistics: LoopStatistics
         var slowest: [SlowWatcher] = []

@@ -1,4 +1,4 @@
-// The figures of this member that every user may see.
+// The statistics of this member that every user may see.
 
 import Node
 import Peering

@@ -23,7 +23,7 @@ final class Gateway {
         if route.method.isForOwnPages, !HTTPAccess.isOwnPage(request) {
             return refuse(RPCStatus(.permissionDenied, "moonraft: only the console of this server may ask"), responder)
         }
-        // Browsers send simple requests without asking first, and would hide only the answer.
+        // Browsers send simple requests without a CORS preflight, and would hide only the response.
         guard path.context.options.http.mayCall(request) else {
             return refuse(RPCStatus(.permissionDenied, "moonraft: this origin is not in clients.cors"), responder)
         }
@@ -40,7 +40,7 @@ final class Gateway {
     }
 
     /// Serves a page under `/plugins` by its method. Web pages of other sites can neither change nor read anything
-    /// here, so the client's certificate counts.
+    /// here, so the client's certificate is accepted.
     func servePage(_ method: Method, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
         let call = ServerCall.begin(
             method.id, routes, on: loop, carrier: PluginPageCall(responder), metadata: Self.metadata(request),
@@ -55,8 +55,8 @@ final class Gateway {
     ) -> GatewayCall {
         // Without the request, whose body is no longer needed then.
         let (timeout, share) = (request.timeoutNanoseconds, request.share)
-        // A browser shows its certificate for any web page that makes it send a request, so the certificate does not say
-        // who wants the call. It does for the console's own calls, which need it only while there are no users.
+        // A browser presents its certificate for any web page that triggers a request, so the certificate does not
+        // identify the caller. The console's own calls are the exception; they need it only while there are no users.
         let peer = route.method.isForOwnPages && !path.access.isOn ? request.peer : request.peer.anonymous
         return GatewayCall(transport, route, path) { [routes] carrier in
             ServerCall.begin(
@@ -69,7 +69,8 @@ final class Gateway {
         responder.respond(status.httpStatus, headers: GatewayCall.jsonHeaders, body: status.json)
     }
 
-    /// As in etcd, the name in a certificate makes nobody a user here. Who expects it should learn why.
+    /// As in etcd, the common name of a certificate does not authenticate a user here. A client that relies on it gets
+    /// an explanation.
     private func isCertificateMisleading(
         _ route: GatewayRoute, _ request: HTTPRequest, _ metadata: [(name: [UInt8], value: [UInt8])]
     ) -> Bool {
@@ -120,7 +121,7 @@ final class Gateway {
 }
 
 extension RPCStatus {
-    /// etcd's text (server/embed/serve.go).
+    /// etcd's error message (server/embed/serve.go).
     fileprivate static let ignoredCertificate = RPCStatus(
         .invalidArgument,
         "CommonName of client sending a request against gateway will be ignored and not used as expected")

@@ -1,4 +1,4 @@
-// One call of a client that speaks JSON.
+// One call of a JSON client.
 
 import RPC
 
@@ -38,7 +38,7 @@ final class GatewayCall: CallCarrier {
 
     /// Serves a request whose whole body has arrived.
     func serve(_ body: [UInt8], _ responder: HTTPResponder) {
-        // Without the client, these would wait for ever.
+        // Without the client, these would wait forever.
         responder.endsWithInput = route.method.waitsForOthers || route.method == .watch || route.method == .observe
         responder.onClose = { [self] in cancel() }
         responder.onDrain = { [self] in call?.drain() }
@@ -93,7 +93,7 @@ final class GatewayCall: CallCarrier {
     private func read(_ body: UnsafeRawBufferPointer, isWhole: Bool) throws(RPCStatus) {
         var reader = JSONRequestReader(body, route.request)
         guard route.method.flow == .bidirectional else {
-            // As in etcd, an empty body is an empty message, and only the first message counts.
+            // As in etcd, an empty body is an empty message, and only the first message is used.
             return take(try reader.next() ?? [], ends: true)
         }
         var count = 0
@@ -129,7 +129,7 @@ final class GatewayCall: CallCarrier {
 
     var isWritable: Bool {
         switch transport {
-        // The one reply of a call does not wait for itself.
+        // Flow control does not apply to the only response of a unary call.
         case .http(let responder): !route.isStream || responder.isWritable
         case .webSocket(let webSocket): !route.isStream || webSocket.isWritable
         }

@@ -4,7 +4,7 @@ import RPC
 import Text
 
 extension RPCStatus {
-    /// The HTTP status of an answer with this code.
+    /// The HTTP status for this code.
     var httpStatus: Int {
         switch code {
         case .ok: 200

@@ -1,5 +1,5 @@
-// Which web pages and which names of this server are let in. It stands before all pages of the client port, as in etcd
-// (server/embed/serve.go, accessController).
+// CORS and host checks. They apply to all paths of the client port, as in etcd (server/embed/serve.go,
+// accessController).
 
 import RPC
 
@@ -9,9 +9,9 @@ package struct HTTPAccess: Sendable {
     package var hasGateway = true
     /// Whether `/console` is served (`clients.console`).
     package var hasConsole = false
-    /// Origins whose pages may read answers (`clients.cors`). Empty, or with `*`: all.
+    /// Origins whose pages may read responses (`clients.cors`). Empty, or with `*`: all.
     package var origins: Set<String> = [] { didSet { allowsAllOrigins = Self.allows("*", origins) } }
-    /// Names by which this server may be asked without TLS (`clients.hosts`). Empty, or with `*`: all.
+    /// Allowed host names for requests without TLS (`clients.hosts`). Empty, or with `*`: all.
     package var hosts: Set<String> = [] { didSet { allowsAllHosts = Self.allows("*", hosts) } }
     // Nearly always true, and then a request costs nothing here.
     private var allowsAllOrigins = true
@@ -29,7 +29,7 @@ package struct HTTPAccess: Sendable {
     ]
     private static let openHeaders = corsHeaders + [("Access-Control-Allow-Origin", "*")]
 
-    /// Whether the page that makes a request may use the gateway. Programs that are no browsers name no origin.
+    /// Whether the page that makes a request may use the gateway. Clients other than browsers send no origin.
     func mayCall(_ request: HTTPRequest) -> Bool {
         if allowsAllOrigins { return true }
         guard let origin = request.header("origin") else { return true }
@@ -40,13 +40,13 @@ package struct HTTPAccess: Sendable {
     static func isOwnPage(_ request: HTTPRequest) -> Bool {
         guard let origin = request.header("origin") else { return true }
         guard let host = request.header("host"), let scheme = origin.firstRange(of: "://") else { return false }
-        // Not the scheme, because a proxy may stand in between and do TLS.
+        // Ignore the scheme, because a proxy may terminate TLS.
         return origin[scheme.upperBound...].lowercased() == host.lowercased()
     }
 
-    /// Answers a request itself if it goes no further.
+    /// Responds to a request that must not be routed.
     ///
-    /// - Returns: whether the request goes on.
+    /// - Returns: whether the request proceeds.
     func admit(_ request: HTTPRequest, to page: HTTPPage, _ responder: HTTPResponder) -> Bool {
         if !request.isSecure, !allowsAllHosts, !Self.allows(Self.hostName(request), hosts) {
             responder.respond(

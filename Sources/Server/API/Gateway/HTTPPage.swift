@@ -11,7 +11,7 @@ enum HTTPPage: Equatable {
     /// All checks of the probe, or only one.
     case livez(check: String?), readyz(check: String?)
     case plugins, pluginReload
-    /// A file of the console; nil for its directory without the closing slash.
+    /// A file of the console; nil for its directory without the trailing slash.
     case console(file: String?)
     case v2
     case unknown
@@ -41,7 +41,7 @@ enum HTTPPage: Equatable {
         }
     }
 
-    /// Whether web pages of other sites may get permission to ask for it. They must not manage this member.
+    /// Whether cross-origin requests may be allowed. Pages of other sites must not manage this member.
     var allowsOtherOrigins: Bool {
         switch self {
         case .plugins, .pluginReload, .console: false
@@ -49,7 +49,7 @@ enum HTTPPage: Equatable {
         }
     }
 
-    /// Whether the listeners for monitoring serve it.
+    /// Whether the monitoring listeners serve it.
     var isForMonitoring: Bool {
         switch self {
         case .health, .metrics, .livez, .readyz: true

@@ -1,10 +1,10 @@
-// Returns answers from other threads to an event loop.
+// Returns results from other threads to an event loop.
 
 import Node
 import RPC
 import Replica
 
-/// Delivers the replica's answers to one event loop.
+/// Delivers the replica's responses to one event loop.
 final class LoopAnswers: AnswerSink {
     private let outbox: LoopOutbox<PendingAnswer>
 
@@ -19,11 +19,11 @@ final class LoopAnswers: AnswerSink {
     func deliver(_ answers: [PendingAnswer]) { outbox.push(contentsOf: answers) }
 }
 
-/// Waits for an answer from the replica. `body` gets it on the event loop.
+/// Waits for a response from the replica. `body` gets it on the event loop.
 final class PendingQuery: ReplyWaiter, @unchecked Sendable {
     // Unchecked: it travels to the replica and back, but only the event loop uses it.
     let loopIndex: Int
-    /// The client, for changes that are logged with their author.
+    /// The client, for changes that are logged with their requester.
     let asker: String?
     private let body: (ReplicaAnswer) -> Void
 

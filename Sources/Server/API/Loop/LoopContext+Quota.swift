@@ -33,8 +33,8 @@ extension LoopContext {
         return used &+ bytes <= quota
     }
 
-    /// Decides about a write for which ``hasSpace(cost:)`` is false. Raises the NOSPACE alarm if the database is really
-    /// full (etcd api/v3rpc/quota.go). `body` gets nil if the write fits.
+    /// Handles a write for which ``hasSpace(cost:)`` is false. Raises the NOSPACE alarm if the database is really full
+    /// (etcd api/v3rpc/quota.go). `body` gets nil if the write fits.
     ///
     /// - Parameter heldCount: the bytes that `body` keeps in memory. They count towards ``maximumHeldBytes``.
     func waitForSpace(cost: Int64, holding heldCount: Int, _ body: @escaping (RPCStatus?) -> Void) {
@@ -50,8 +50,8 @@ extension LoopContext {
         }
     }
 
-    /// Call it when a write was answered with `noSpace` at apply, because the database had grown since its check. As in
-    /// etcd, the operator then gets the alarm without waiting for the next write.
+    /// Call it when a write failed with `noSpace` at apply, because the database had grown since its check. As in etcd,
+    /// the operator then gets the alarm without waiting for the next write.
     func raiseAlarmIfFull(cost: Int64) {
         if !status.hasNoSpaceAlarm { waitForSpace(cost: cost, holding: Int(cost)) { _ in } }
     }
@@ -74,7 +74,7 @@ extension LoopContext {
         let isCompacting = status.isCompacting.load(ordering: .acquiring)
         if hasSpace(cost: waiter.cost) { return waiter.finish(nil) }
         if status.hasNoSpaceAlarm { return waiter.finish(.noSpace) }
-        // Earlier writes may still fail, or count twice for a moment. They are no reason for an alarm.
+        // Earlier writes may still fail, or count twice for a moment. They do not justify an alarm.
         let fitsAlone = quotaAllows(waiter.cost)
         if !fitsAlone && !isCompacting {
             _ = node.propose(

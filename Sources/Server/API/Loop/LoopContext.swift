@@ -1,4 +1,4 @@
-// An event loop's access to the node: the store, proposals, queries to the replica, and reply headers.
+// An event loop's access to the node: the store, proposals, queries to the replica, and response headers.
 
 import KVCodec
 import MVCC
@@ -19,9 +19,9 @@ final class LoopContext {
     let observer: RequestObserver
     let sharedCounters: SharedCounters
     let turns: LoopTurns
-    /// Buffer for building replies. It is reused unless it has grown beyond ``scratchLimit``.
+    /// Buffer for building responses. It is reused unless it has grown beyond ``scratchLimit``.
     private var scratch = ByteWriter(capacity: 4096)
-    /// Room for the header in front of the reply.
+    /// Room for the header in front of the response.
     private static let headerRoom = [UInt8](repeating: 0, count: ResponseHeader.maximumSize)
     private static let scratchLimit = 1 << 20
     /// Bytes of writes that wait for their result (``PendingWrite``).
@@ -54,7 +54,7 @@ final class LoopContext {
     @inline(__always)
     var isLearner: Bool { status.isLearner.load(ordering: .relaxed) }
 
-    /// Whether the client accepts answers only from a member that knows a leader.
+    /// Whether the client accepts responses only from a member that knows a leader.
     func requiresLeader(_ call: ServerCall) -> Bool {
         !call.metadata.isEmpty
             && call.metadata.withValue("hasleader") { $0.elementsEqual("true".utf8) } == true
@@ -62,7 +62,7 @@ final class LoopContext {
 
     // MARK: Answers
 
-    /// Replies with a header and the fields in `body`.
+    /// Responds with a header and the fields in `body`.
     func respond(_ call: ServerCall, revision: Int64, term: UInt64, body: [UInt8] = []) {
         if body.count > options.maxResponseBytes - ResponseHeader.maximumSize {
             return call.finish(.tooLarge(body.count, options.maxResponseBytes))
@@ -94,8 +94,8 @@ final class LoopContext {
         }
     }
 
-    /// Builds a reply in the loop's buffer. `body` appends the fields after the header and returns the revision for the
-    /// header. The header is then written in front of these fields without moving them.
+    /// Builds a response in the loop's buffer. `body` appends the fields after the header and returns the revision for
+    /// the header. The header is then written in front of these fields without moving them.
     @inline(__always)
     func respond<Failure: Error>(
         _ call: ServerCall,
@@ -106,7 +106,7 @@ final class LoopContext {
         defer {
             if writer.bytes.capacity <= Self.scratchLimit { swap(&writer, &scratch) }
         }
-        // The room of the last reply serves again.
+        // Reuse the header space of the previous response.
         if writer.count < ResponseHeader.maximumSize { writer.raw(Self.headerRoom) }
         writer.bytes.removeLast(writer.count - ResponseHeader.maximumSize)
         let revision = try body(&writer)
@@ -136,7 +136,7 @@ final class LoopContext {
     /// - Returns: nil if the command was accepted. Otherwise an error, and the waiter is not called.
     func offer(_ entry: [UInt8], _ waiter: some ReplyWaiter) -> NodeError? {
         if entry.count > options.maxRequestBytes {
-            // The longest record of another cluster is a little longer than the request that wrote it.
+            // The longest record imported from another cluster is a little longer than the request that wrote it.
             let overhead = Command.kind(of: entry) == .importData ? ImportStep.overheadBytes : 0
             if Command.bodySize(of: entry) > options.maxRequestBytes + overhead { return .requestTooLarge }
         }
@@ -181,7 +181,7 @@ final class LoopContext {
         }
     }
 
-    /// The most bytes of waiting messages on one event loop. Further requests are refused.
+    /// The maximum number of bytes of waiting messages on one event loop. Further requests are refused.
     static let maximumHeldBytes = 256 << 20
 
     /// Keeps a copy of a message during a wait, then calls `body` with it and with the error of the wait.
@@ -198,7 +198,7 @@ final class LoopContext {
         }
     }
 
-    /// The error that a request has for every user; nil if it is valid.
+    /// The validation error of a request, which is the same for every user; nil if it is valid.
     func validationError(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
         do {
             switch method {

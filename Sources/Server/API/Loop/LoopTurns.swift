@@ -13,9 +13,9 @@ package final class LoopTurns: TurnScheduler, TurnLoop, @unchecked Sendable {
     private let loop: any EventLoop
     private let node: Node
     private var isScheduled = false
-    /// When the oldest request arrived that no turn has been asked to take, in monotonic nanoseconds.
+    /// The arrival time of the oldest request for which no turn is scheduled, in monotonic nanoseconds.
     private var waitingSince: UInt64 = 0
-    /// About as long as the sync of a fast disk takes.
+    /// About the duration of a sync on a fast disk.
     private static let longRoundNanoseconds: UInt64 = 300_000
 
     package init(_ loop: any EventLoop, node: Node) {

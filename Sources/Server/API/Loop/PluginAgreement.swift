@@ -7,7 +7,7 @@ import Synchronization
 /// Compares the plugins of this member with those that the other members report.
 ///
 /// If they differ, permissions depend on the member that a client uses. This happens whenever plugins are updated one
-/// member at a time. So a difference is only reported (log, `/readyz`, metric). To stop members because of it could
+/// member at a time. So a difference is only reported (log, `/readyz`, metric). Stopping members because of it could
 /// cost the cluster its quorum, which is worse.
 package final class PluginAgreement: Sendable {
     private struct Peer {
@@ -23,7 +23,7 @@ package final class PluginAgreement: Sendable {
 
     private let state: Mutex<State>
     private let logger: Logger
-    /// The most plugins that one line names. It only counts the others.
+    /// The maximum number of plugins that one line names. It only counts the others.
     private static let shownPlugins = 8
 
     package init(_ own: PluginSet, logger: Logger) {

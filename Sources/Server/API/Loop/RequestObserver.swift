@@ -22,7 +22,7 @@ final class RequestObserver {
         isFine = slowNanoseconds < Self.fineNanoseconds
     }
 
-    /// Called once for each answered unary call, on its loop.
+    /// Called once for each completed unary call, on its loop.
     ///
     /// - Parameter about: describes the request; evaluated only if it was slow.
     @inline(__always)

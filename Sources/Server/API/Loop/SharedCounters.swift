@@ -17,7 +17,7 @@ final class SharedCounters: Sendable {
     /// Learner promotions that clients requested from this member.
     private struct Promotions {
         var successes: UInt64 = 0
-        /// Counts by error text. There are only a few different texts.
+        /// Counts by error message. There are only a few different messages.
         var failures: [String: UInt64] = [:]
     }
 

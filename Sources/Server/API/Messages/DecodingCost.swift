@@ -2,7 +2,7 @@ import KVCodec
 
 /// How much work it is to decode and check a request. Finding that out allocates nothing, and stops at the limit.
 enum DecodingCost: Equatable {
-    /// The request may be decoded before its caller is known, so that a rejection is recorded with its keys.
+    /// The request may be decoded before its caller is known, so a rejection is recorded with its keys.
     case low
     /// Many bytes in few fields.
     case long

@@ -14,7 +14,7 @@ func decodeMessage<Message: SwiftProtobuf.Message>(_ message: UnsafeRawBufferPoi
     }
 }
 
-/// Encodes a reply. Generated messages without required fields cannot fail to encode.
+/// Encodes a response. Generated messages without required fields cannot fail to encode.
 func encodeMessage(_ message: some SwiftProtobuf.Message) -> [UInt8] {
     guard let bytes: [UInt8] = try? message.serializedBytes() else {
         preconditionFailure("\(type(of: message)) cannot be encoded")

@@ -138,7 +138,8 @@ enum Method: Int, CaseIterable {
     /// Whether this version serves the method. The others return Unimplemented.
     var isServed: Bool { self != .downgrade }
 
-    /// Whether only pages of this server may ask by JSON. Others could read it in the browser of an operator.
+    /// Whether JSON requests must be same-origin. Other sites could otherwise read the response through an operator's
+    /// browser.
     var isForOwnPages: Bool { self == .consoleFigures || self == .consoleActivity }
 
     /// Whether a learner serves the method. It serves only serializable ranges (etcd v3rpc/util.go, interceptor.go).
@@ -149,7 +150,7 @@ enum Method: Int, CaseIterable {
         }
     }
 
-    /// Whether the method is served while data moves in from etcd: what concerns the members, and what `moonctl migrate`
+    /// Whether the method is served during an import from etcd: membership calls, and the calls that `moonctl migrate`
     /// needs. Nobody may see the data until the users and roles are final.
     var isServedWhileImporting: Bool {
         switch self {

@@ -1,4 +1,4 @@
-// Maps errors to gRPC codes. The texts are part of etcd's protocol, because clients compare them
+// Maps errors to gRPC codes. The messages are part of etcd's protocol, because clients compare them
 // (api/v3rpc/rpctypes/error.go). Those of the state machine are in `ApplyError`.
 
 import KVCodec
@@ -102,29 +102,29 @@ extension RPCStatus {
         }
     }
 
-    /// The replica's answer does not match the query.
+    /// The replica's response does not match the query.
     static func unexpected(_ answer: ReplicaAnswer) -> RPCStatus {
         RPCStatus(.internal, "moonraft: unexpected answer \(answer)")
     }
 
-    /// A unary request that cannot be decoded, with grpc-go's text.
+    /// A unary request that cannot be decoded, with grpc-go's error message.
     static func undecodable(_ error: DecodeError) -> RPCStatus {
         RPCStatus(.internal, "grpc: error unmarshalling request: \(error.text)")
     }
 
-    /// A message on a stream that cannot be decoded, with grpc-go's text.
+    /// A message on a stream that cannot be decoded, with grpc-go's error message.
     static func undecodableMessage(_ error: DecodeError) -> RPCStatus {
         RPCStatus(.internal, "grpc: failed to unmarshal the received message: \(error.text)")
     }
 
-    /// A reply over the limit, with grpc-go's text.
+    /// A response over the limit, with grpc-go's error message.
     static func tooLarge(_ size: Int, _ bound: Int) -> RPCStatus {
         RPCStatus(
             .resourceExhausted,
             "grpc: trying to send message larger than max (\(size) vs. \(bound))")
     }
 
-    /// The client gave up before the request was executed.
+    /// The client cancelled before the request was executed.
     static let abandoned = RPCStatus(.cancelled, "context canceled")
     static let serverStopped = RPCStatus(.unavailable, "etcdserver: server stopped")
     static let notForLearner = RPCStatus(

@@ -1,10 +1,10 @@
-// The header of every reply: {1 cluster_id, 2 member_id, 3 revision, 4 raft_term}.
+// The header of every response: {1 cluster_id, 2 member_id, 3 revision, 4 raft_term}.
 
 import KVCodec
 import Node
 import RPC
 
-/// Writes reply headers. The constant parts are encoded only once.
+/// Writes response headers. The constant parts are encoded only once.
 struct ResponseHeader {
     /// cluster_id and member_id.
     private let identity: [UInt8]
@@ -19,7 +19,7 @@ struct ResponseHeader {
     /// The maximum size of a header: tag, length, two ids, revision, term.
     static let maximumSize = 2 + 4 * 11
 
-    /// Writes field 1 of a reply at `target`, which has room for `maximumSize` bytes.
+    /// Writes field 1 of a response at `target`, which has room for `maximumSize` bytes.
     ///
     /// - Returns: bytes written.
     func write(
@@ -42,7 +42,7 @@ struct ResponseHeader {
         return cursor.pointer - target
     }
 
-    /// Appends field 1 of a reply.
+    /// Appends field 1 of a response.
     func append(to writer: inout ByteWriter, revision: Int64, term: UInt64) {
         withUnsafeTemporaryAllocation(byteCount: Self.maximumSize, alignment: 8) { buffer in
             guard let base = buffer.baseAddress else { return }

@@ -58,7 +58,7 @@ struct WatchCreateRequest {
     var watchID: Int64 = 0
     var fragment = false
 
-    /// The key, or the first key of the range. As in etcd, an empty key stands for the first possible key.
+    /// The key, or the first key of the range. As in etcd, an empty key means the first possible key.
     var firstKey: [UInt8] { key.isEmpty ? [0] : key }
 
     init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {

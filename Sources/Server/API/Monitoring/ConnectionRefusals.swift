@@ -1,4 +1,4 @@
-// Logs refused connections. The client only sees a closed connection, so the reason must be in this log.
+// Logs refused connections. The client only sees a closed connection, so the reason must be logged here.
 
 import Logging
 import Node

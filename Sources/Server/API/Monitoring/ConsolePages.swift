@@ -3,8 +3,8 @@
 import CConsole
 import RPC
 
-/// Serves `/console`. The files say nothing about this server, so anybody may load them. Their figures come from the
-/// JSON gateway, which asks for a user.
+/// Serves `/console`. The files contain nothing about this server, so they need no authentication. Their statistics
+/// come from the JSON gateway, which requires it.
 enum ConsolePages {
     private struct File {
         let type: String
@@ -43,7 +43,7 @@ enum ConsolePages {
         guard request.method == "GET" || request.method == "HEAD" else {
             return responder.respond(405, headers: [("Allow", "GET, HEAD")])
         }
-        // The files name each other relative to the folder.
+        // The files use relative links, which need the trailing slash.
         guard let path else { return responder.respond(308, headers: [("Location", "console/")]) }
         guard let file = files[path] else {
             return responder.respond(

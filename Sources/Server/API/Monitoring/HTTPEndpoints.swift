@@ -61,9 +61,9 @@ final class HTTPEndpoints {
         }
     }
 
-    /// Clients show the error text to their users. So the text says what is missing. After a plain 404, users would look
-    /// for a wrong address. Status, format and code (12, Unimplemented) are those that etcd's gateway uses for a method
-    /// that is not served.
+    /// Clients show the error message to their users, so it says what is missing. After a plain 404, users would
+    /// suspect a wrong address. Status, format and code (12, Unimplemented) are those that etcd's gateway uses for a
+    /// method that is not served.
     private func missing(_ what: String, _ responder: HTTPResponder) {
         let text = "moonraft: \(what)"
         json(responder, 501, "{\"error\":\"\(text)\",\"code\":12,\"message\":\"\(text)\"}")
@@ -117,7 +117,7 @@ final class HTTPEndpoints {
         }
     }
 
-    /// Reads a key as a client would. Returns an error text, which is empty on success.
+    /// Reads a key as a client would. Returns an error message, which is empty on success.
     private func readLocally() -> String {
         var unused = ByteWriter(capacity: 64)
         let key: [UInt8] = [0x61]
@@ -128,7 +128,7 @@ final class HTTPEndpoints {
                     RangeQuery(key: key, rangeEnd: empty), reader: context.reader, into: &unused)
                 return ""
             } catch .sealed {
-                // The member is healthy while data moves in from etcd.
+                // The member is healthy during an import from etcd.
                 return ""
             } catch {
                 return "RANGE ERROR:\(RPCStatus(error).message)"
@@ -136,7 +136,7 @@ final class HTTPEndpoints {
         }
     }
 
-    /// Calls `body` with nil if a linearizable read is possible, otherwise with an error text.
+    /// Calls `body` with nil if a linearizable read is possible, otherwise with an error message.
     private func confirmRead(_ body: @escaping (String?) -> Void) {
         if context.isReadable(serializable: false) { return body(nil) }
         context.whenReadIndexIsApplied { body($0.map { RPCStatus($0).message }) }
@@ -167,8 +167,8 @@ final class HTTPEndpoints {
         var name: String { self == .livez ? "livez" : "readyz" }
     }
 
-    /// This check reports members with other plugins but never fails. Otherwise all members would fail it during an
-    /// update of one member after another.
+    /// This check reports members with different plugins but never fails. Otherwise all members would fail it during a
+    /// rolling update.
     private static let agreementCheck = "plugin_agreement"
 
     private func checks(

@@ -11,9 +11,9 @@ import RPC
 final class MetricsPage {
     /// Decides when the next build may begin.
     struct Pace {
-        /// Builds take about one part in this many of the time.
+        /// Builds take at most about 1/`timeDivisor` of the loop's time.
         private static let timeDivisor: Int64 = 8
-        /// Unused time is saved for this long, so that a few scrapes in a row do not wait.
+        /// Unused time carries over for this long, so a few scrapes in a row do not wait.
         private static let savedTime = TimeAmount.seconds(4)
         private static let longestWait = TimeAmount.seconds(1)
 

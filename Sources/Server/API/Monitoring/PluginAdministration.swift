@@ -1,4 +1,4 @@
-// What the Plugins service needs of the program around it.
+// What the Plugins service needs from the server program.
 
 import Plugins
 

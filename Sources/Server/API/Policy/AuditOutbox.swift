@@ -21,13 +21,13 @@ final class AuditOutbox {
     /// The prefix of this loop's request ids.
     private let idPrefix: String
 
-    /// What comes before the ids where people see them: `MEMBER/`, or nothing.
+    /// The prefix of request ids in output for people: `MEMBER/`, or empty.
     let memberPrefix: String
 
     /// Gets the decisions that are made when a write is applied.
     let recent: RecentDecisions
 
-    /// Sums up the requests of strangers, and describes sets of plugins.
+    /// Summarizes unauthenticated requests, and describes plugin sets.
     var node: NodeAudit { thread.nodeAudit }
 
     /// - Parameter startID: identifies this run of the process, so request ids stay unique after a restart.

@@ -1,4 +1,4 @@
-// Adds to an audit record what its request did. The response and the effect of the command say it.
+// Adds the effects of a request to its audit record. They come from the response and the command's result.
 
 import KVCodec
 import Plugins
@@ -37,10 +37,10 @@ extension AuditTrail {
     /// - Parameter response: the fields of its TxnResponse.
     func ran(_ response: UnsafeRawBufferPointer) { (try? TxnEffects(response))?.mark(&record) }
 
-    /// Names the lease of a grant, which the member may have chosen.
+    /// Records the lease of a grant, which the member may have chosen.
     func name(lease: Int64) { record.request.lease = lease }
 
-    /// Records facts that only the service knows.
+    /// Records details that only the service knows.
     func describe(_ name: String? = nil, _ details: AuditRecord.Details) {
         if let name { record.request.name = name }
         record.details += details

@@ -9,11 +9,11 @@ import StateMachine
 
 /// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
 final class AuditTrail {
-    /// What becomes of the record. Only requests of callers without a login are summed up (``StrangerTally``).
+    /// How the record is handled. Only unauthenticated requests are summarized (``StrangerTally``).
     enum Fate {
         case written
         case summed
-        /// Written if the request succeeds or the rate allows it; otherwise summed up.
+        /// Written if the request succeeds or the rate allows it; otherwise summarized.
         case limitedIfRejected
     }
 
@@ -69,9 +69,10 @@ final class AuditTrail {
         return RPCStatus(.failedPrecondition, requirements.unknownToMembers)
     }
 
-    /// The refusal as the client gets it: with the id under which `moonraft audit query` finds the request.
+    /// The rejection as the client gets it, with the id under which `moonraft audit query` finds the request.
     ///
-    /// Clients compare etcd's texts, so only those of plugins end with the id. The trailing metadata always has it.
+    /// Clients compare etcd's error messages, so only plugin messages end with the id. The trailing metadata always has
+    /// it.
     func shown(_ status: RPCStatus, on call: ServerCall? = nil) -> RPCStatus {
         if !isRecorded { return status }
         let id = outbox.memberPrefix + record.id
@@ -79,7 +80,7 @@ final class AuditTrail {
         return status.isFromPlugin ? RPCStatus(status.code, "\(status.message) [id \(id)]") : status
     }
 
-    /// Records the result of the request after it has been answered. Must be called once.
+    /// Records the result of the request after its response was sent. Must be called once.
     func completed(_ status: RPCStatus, revision: Int64 = 0, index: UInt64 = 0, term: UInt64 = 0) {
         if !isWanted && fate != .summed { return }
         let now = monotonicNanoseconds()
@@ -87,7 +88,7 @@ final class AuditTrail {
         record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
         record.code = Int(status.code.rawValue)
         record.message = status.message
-        // Conditions of plugins and new rights are judged when the write is applied.
+        // Plugin conditions and changed permissions are evaluated when the write is applied.
         if status.code != .ok && status.isDenial { record.isAllowed = false }
         record.resultRevision = revision
         record.index = index
@@ -102,7 +103,7 @@ final class AuditTrail {
 }
 
 extension RPCStatus {
-    /// Whether a plugin refused the request, with a text of its own.
+    /// Whether a plugin refused the request, with its own message.
     fileprivate var isFromPlugin: Bool { message.hasPrefix("plugin ") }
 
     /// Whether a plugin, a missing permission or a wrong credential is the reason.

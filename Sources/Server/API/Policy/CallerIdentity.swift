@@ -7,11 +7,11 @@ import RPC
 enum CallerIdentity {
     case known(PluginIdentity)
     case refused(RPCStatus)
-    /// The hook that checks the token reads the store, so the request must first wait for a read point.
+    /// The hook that checks the token reads the store, so the request must first wait for a read index.
     case unread(UnreadToken)
 }
 
-/// A token that waits for a read point. Its identity is determined once for all requests of the client.
+/// A token that waits for a read index. Its identity is determined once for all requests of the client.
 final class UnreadToken {
     let request: AuthnRequest
     /// Nil until a plugin has checked the token.

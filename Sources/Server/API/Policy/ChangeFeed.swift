@@ -21,7 +21,7 @@ struct FeedStatistics: Sendable {
     }
 }
 
-/// What the events of one `on_event` hook have come to, see ``EventDeliveries``.
+/// The delivery state of one `on_event` hook. See ``EventDeliveries``.
 struct ChangeFeed {
     let index: Int
     var statistics: FeedStatistics
@@ -32,7 +32,7 @@ struct ChangeFeed {
     let remotes: [SinkDelivery]
     /// Whether only the leader delivers.
     let isShared: Bool
-    /// A revision that becomes durable when other systems have received the lines about those before it.
+    /// A revision that becomes durable when other systems have received the lines for all earlier revisions.
     var underway: (revision: Int64, ticket: SinkTicket)?
     /// The number of the next event without a revision.
     var fact: UInt64
@@ -46,7 +46,7 @@ struct ChangeFeed {
     var unfinished: Int64 { record.map { min($0.revision, position.revision) } ?? position.revision }
     var isHeldUp: Bool { remotes.contains { $0.state.isFull } }
 
-    /// Delivers again what may not have arrived.
+    /// Redelivers events that may not have arrived.
     mutating func rewind() {
         position = FeedPosition(revision: durable)
         record = nil

@@ -20,8 +20,8 @@ final class CredentialWorker: Sendable {
     private let jobs = Mailbox<Job>(capacity: 256)
     private let thread = Mutex<OwnedThread?>(nil)
 
-    /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:for:_:drop:)`` must wait for a read
-    /// point first.
+    /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:for:_:drop:)`` must wait
+    /// for a read index first.
     func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
         let box = Handover(PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))

@@ -32,13 +32,13 @@ final class EventDeliveries {
     private var firstFact: UInt64 = 0
     private var nextFact: UInt64 = 0
     private(set) var droppedFacts: UInt64 = 0
-    /// Positions of feeds that do not run, by the id of their binding.
+    /// Positions of feeds that are not running, by the id of their binding.
     private var parked: [String: Int64] = [:]
     private var origins: FeedOrigins
     private var isStored = false
     private var isStoreBroken = false
     private static let maxFacts = 1_024
-    /// Most removed bindings whose positions are kept.
+    /// The maximum number of removed bindings whose positions are kept.
     private static let maxRemoved = 64
 
     /// - Parameter isFirstRun: whether the member has never run with this sink directory. Its data then comes from
@@ -96,7 +96,7 @@ final class EventDeliveries {
                 remotes: plugins.deliveries(subscriber.index),
                 isShared: plugins.set.plugins[subscriber.index].match.leader ?? false, fact: old?.fact ?? nextFact)
         }
-        // A feed may have run only while this member was away. If it returns, it must not skip the changes since then.
+        // A feed may have run only while this member was down. If it returns, it must not skip the changes since then.
         for (id, origin) in activated where parked[id] == nil {
             if !plugins.set.plugins.contains(where: { $0.id == id && $0.binding.mode != .off }) {
                 parked[id] = origin + 1
@@ -109,8 +109,8 @@ final class EventDeliveries {
         store(plugins)
     }
 
-    /// Keeps the positions of bindings that are disabled, and of the last ones that were removed. A binding that moves from
-    /// a file to the cluster's set is away for a moment, and must not lose the changes of that time.
+    /// Keeps the positions of bindings that are disabled, and of the last ones that were removed. A binding that moves
+    /// from a file to the cluster's set is briefly unbound, and must not lose the changes of that time.
     private func forgetOldFeeds(_ plugins: EventHooks) {
         let removed = parked.filter { id, _ in !plugins.set.plugins.contains { $0.id == id } }
         for (id, _) in removed.sorted(by: { ($0.value, $0.key) > ($1.value, $1.key) }).dropFirst(Self.maxRemoved) {
@@ -167,7 +167,7 @@ final class EventDeliveries {
         return true
     }
 
-    /// Keeps the feeds that only the leader delivers where the leader is, and notices when this member leads.
+    /// Advances leader-only feeds to the leader's positions, and detects when this member becomes the leader.
     private func follow() {
         let leader = node.status.leader.load(ordering: .relaxed)
         let wasLeader = isLeader
@@ -267,7 +267,7 @@ final class EventDeliveries {
         }
         let problem = feed.remotes.lazy.compactMap { remote in remote.state.problem.map { "\(remote.name): \($0)" } }
             .first
-        // While a receiver is away, what waits for it counts as not delivered.
+        // While a receiver is unreachable, its backlog counts as not delivered.
         let reached = problem == nil ? feed.position.revision : feed.durable
         feed.statistics.behind = max(0, source.published - reached + 1)
         if hasMore(feed) || feed.statistics.behind > 0 {
@@ -296,9 +296,9 @@ final class EventDeliveries {
 
     // MARK: - Positions
 
-    /// Gives other systems some time to receive what waits, so that a restart repeats nothing.
+    /// Gives other systems time to receive the backlog, so a restart repeats nothing.
     ///
-    /// - Parameter progress: called again and again, because this wait is no stall.
+    /// - Parameter progress: called repeatedly, so the watchdog does not treat this wait as a stall.
     func finish(_ plugins: EventHooks, before deadline: UInt64, progress: () -> Void) {
         store(plugins)
         func isWaiting(_ feed: ChangeFeed) -> Bool {

@@ -20,8 +20,8 @@ struct FeedOrigins {
     /// The member may have missed activations, so the first one that has a binding counts. If a later one removed the
     /// binding and a rollback brought it back, the other members deliver the changes in between, too.
     ///
-    /// - Returns: the revision after which each binding came into force, by its id. It is empty if this member has
-    ///   started the activation before, or if the cluster has forgotten it.
+    /// - Returns: the revision after which each binding became active, by its id. It is empty if this member has
+    ///   started the activation before, or if the cluster has discarded it.
     mutating func start(_ activation: UInt64, of cluster: PluginState) -> [String: Int64] {
         var origins: [String: Int64] = [:]
         for outcome in cluster.outcomes where outcome.reason.isEmpty && outcome.id > started && outcome.id <= activation

@@ -152,7 +152,7 @@ final class FeedSource {
 
     /// A notice about events that a feed will not get, because they were compacted or its hook fails on them.
     ///
-    /// - Parameter sub: the place of a single event in its revision; nil for whole revisions.
+    /// - Parameter sub: the position of a single event in its revision; nil for whole revisions.
     func gap(_ revisions: ClosedRange<Int64>, sub: Int64? = nil, _ reason: String) -> HookEvent {
         // Receivers drop ids that they know, and they may have some of these events, or a shorter gap.
         let from = revisions.lowerBound

@@ -1,4 +1,4 @@
-// Audit records that the node makes itself: about changes of its plugins, and summaries.
+// Audit records that the node creates itself: about changes of its plugins, and summaries.
 
 import Node
 import Plugins
@@ -15,7 +15,7 @@ package enum PolicyChange: Sendable {
     case activation
 }
 
-/// Makes the node's own records. All threads share it; the plugin thread writes the records.
+/// Creates the node's own records. All threads share it; the plugin thread writes the records.
 final class NodeAudit: Sendable {
     private let node: Node
     private let startID: String
@@ -51,7 +51,7 @@ final class NodeAudit: Sendable {
 
     // MARK: Summaries
 
-    /// Whether a request of a caller without a login gets its own records.
+    /// Whether an unauthenticated request gets its own records.
     func admitsStranger() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
 
     /// Counts a request that gets no records.
@@ -82,7 +82,7 @@ final class NodeAudit: Sendable {
         requested.withLock { $0.first { $0.activation == activation }?.by } ?? PluginIdentity()
     }
 
-    /// The number of a set of the cluster, and its packages.
+    /// The number and the packages of a cluster plugin set.
     func details(ofSet number: UInt64) -> AuditRecord.Details {
         Self.details(ofSet: number, in: node.status.plugins.withLock { $0 })
     }

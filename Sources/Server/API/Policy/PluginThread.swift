@@ -25,7 +25,7 @@ final class PluginThread: Sendable {
     private enum Job: Sendable {
         /// Records for which no request waits.
         case records([AuditRecord], bytes: Int)
-        /// Lines of such records, for plugins that leave them to the event loops.
+        /// Encoded lines of such records, for plugins that leave the encoding to the event loops.
         case lines(AuditLines)
         /// A record that a request waits for.
         case record(AuditRecord, @Sendable (String?) -> Void)
@@ -48,7 +48,7 @@ final class PluginThread: Sendable {
     private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
     private let times: WriteTimes
-    /// What comes before the ids of requests in the log.
+    /// The prefix of request ids in the log.
     private let idPrefix: String
     private let logger: Logger
     private let fatal: FatalHandler
@@ -146,7 +146,7 @@ final class PluginThread: Sendable {
     }
 
     /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
-    /// written, or an error text.
+    /// written, or an error message.
     func audit(_ record: AuditRecord, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
         offer(.record(record, done), bytes: record.byteCount, urgent: true)
     }
@@ -180,7 +180,7 @@ final class PluginThread: Sendable {
         jobs.offer(.collect(done))
     }
 
-    /// Takes the plugins of the cluster. Call it before their set replaces the present one, because its feeds begin at
+    /// Takes the plugins of the cluster. Call it before their set replaces the current one, because its feeds begin at
     /// the revision of the activation.
     func follow(_ cluster: PluginState) { self.cluster.withLock { $0 = cluster } }
 
@@ -358,7 +358,7 @@ final class PluginThread: Sendable {
     private func finishAudit(_ plugins: EventHooks, _ receipts: inout [Receipt]) {
         let flush = plugins.flushAudit()
         if let last = receipts.last(where: { !$0.receipt.isOptional }) {
-            // A hook that rejects a single record says nothing about the member, so only the failure of a sink counts.
+            // A hook that rejects a single record says nothing about the member, so only the failure of a sink matters.
             let isWritten = flush.outcome(last.receipt) == .written
             watchdog.noteRequiredRecord(sinkFailure: isWritten ? nil : plugins.requiredSinkFailure)
         }

@@ -10,7 +10,7 @@ import Synchronization
 
 /// Knows whether the plugin thread can write audit records. No method waits for that thread or for a disk.
 final class PluginWatchdog: Sendable {
-    /// What the plugin thread does. The value is the text for operators.
+    /// What the plugin thread does. The value is the description for operators.
     enum Step: String {
         case audit = "writing audit records"
         case events = "delivering events"

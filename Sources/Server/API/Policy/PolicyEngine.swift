@@ -10,11 +10,11 @@ import RPC
 import Synchronization
 import Text
 
-/// All plugins of one node: those that it binds itself, and those that the cluster shares.
+/// All plugins of one node: those in its own configuration, and those that the cluster shares.
 package final class PolicyEngine: Sendable {
     enum LoadFailure: UInt8, AtomicRepresentable {
         case none
-        /// No plugin of the missing set checks credentials, so the member can still tell who is an administrator.
+        /// No plugin of the missing set checks credentials, so the member can still identify administrators.
         case ofPolicies
         /// The missing set may check credentials.
         case ofAuthentication
@@ -25,12 +25,11 @@ package final class PolicyEngine: Sendable {
     let worker: CredentialWorker
     let tokens = TokenTable()
     let decisions = RecentDecisions()
-    /// The activation whose plugins judge requests on this member, or a later one that is not loaded yet. Requests then
-    /// wait.
+    /// The activation whose plugins evaluate requests on this member. If it is not loaded yet, requests wait.
     let required = Atomic<UInt64>(0)
     /// Whether the required plugins cannot be loaded. Requests are then refused at once.
     let loadFailure = Atomic(LoadFailure.none)
-    /// Requests that were judged again because the cluster changed its plugins.
+    /// Requests that were evaluated again because the cluster changed its plugins.
     let judgedAgain = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.
     let gateCount = Atomic(0)
@@ -94,15 +93,15 @@ package final class PolicyEngine: Sendable {
                 "stopping without the plugin thread; the audit records that wait for it are lost",
                 metadata: ["reason": "\(thread.watchdog.stall ?? "")"])
         }
-        // Event loops may have changed the state after the thread's last look.
+        // Event loops may have changed the state after the thread's last check.
         holder.current.saveState()
     }
 
-    /// Loads plugins again and replaces the set. If the new set fails its checks, the old one stays.
+    /// Reloads the plugins and replaces the set. If the new set fails its checks, the old one stays.
     ///
     /// - Parameters:
-    ///   - own: the bindings of this member's configuration; nil for the present ones.
-    ///   - shared: the plugins that the cluster shares; nil for the present ones.
+    ///   - own: the bindings of this member's configuration; nil for the current ones.
+    ///   - shared: the plugins that the cluster shares; nil for the current ones.
     ///   - change: the reason, for the audit record.
     @discardableResult
     package func reload(
@@ -136,7 +135,7 @@ package final class PolicyEngine: Sendable {
         let chains: [Handover<HookChain>]
     }
 
-    /// Loads and checks a set beside the present one.
+    /// Loads and checks a set without replacing the current one.
     func load(_ own: [PluginBinding]? = nil, shared: SharedBindings? = nil) throws -> Loaded {
         let generation = holder.generation
         let old = holder.current
@@ -150,25 +149,25 @@ package final class PolicyEngine: Sendable {
             chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in Handover(HookChain(set)) })
     }
 
-    /// Starts the plugins of a new shared set for a moment, without using them.
+    /// Starts the plugins of a new shared set as a dry run.
     ///
-    /// - Throws: why they would not start.
+    /// - Throws: the error that would prevent their start.
     func tryOut(_ shared: SharedBindings) throws {
         try PluginTrial.run(
             own: holder.current.own.map(\.binding), folder: folder, environment: environment, shared: shared)
     }
 
-    /// Uses a loaded set at once, without waiting for the plugin thread. Requests that see it queue their records behind
-    /// the switch of that thread.
+    /// Uses a loaded set at once, without waiting for the plugin thread. Requests that see it queue their records
+    /// behind the switch of that thread.
     ///
     /// - Parameter failed: gets the error if the plugin thread cannot switch.
-    /// - Returns: false if the loaded set does not fit any more.
+    /// - Returns: false if the loaded set is outdated.
     func adopt(_ loaded: Loaded, failed: @escaping @Sendable (String) -> Void) -> Bool {
         publish(loaded) { thread.replace(loaded.events, .activation, failed: failed) }
     }
 
     /// - Parameter first: runs before other threads see the set.
-    /// - Returns: false if another set has come since this one was loaded.
+    /// - Returns: false if another set was published since this one was loaded.
     private func publish(_ loaded: Loaded, first: () -> Void = {}) -> Bool {
         let isInUse = holder.replace(loaded.set, since: loaded.generation) {
             first()
@@ -242,7 +241,7 @@ package final class PolicyEngine: Sendable {
 }
 
 extension WriteTimes {
-    /// When a revision was written, as ``PolicyStoreView`` answers it.
+    /// When a revision was written, as ``PolicyStoreView`` reports it.
     func written(_ revision: Int64) -> (after: Double?, before: Double) {
         written(revision, now: Double(wallClockNanoseconds()) / 1e9)
     }

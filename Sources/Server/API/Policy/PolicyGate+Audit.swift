@@ -36,7 +36,7 @@ extension PolicyGate {
             record.code = Int(rejection.code.rawValue)
             record.message = rejection.message
         }
-        // Allowed reads could wash other records away too, but a required record is never left out.
+        // A flood of allowed reads could displace other records too, but a required record is never omitted.
         let isOptionalRead = !request.isWrite && needs.decided != .required
         if rejection != nil || isOptionalRead || Self.probes.contains(request.rpc), isStranger(identity) {
             record.isOfStranger = true
@@ -64,26 +64,27 @@ extension PolicyGate {
             memberID: context.node.memberID, request: request, identity: identity)
     }
 
-    /// Calls that a caller without a login may be allowed to make, and that touch no data.
+    /// Calls that an unauthenticated caller may be allowed to make, and that touch no data.
     private static let probes = RPCSet([.authStatus, .status, .memberList])
 
-    /// Whether the caller has no login although it could have one. While nothing authenticates, all callers are
-    /// anonymous, and each of their requests is recorded.
+    /// Whether the caller is unauthenticated although authentication is available. Without any authentication, all
+    /// callers are anonymous, and each of their requests is recorded.
     private func isStranger(_ identity: PluginIdentity) -> Bool {
         identity.user.isEmpty
             && (plugins.set.hasAuthn || context.node.status.authRevision.load(ordering: .acquiring) != 0)
     }
 
-    /// The trail of a call about which no hook decides: a login, a call of the Plugins service, or a request that
-    /// was rejected before its hooks. The call does not wait for its record, so a broken audit plugin can still be replaced.
+    /// The trail of a call that no hook evaluates: a login, a call of the Plugins service, or a request that was
+    /// rejected before its hooks. The call does not wait for its record, so a broken audit plugin can still be
+    /// replaced.
     ///
-    /// - Parameter asksPlugins: whether the `authn` hooks may run to name the caller.
+    /// - Parameter asksPlugins: whether the `authn` hooks may run to identify the caller.
     func trail(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ user: SignedInUser? = nil,
         isAllowed: Bool = true, asksPlugins: Bool = false
     ) -> AuditTrail? {
         refreshIfReloaded()
-        // The set that an activation brings may have the first audit plugin, which must learn who asked.
+        // The activated set may contain the first audit plugin, which must record the requester.
         let isNeeded = method == .pluginActivate && isAllowed
         guard let kind = method.auditKind, isNeeded || !plugins.set.chain(.audit).isEmpty else { return nil }
         // A record has room for few operations, so a rejected request must not cost the memory for all of them.

@@ -87,7 +87,7 @@ extension PolicyGate {
         return resolve(identity(call), hasReadPoint: isCurrent).map { (try? $0.get())?.user ?? "" }
     }
 
-    /// The caller of a request about which no hook has decided, for its audit record.
+    /// The caller of a request that no hook has evaluated, for its audit record.
     ///
     /// - Parameter asksPlugins: whether the `authn` hooks may run for a token that is not known yet.
     func auditedIdentity(
@@ -102,7 +102,7 @@ extension PolicyGate {
         return (asksPlugins ? try? resolve(identity(call), hasReadPoint: true)?.get() : nil) ?? anonymous(call)
     }
 
-    /// The identity that a plugin has accepted for this token on this connection, if it still holds.
+    /// The identity that a plugin has accepted for this token on this connection, if it is still valid.
     private func lastIdentity(_ call: ServerCall, _ token: [UInt8]) -> PluginIdentity? {
         guard let known = call.connectionState(KnownToken.self), known.generation == generation, known.token == token,
             known.until > Double(wallClockNanoseconds()) / 1e9
@@ -134,7 +134,7 @@ extension PolicyGate {
                 engine.holder.generation == generation
             else {
                 if case .deny(let reason) = outcome { trail?.describe(nil, [("reason", .string(reason))]) }
-                // Give the same answer for an unknown user and a wrong password.
+                // Return the same error for an unknown user and a wrong password.
                 return done(.failure(.authenticationFailed))
             }
             done(.success(engine.tokens.issue(identity, revision: revision)))
@@ -159,7 +159,7 @@ private final class KnownToken {
     let identity: PluginIdentity
     /// Seconds since 1970.
     let until: Double
-    /// Of the plugins.
+    /// The generation of the plugins that accepted the token.
     let generation: UInt64
 
     init(_ token: [UInt8], _ identity: PluginIdentity, until: Double, _ generation: UInt64) {

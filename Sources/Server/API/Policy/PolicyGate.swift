@@ -32,7 +32,7 @@ final class PolicyGate {
 
     // MARK: Selection
 
-    /// Whether this member has not loaded the plugins yet that are in force in the cluster.
+    /// Whether this member has yet to load the cluster's active plugin set.
     @inline(__always)
     var isOutdated: Bool {
         if engine.required.load(ordering: .acquiring) <= activation { return false }
@@ -40,14 +40,14 @@ final class PolicyGate {
         return engine.required.load(ordering: .acquiring) > activation
     }
 
-    /// Whether the plugins in force cannot be loaded, so waiting for them is useless.
+    /// Whether the active plugin set cannot be loaded, so waiting for it is useless.
     var hasFailedToLoad: Bool { engine.loadFailure.load(ordering: .relaxed) != .none }
 
     /// Whether any plugin is bound, or should be.
     var isInUse: Bool { !engine.holder.current.isEmpty || isOutdated }
 
-    /// Whether a plugin is bound to this method, for any key, or may be: this member could be without the plugins in
-    /// force.
+    /// Whether a plugin is bound to this method, for any key, or may be: this member might not have loaded the active
+    /// set.
     @inline(__always)
     func selects(_ method: Method) -> Bool {
         guard let kind = method.pluginKind else { return false }
@@ -92,7 +92,7 @@ final class PolicyGate {
         return engine.auditProblem.map { "audit records cannot be written: \($0)" } ?? engine.thread.criticalProblem
     }
 
-    /// What plugins in mode `warn` would have refused lately, one line each.
+    /// What plugins in mode `warn` would have refused recently, one line each.
     var recentWarnings: [String] { engine.holder.current.recentWarnings }
 
     /// A stall that rejects no request, and the state of the change feeds; one line each.

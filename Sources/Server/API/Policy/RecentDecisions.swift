@@ -6,16 +6,17 @@ import Plugins
 import Synchronization
 import Wire
 
-/// Collects decisions from all event loops while somebody watches. Otherwise it costs one load for each judged request.
+/// Collects decisions from all event loops while a console is open. Otherwise it costs one atomic load for each
+/// evaluated request.
 final class RecentDecisions: Sendable {
     struct Batch {
         var decisions: [Moonraftpb_ConsoleDecision] = []
-        /// How many more there were.
+        /// The number of decisions that were omitted.
         var more: UInt64 = 0
     }
 
-    /// A busy member decides thousands of times a second, and nobody can read that. Refusals have places of their own,
-    /// since they are what people look for.
+    /// A busy member decides thousands of times a second, which nobody can read. Rejections have a separate limit,
+    /// because operators look for them.
     private static let maximumAllowed = 25
     private static let maximumOthers = 75
     private static let maximumTextBytes = 512

@@ -45,7 +45,7 @@ enum RequestOps {
             }
         // These were rejected before the service made their requests.
         case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign: request.name = method.name.lowercased()
-        // For plugins both are a status. The name tells them apart.
+        // Plugins see both as a status request. The name distinguishes them.
         case .consoleFigures: request.name = "console figures"
         case .consoleActivity: request.name = "console activity"
         default: break
@@ -53,8 +53,8 @@ enum RequestOps {
         return request
     }
 
-    /// A role and the range that it gets or loses: `reader read a/ a0`. Decoded like in the service, because two decoders
-    /// could disagree about a strange message.
+    /// A role and the range that it is granted or loses: `reader read a/ a0`. Decoded as in the service, because two
+    /// decoders could disagree about an unusual message.
     private static func permission(
         _ method: Method, _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> String {
@@ -69,7 +69,7 @@ enum RequestOps {
         return text(request.name, "\(request.perm.permType)", key, end)
     }
 
-    /// The value of a field. If it is there several times, the last value counts, as in all of protobuf.
+    /// The value of a field. If it occurs several times, the last value counts, as in all of protobuf.
     private static func lastText(
         _ message: UnsafeRawBufferPointer, field: UInt32
     ) throws(DecodeError) -> String {

@@ -1,10 +1,10 @@
 import Synchronization
 
-/// How far the feeds have come that only the leader delivers.
+/// The positions of the feeds that only the leader delivers.
 ///
-/// The leader tells its peers once a second. The others keep their own positions there, so whichever of them leads next
-/// repeats a second of events, but leaves none out. A report is a fact about the past, so it does not matter if one is
-/// lost or late.
+/// The leader reports them to its peers once a second. The peers advance their own positions to match, so the next
+/// leader repeats a second of events but skips none. A report only describes past deliveries, so a lost or late one
+/// does no harm.
 package final class SharedFeeds: Sendable {
     /// What one member has reported.
     private struct Report {
@@ -18,7 +18,7 @@ package final class SharedFeeds: Sendable {
 
     package init() {}
 
-    /// Sets how lines reach the other members.
+    /// Sets the function that sends reports to the other members.
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
 
     /// Takes the lines of another member: `TERM ID REVISION`.
@@ -43,7 +43,7 @@ package final class SharedFeeds: Sendable {
         }
     }
 
-    /// Tells the other members, if something has changed.
+    /// Reports the positions to the other members if they have changed.
     func share(_ positions: [(id: String, revision: Int64)], term: UInt64) {
         let lines = positions.map { "\(term) \($0.id) \($0.revision)" }
         let isNew = told.withLock { told in

@@ -1,8 +1,8 @@
 // This member's part in the plugins that the whole cluster shares.
 //
-// An activation has two steps. First every member checks, tests and loads the set beside the present one, and answers
-// through the log. Then one log entry puts the set in force, and a member that has loaded it switches in the turn that
-// applies this entry. A member that was away finds the set in its state. Until it has loaded it, its clients wait.
+// An activation has two steps. First every member checks, tests and loads the set next to the current one, and responds
+// through the log. Then one log entry activates the set, and a member that has loaded it switches in the turn that
+// applies this entry. A member that was down finds the set in its state. Its clients wait until it has loaded the set.
 
 import Glibc
 import Logging
@@ -11,16 +11,16 @@ import Plugins
 import StateMachine
 import Synchronization
 
-/// Keeps the plugins of this member in step with those of the cluster.
+/// Keeps the plugins of this member in sync with those of the cluster.
 package final class SharedPlugins: Sendable {
     private struct State {
         /// The replicated state as of the last turn.
         var cluster: PluginState
-        /// The set of the activation under way, if this member has agreed to it.
+        /// The set of the pending activation, if this member has accepted it.
         var prepared: PolicyEngine.Loaded?
-        /// Why the plugin thread could not switch to the set in force.
+        /// Why the plugin thread could not switch to the active set.
         var failure: String?
-        /// Why the set in force could not be loaded the last time.
+        /// Why the active set could not be loaded the last time.
         var problem: String?
         var isStopping = false
     }
@@ -37,7 +37,7 @@ package final class SharedPlugins: Sendable {
     private static let tickNanoseconds: UInt64 = 1_000_000_000
     /// How long a stop waits for the check of a set.
     private static let stopNanoseconds: UInt64 = 10_000_000_000
-    /// The pause before a set that does not load is tried again. The reason may lie outside, such as a missing file.
+    /// The delay before a set that failed to load is retried. The cause may be external, such as a missing file.
     private static let retryNanoseconds: UInt64 = 5_000_000_000
 
     /// - Parameter changed: called with each new set that is in use.
@@ -51,7 +51,7 @@ package final class SharedPlugins: Sendable {
         state = Mutex(State(cluster: node.status.plugins.withLock { $0 }))
     }
 
-    /// Loads the set that was in force when this member stopped, then follows the cluster.
+    /// Loads the set that was active when this member stopped, then follows the cluster.
     package func start() {
         let work = Work(self)
         engine.thread.follow(state.withLock { $0.cluster })
@@ -77,7 +77,7 @@ package final class SharedPlugins: Sendable {
         thread.withLock { $0 }?.join(until: { monotonicNanoseconds() > deadline })
     }
 
-    /// Waits until the plugins in force are loaded. Returns false when they cannot be, or when that takes longer than
+    /// Waits until the active plugins are loaded. Returns false when they cannot be, or when that takes longer than
     /// `seconds`.
     package func waitUntilLoaded(seconds: Int) -> Bool {
         let deadline = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
@@ -88,7 +88,7 @@ package final class SharedPlugins: Sendable {
         return true
     }
 
-    /// Takes the replicated state in the turn that changed it, before that turn's answers.
+    /// Takes the replicated state in the turn that changed it, before that turn's responses.
     package func follow(_ cluster: PluginState) {
         engine.thread.follow(cluster)
         if let ended = cluster.outcomes.last, !ended.reason.isEmpty,
@@ -117,7 +117,7 @@ package final class SharedPlugins: Sendable {
         wakeUps.post(())
     }
 
-    /// Uses a set without waiting for the plugin thread. Returns false if the set does not fit any more.
+    /// Uses a set without waiting for the plugin thread. Returns false if the set is outdated.
     private func adopt(_ loaded: PolicyEngine.Loaded) -> Bool {
         engine.adopt(loaded) { [self] problem in
             state.withLock { $0.failure = problem }
@@ -128,13 +128,13 @@ package final class SharedPlugins: Sendable {
 
     // MARK: The thread
 
-    /// The work beside the turns. Confined to one thread at a time.
+    /// The work that runs outside the replica's turns. Confined to one thread at a time.
     private final class Work: @unchecked Sendable {
         // Unchecked: the starting thread makes the first round, all others run on the thread of `owner`.
         private unowned let owner: SharedPlugins
         private var told: UInt64
         private var retry: (activation: UInt64, at: UInt64) = (0, 0)
-        /// This member's answer to an activation: why it refuses, or an empty text.
+        /// This member's response to an activation: the reason for a rejection, or an empty string.
         private var answer: (activation: UInt64, refusal: String)?
         /// Digests of packages whose tests have passed here.
         private var tested: Set<String> = []
@@ -155,7 +155,7 @@ package final class SharedPlugins: Sendable {
             }
         }
 
-        /// Loads the set in force if this member has another one.
+        /// Loads the active set if this member has another one.
         private func catchUp(_ cluster: PluginState, _ failure: String?, _ problem: String?) {
             let engine = owner.engine
             let own = engine.holder.current.shared?.activation ?? 0
@@ -194,10 +194,10 @@ package final class SharedPlugins: Sendable {
             }
         }
 
-        /// Checks the set of an activation and answers. The answer is repeated until it is in the log.
+        /// Checks the set of an activation and responds. The response is repeated until it is in the log.
         private func judge(_ pending: PluginActivation, _ cluster: PluginState) {
             let hasAnswered = pending.agreed.contains(owner.node.memberID)
-            // The member's own bindings may have changed after it had agreed.
+            // The member's own bindings may have changed after it accepted the activation.
             let isPrepared = owner.state.withLock { state in
                 state.prepared.map {
                     $0.set.shared?.activation == pending.id && $0.generation == owner.engine.holder.generation
@@ -213,7 +213,7 @@ package final class SharedPlugins: Sendable {
             _ = owner.node.propose(command, waiter: nil)
         }
 
-        /// - Returns: why this member cannot use the set; an empty text if it can.
+        /// - Returns: why this member cannot use the set; an empty string if it can.
         private func prepare(_ pending: PluginActivation, _ cluster: PluginState) -> String {
             do {
                 let shared = try SharedBindings(cluster, activation: pending.id, set: pending.set)

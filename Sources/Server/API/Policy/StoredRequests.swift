@@ -4,7 +4,7 @@ import Node
 import Plugins
 
 extension StoredHistory {
-    /// What plugins read: the present state of the store. Nobody knows when its revisions were written.
+    /// The store as plugins read it: its current state. The write times of its revisions are unknown.
     package func view() throws -> JudgingStore {
         JudgingStore(
             store: store, reader: try makeReader(), written: { _ in (nil, Double(wallClockNanoseconds()) / 1e9) })
@@ -12,8 +12,8 @@ extension StoredHistory {
 
     /// Calls `body` for each revision since the last compaction, with the store in the state before it.
     ///
-    /// Several changes of one revision become a transaction. A delete may also be the end of a lease, because the history
-    /// has no reasons.
+    /// Several changes of one revision become a transaction. A delete may also be a lease expiry, because the history
+    /// does not record reasons.
     package func forEachRequest(by identity: PluginIdentity, _ body: (RecordedRequest) -> Void) {
         while let (revision, changes) = next {
             var request = PluginRequest(rpc: .txn)

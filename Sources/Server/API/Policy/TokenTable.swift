@@ -14,7 +14,7 @@ final class TokenTable: Sendable {
     private let entries = Mutex<[[UInt8]: Entry]>([:])
     /// etcd's `auth-token-ttl`, refreshed on use.
     private static let lifetimeNanoseconds: UInt64 = 300_000_000_000
-    /// The most tokens. When it is reached, those that expire soonest are dropped.
+    /// The maximum number of tokens. When it is reached, those that expire soonest are dropped.
     private static let maxTokens = 65_536
 
     /// Issues a token in etcd's format: 16 letters, a dot and the revision.

@@ -176,7 +176,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
     private func lookIfPredecessorIsGone() {
         guard call.isOpen, let predecessor, let place else { return }
         let created = queues.reads.creation(of: predecessor).createRevision
-        // If the key was created again, it is now behind this place.
+        // If the key was created again, it is now behind this candidate's key.
         if created.map({ $0 >= place.revision }) ?? true { look() }
     }
 
@@ -231,7 +231,8 @@ final class CandidacyCall: CallHandler, RangeFollower {
         }
         hasAnswered = true
         context.respond(call, revision: revision, term: context.term, body: body.bytes)
-        // The reply was refused, for example because the client does not read. The client then does not hold the lock.
+        // The response was refused, for example because the client does not read. The client then does not hold the
+        // lock.
         if call.code != .ok { leave() }
     }
 
@@ -247,7 +248,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
 
     func closed(_ call: ServerCall) {
         queues.followers.remove(self)
-        // A refused reply ends with another status. A reply that is lost with its connection counts as delivered.
+        // A refused response ends with another status. A response that is lost with its connection counts as delivered.
         if !(hasAnswered && call.code == .ok) { leave() }
     }
 
@@ -267,7 +268,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
 }
 
 extension RPCStatus {
-    // These texts come from etcd's client/v3/concurrency. etcd's server returns them without a code.
+    // These messages come from etcd's client/v3/concurrency. etcd's server returns them without a code.
     static let mutexExpired = RPCStatus(.unknown, "mutex: session is expired")
     static let notLeader = RPCStatus(.unknown, "election: not leader")
     static let nameTooLong = RPCStatus(
@@ -276,7 +277,7 @@ extension RPCStatus {
     static let missingLeaderKey = RPCStatus(.unknown, "\"leader\" field must be provided")
     /// Worded like `mutexExpired`. etcd's Campaign does not check this.
     static let electionExpired = RPCStatus(.unknown, "election: session is expired")
-    /// The text of grpc-go.
+    /// grpc-go's error message.
     static let noRequest = RPCStatus(
         .internal,
         "cardinality violation: received no request message from non-client-streaming RPC")

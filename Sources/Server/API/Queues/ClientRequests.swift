@@ -40,7 +40,7 @@ extension RequestPath {
         }
     }
 
-    /// Whether a client may still hold its place in a queue.
+    /// Whether a client may still hold its position in a queue.
     ///
     /// - Returns: why it must leave; nil if it may stay.
     func refusal(of client: Client, holding key: [UInt8]) -> RPCStatus? {
@@ -50,8 +50,8 @@ extension RequestPath {
         return key.withUnsafeBytes { user.rights.allows(.write, key: $0) } ? nil : .permissionDenied
     }
 
-    /// Whether two transactions have the same keys. The client gets the key of its place in the reply, so plugins must
-    /// not change it.
+    /// Whether two transactions have the same keys. The client gets its key in the response, so plugins must not change
+    /// it.
     private static func haveSameKeys(_ left: [UInt8], _ right: [UInt8]) -> Bool {
         func keys(_ txn: [UInt8]) -> [[[UInt8]]]? {
             let request = txn.withUnsafeBytes { try? RequestOps.request(.txn, .txn, $0) }
@@ -106,7 +106,7 @@ extension RequestPath {
         }
     }
 
-    /// As in etcd, these services return the text of such an error but not its code.
+    /// As in etcd, these services return the message of such an error but not its code.
     private static func asClientsSee(_ error: ApplyError) -> RPCStatus {
         error == .permissionDenied || error == .sessionEnded || error == .pluginsChanged
             ? RPCStatus(error) : RPCStatus(.unknown, RPCStatus(error).message)
@@ -130,13 +130,13 @@ extension RequestPath {
     /// The attempts are one second apart. After the last one, the key stays until its lease ends.
     private static let maxAttemptsToGiveUp = 10
 
-    /// Deletes a key that a call created for a client that never got the reply. Plugins are not asked: the deletion
-    /// follows from a request that they allowed, like the end of a lease. A refused deletion is tried again, because a
-    /// client that is still alive renews the lease, and everybody behind the key would wait forever.
+    /// Deletes a key that a call created for a client that never got the response. Plugins are not asked: the deletion
+    /// follows from a request that they allowed, like a lease expiry. A refused deletion is retried, because a client
+    /// that is still alive renews the lease, and all later candidates would wait forever.
     ///
-    /// - Parameter txn: deletes the key only if it is still the one that the call created. So it can be repeated.
+    /// - Parameter txn: deletes the key only if it is still the one that the call created. So it is idempotent.
     func giveUp(_ txn: [UInt8], attempts: Int = maxAttemptsToGiveUp) {
-        // The waiter also makes the replica pass the command on to the next leader.
+        // The waiter also makes the replica forward the command to the next leader.
         let waiter = PendingQuery(loopIndex: context.loop.index) { [weak self] answer in
             if case .refused(let error) = answer, error != .stopped { self?.giveUpLater(txn, attempts - 1) }
         }

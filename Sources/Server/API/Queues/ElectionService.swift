@@ -74,7 +74,7 @@ final class ElectionService {
             switch lease {
             case .failure(let status): request.refuse(status)
             case .success(let lease):
-                // The client may have given up while the lease was granted.
+                // The client may have cancelled while the lease was granted.
                 guard request.call.isOpen else { return request.refuse(.abandoned) }
                 let txn = QueueTxn.proclaim(
                     key: leader.key, madeAt: leader.revision, value: fields.value, lease: lease)
@@ -83,7 +83,7 @@ final class ElectionService {
         }
     }
 
-    /// If the leader has already lost its place, this changes nothing and is not an error.
+    /// If the leader has already lost its key, this changes nothing and is not an error.
     func resign(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         guard let leader = try Fields(message).first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
         let txn = QueueTxn.leave(key: leader.key, madeAt: leader.revision)
@@ -121,7 +121,7 @@ final class ElectionService {
         }
     }
 
-    /// Runs a transaction and replies with a header, or with the error that `problem` returns. `problem` gets whether
+    /// Runs a transaction and responds with a header, or with the error that `problem` returns. `problem` gets whether
     /// the compares succeeded.
     private func run(
         _ txn: [UInt8], _ request: Request, _ client: Client, _ problem: @escaping (Bool) -> RPCStatus?

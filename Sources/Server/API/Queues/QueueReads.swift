@@ -1,6 +1,6 @@
-// Reads of queues. To find the first key of a queue, or the key before a place, the store examines every key below the
-// prefix. One deletion or one gap in the events can make many calls do this at the same time. So they take turns: one
-// round of the event loop examines a limited number of keys, and the range thread reads long queues.
+// Reads of queues. To find the first key of a queue, or the key before a candidate's, the store examines every key
+// below the prefix. One deletion or one gap in the events can make many calls do this at the same time. So they take
+// turns: one round of the event loop examines a limited number of keys, and the range thread reads long queues.
 
 import KVCodec
 import MVCC

@@ -68,8 +68,8 @@ enum QueueRange {
 
 /// The transactions, as TxnRequest messages.
 enum QueueTxn {
-    /// Creates the key unless it exists. The reply contains the first key of the queue and, if the key existed, the key
-    /// itself. Plugins see both reads, as they do when a client library sends them.
+    /// Creates the key unless it exists. The response contains the first key of the queue and, if the key existed, the
+    /// key itself. Plugins see both reads, as they do when a client library sends them.
     static func enter(key: [UInt8], value: [UInt8], lease: Int64, prefix: [UInt8]) -> [UInt8] {
         var txn = ByteWriter(capacity: 128 + 4 * key.count + value.count)
         compareCreation(of: key, with: 0, into: &txn)
@@ -80,7 +80,7 @@ enum QueueTxn {
         return txn.bytes
     }
 
-    /// Decodes the reply to ``enter(key:value:lease:prefix:)``.
+    /// Decodes the response to ``enter(key:value:lease:prefix:)``.
     ///
     /// - Returns: whether the key is new; the key, if it existed before; and the first key of the queue.
     static func entered(_ body: [UInt8]) -> (isNew: Bool, found: QueuedKey?, head: QueuedKey?) {
@@ -104,7 +104,7 @@ enum QueueTxn {
         return txn.bytes
     }
 
-    /// Whether the compares of a transaction succeeded, according to its reply.
+    /// Whether the compares of a transaction succeeded, according to its response.
     static func succeeded(_ body: [UInt8]) -> Bool { reply(body).succeeded }
 
     private static func put(key: [UInt8], value: [UInt8], lease: Int64, into txn: inout ByteWriter) {

@@ -29,7 +29,7 @@ final class RangeFollowers {
     private var places: [ObjectIdentifier: Place] = [:]
     private var subscriber: EventSubscriber?
     private var heldBytes = 0
-    /// The most bytes that all followers of a loop may hold. Further followers are refused.
+    /// The maximum number of bytes that all followers of a loop may hold. Further followers are refused.
     private static let maxHeldBytes = 256 << 20
 
     /// A follower and its entry in the index.

@@ -1,5 +1,5 @@
-// Queues long ranges for the range thread, and large ranges until their client has read earlier replies. So no range is
-// refused only because many arrive at once.
+// Queues long ranges for the range thread, and large ranges until their client has read earlier responses. So no range
+// is refused only because many arrive at once.
 
 import NIOCore
 import RPC
@@ -8,8 +8,8 @@ import Replica
 /// The ranges of one event loop that are read on the range thread. Confined to that loop.
 ///
 /// Each connection has its own queue, and the queues take turns. If a client requests 2,000 listings at once, another
-/// client's listing waits for one of them, not for all. A queue pauses while its client has many replies to read. So
-/// for a slow client, the loop holds small requests instead of large replies.
+/// client's listing waits for one of them, not for all. A queue pauses while its client has many responses to read. So
+/// for a slow client, the loop holds small requests instead of large responses.
 final class LongReads {
     private let context: LoopContext
     private let rangeThread: RangeThread
@@ -19,9 +19,9 @@ final class LongReads {
     private var underWay = 0
     private var heldBytes = 0
 
-    /// Two, so that the thread can read one range while the answer of the other is returned.
+    /// Two, so that the thread can read one range while the result of the other is returned.
     private static let maxUnderWay = 2
-    /// The most bytes that the loop's waiting reads may hold. Further reads are refused.
+    /// The maximum number of bytes that the loop's waiting reads may hold. Further reads are refused.
     private static let maxHeldBytes = 64 << 20
 
     init(_ context: LoopContext, _ rangeThread: RangeThread) {
@@ -29,7 +29,7 @@ final class LongReads {
         self.rangeThread = rangeThread
     }
 
-    /// Queues a range. The request is answered when its turn comes.
+    /// Queues a range. The request is served when its turn comes.
     func add(_ message: [UInt8], _ request: Request) {
         guard let connection = request.call.connectionID else { return request.refuse(.abandoned) }
         let line = lines[connection] ?? ReadLine(connection)

@@ -2,12 +2,12 @@
 
 import KVCodec
 
-/// Request counts by client version, for one event loop. Clients choose the version text, so the number of rows is
+/// Request counts by client version, for one event loop. Clients choose the version string, so the number of rows is
 /// limited. Further versions count as `other`.
 struct ClientVersions: Sendable {
     private(set) var rows: [(version: [UInt8], unary: UInt64, stream: UInt64)] = []
     private static let maxVersions = 16
-    /// Longer texts count as `other` too, because each row appears on the metrics page.
+    /// Longer strings count as `other` too, because each row appears on the metrics page.
     private static let maxVersionBytes = 64
     private static let other = Array("other".utf8)
 

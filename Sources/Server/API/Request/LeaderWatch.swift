@@ -20,7 +20,7 @@ final class LeaderWatch {
     /// Streams that wait for a leader, and the time at which each is refused.
     private var held: [ObjectIdentifier: (call: ServerCall, until: NIODeadline)] = [:]
     private var holdTimer: RepeatedTask?
-    /// The most held streams. Further ones are refused at once.
+    /// The maximum number of held streams. Further ones are refused at once.
     private static let maxHeld = 4096
     /// How often held streams are checked.
     private static let holdInterval = TimeAmount.milliseconds(50)
@@ -118,7 +118,7 @@ final class LeaderWatch {
     }
 }
 
-/// Forwards everything to the handler and tells the watch when the stream closes.
+/// Forwards everything to the handler and notifies the watch when the stream closes.
 private final class LeaderBoundStream: CallHandler {
     private let handler: any CallHandler
     private unowned let watch: LeaderWatch

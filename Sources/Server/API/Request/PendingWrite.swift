@@ -76,7 +76,7 @@ final class PendingRead: ReplyWaiter, @unchecked Sendable {
     let loopIndex: Int
     private let about: () -> SlowRequest
     private let body: () throws -> Void
-    /// The request, if the plugins must judge it again after they have changed.
+    /// The request, if the plugins must evaluate it again after they have changed.
     private let message: [UInt8]?
 
     init(

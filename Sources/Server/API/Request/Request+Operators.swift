@@ -22,10 +22,10 @@ extension LoopContext {
 }
 
 extension Request {
-    /// The client's address, for the log.
+    /// The client's address and user, for the log.
     var asker: String { user.map { "\(call.peer) as \($0.name)" } ?? "\(call.peer)" }
 
-    /// Sends a query to the replica. `body` gets the answer on this loop. An error ends the request.
+    /// Sends a query to the replica. `body` gets the response on this loop. An error ends the request.
     ///
     /// - Parameter refused: called with the error before the request ends.
     func ask(

@@ -1,4 +1,4 @@
-// The path of a request, from its message to its answer.
+// The path of a request, from its message to its response.
 
 import KVCodec
 import Node
@@ -9,8 +9,8 @@ import StateMachine
 
 /// A client's request.
 ///
-/// A service decodes the message, queries the node and encodes the answer. It ends the request exactly once: with
-/// ``reply``, with ``refuse``, or by throwing. This answers the call, completes the audit record and reports a slow
+/// A service decodes the message, queries the node and encodes the response. It ends the request exactly once: with
+/// ``reply``, with ``refuse``, or by throwing. This sends the response, completes the audit record and reports a slow
 /// request. The call itself measures its duration.
 struct Request {
     let call: ServerCall
@@ -21,7 +21,8 @@ struct Request {
     var hasReadPoint = false
     /// The user who makes the request. Nil while authentication is off.
     var user: SignedInUser?
-    /// The activation of the cluster's plugins that judge the request. A later one means that it must be judged again.
+    /// The activation of the cluster's plugins that evaluate the request. A later one means that it must be evaluated
+    /// again.
     var activation: UInt64
     /// The client's message, if plugins have changed it.
     var original: [UInt8]?
@@ -35,7 +36,7 @@ struct Request {
 
     var context: LoopContext { path.context }
 
-    /// Whether other plugins are in force by now than those that have judged the request.
+    /// Whether the plugins have been replaced since they evaluated the request.
     var isJudgedByOldPlugins: Bool {
         path.gate.map { $0.engine.required.load(ordering: .acquiring) > activation } ?? false
     }
@@ -43,7 +44,7 @@ struct Request {
     /// Starts again from the client's message, because the cluster has activated other plugins. The request has had no
     /// effect.
     ///
-    /// - Parameter message: the request as it was carried out.
+    /// - Parameter message: the request as it was executed.
     func judgeAgain(_ message: UnsafeRawBufferPointer, at position: LogPosition = LogPosition()) {
         let status = RPCStatus(ApplyError.pluginsChanged)
         guard call.isOpen else { return refuse(status, at: position) }
@@ -63,7 +64,7 @@ struct Request {
 
     // MARK: Permissions
 
-    /// Checks the user again after a wait: its rights may have changed since the request arrived.
+    /// Checks the user again after a wait: its permissions may have changed since the request arrived.
     ///
     /// - Returns: why the request must not be served; nil if it may.
     func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
@@ -72,7 +73,8 @@ struct Request {
         return now.refusal(method, message)
     }
 
-    /// Reports that the state machine refused the user: because of a lease, or because its rights have just changed.
+    /// Reports that the state machine refused the user: because of a lease, or because its permissions have just
+    /// changed.
     func reportRefusal() {
         guard let user, let method = Method(call) else { return }
         path.report(call, method, user.name, rule: Self.leaseRule)
@@ -86,7 +88,7 @@ struct Request {
     ///
     /// - Parameters:
     ///   - about: describes the request if it fails after a long wait.
-    ///   - message: the request, if plugins must judge it again when others are in force after the wait.
+    ///   - message: the request, if plugins must evaluate it again because they were replaced during the wait.
     func whenReadable(
         serializable: Bool, about: @escaping () -> SlowRequest = { SlowRequest() }, again message: [UInt8]? = nil,
         _ body: @escaping () throws -> Void
@@ -96,17 +98,17 @@ struct Request {
         if !context.node.confirmRead(read, context.turns) { refuse(.tooManyRequests, about: about()) }
     }
 
-    /// Proposes a command and replies with its result.
+    /// Proposes a command and responds with its result.
     ///
     /// - Parameters:
     ///   - cost: the most bytes that the command adds to the database; 0 for commands that are allowed without space.
-    ///   - asker: the client, for changes that are logged with their author.
+    ///   - asker: the client, for changes that are logged with their requester.
     func propose(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer, cost: Int64 = 0, asker: String? = nil) {
         let command = Command.encode(kind: kind, body: body, caller: caller, activation: activation)
         propose(judged: command, cost: cost, showsRevision: true, asker: asker)
     }
 
-    /// - Parameter showsRevision: whether the reply's header contains the store's revision.
+    /// - Parameter showsRevision: whether the response's header contains the store's revision.
     func propose(_ command: [UInt8], cost: Int64 = 0, showsRevision: Bool = true, asker: String? = nil) {
         let command = Command.judged(command, under: activation)
         propose(judged: command, cost: cost, showsRevision: showsRevision, asker: asker)
@@ -117,7 +119,7 @@ struct Request {
         if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, asker) }
         context.waitForSpace(cost: cost, holding: command.count) { error in
             if let error { return refuse(error) }
-            // A client that has given up may have written a newer value by now.
+            // A client that has cancelled may have written a newer value by now.
             call.isOpen ? offer(command, showsRevision, asker) : refuse(call.status)
         }
     }
@@ -173,16 +175,16 @@ struct Request {
 
     /// Ends the request with a complete message.
     ///
-    /// - Parameter hadRoom: whether the client had room for the reply when it was started. The reply is then sent in
-    ///   any case.
+    /// - Parameter hadRoom: whether the client had room for the response when it was started. The response is then sent
+    ///   in any case.
     func reply(_ message: [UInt8], hadRoom: Bool = false, about: @autoclosure () -> SlowRequest = SlowRequest()) {
         let wasOpen = beginReply()
         call.respond(message, hadRoom: hadRoom)
         end(outcome(wasOpen), LogPosition(), about())
     }
 
-    /// Ends the request with a reply that `body` builds in the loop's buffer (``LoopContext/respond(_:build:)``). If
-    /// `body` throws, the request stays open.
+    /// Ends the request with a response that `body` builds in the loop's buffer
+    /// (``LoopContext/respond(_:build:)``). If `body` throws, the request stays open.
     @inline(__always)
     func reply<Failure: Error>(
         about: @autoclosure () -> SlowRequest, build body: (inout ByteWriter) throws(Failure) -> Int64
@@ -199,15 +201,15 @@ struct Request {
         return call.isOpen
     }
 
-    /// The result for the audit record. The server can refuse to send a reply, for example if the client does not read.
-    /// If the call had already ended, its status says nothing about the request.
+    /// The result for the audit record. The server can refuse to send a response, for example if the client does not
+    /// read. If the call had already ended, its status says nothing about the request.
     private func outcome(_ wasOpen: Bool) -> RPCStatus { wasOpen && call.code != .ok ? call.status : .ok }
 
     @inline(__always)
     private func end(
         _ status: @autoclosure () -> RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest
     ) {
-        // Policy lets this client write without a login, so it is an ordinary client. A public read is not enough.
+        // The policy lets this client write without a login, so it gets ordinary limits. A public read is not enough.
         if call.isFromStranger, position.index != 0, status().code == .ok, Method(call)?.writesKeys == true {
             call.trustConnection()
         }

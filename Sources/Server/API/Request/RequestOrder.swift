@@ -14,7 +14,7 @@ final class RequestOrder {
     var count: Int { effects.count }
     static let limit = 1024
 
-    /// Reserves the next place for a request that plugins must check.
+    /// Reserves the next slot for a request that plugins must check.
     func enter() -> Int {
         effects.append(nil)
         return first + effects.count - 1

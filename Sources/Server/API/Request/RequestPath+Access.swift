@@ -6,7 +6,7 @@ import Replica
 import StateMachine
 
 extension RequestPath {
-    /// Tells the operator about a request that users and roles refuse.
+    /// Logs a request that users and roles deny.
     func report(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ status: RPCStatus,
         _ user: SignedInUser?
@@ -16,7 +16,7 @@ extension RequestPath {
         case .txn: subject = SlowRequest(txn: message)
         case .put:
             if let put = try? PutRequestView(message) { subject.key = put.key.array }
-        // The key and the end of the range have the same numbers in all of these.
+        // The key and the end of the range have the same field numbers in all of these.
         case .range, .rangeStream, .deleteRange, .watch: subject = SlowRequest(range: message)
         default: break
         }

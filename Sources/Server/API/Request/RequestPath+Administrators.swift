@@ -8,7 +8,7 @@ import RPC
 import StateMachine
 
 extension RequestPath {
-    /// Why a caller without a user of the cluster is no administrator; nil if it is one.
+    /// Why a caller without a cluster user is not an administrator; nil if it is one.
     func administratorRejection(_ call: ServerCall) -> RPCStatus? {
         if access.isOn { return RPCStatus(ApplyError.userNameEmpty) }
         if call.isRootByConnection { return nil }

@@ -1,4 +1,4 @@
-// Finds out who sends a costly request before that request is decoded (ARCHITECTURE.md, "Strangers").
+// Authenticates the sender of a costly request before that request is decoded (ARCHITECTURE.md, "Strangers").
 
 import Plugins
 import RPC
@@ -12,8 +12,8 @@ extension RequestPath: ClientIdentifier {
         if case .success(true) = hasLogin(call, isCurrent: false) { true } else { false }
     }
 
-    /// Whether a call proves an identity; nil if this member must be up to date to tell. The result is false if only
-    /// plugins authenticate, because they decide what a client without credentials may do.
+    /// Whether a call proves an identity; nil if this member must catch up first. The result is false if only plugins
+    /// authenticate, because they decide what a client without credentials may do.
     private func hasLogin(_ call: ServerCall, isCurrent: Bool) -> Result<Bool, RPCStatus>? {
         if access.isOn { return access.user(of: call, isCurrent: isCurrent)?.map { _ in true } }
         guard let gate, gate.checksCredentials else { return .success(false) }
@@ -31,7 +31,7 @@ extension RequestPath: ClientIdentifier {
             return .allow
         case nil where canWait: return .wait(for: .readIndex)
         case .success(false), nil:
-            // The usual checks decide. They only copy a long value.
+            // Leave it to the usual checks, which only copy a long value.
             if cost == .long || !call.isFromStranger { return .allow }
             status = .tooManyFields
         case .failure(let reason): status = reason

@@ -13,7 +13,7 @@ final class RequestPath {
     let gate: PolicyGate?
     let leaderWatch: LeaderWatch
     private(set) var clientVersions = ClientVersions()
-    /// What serves the unary methods, by method. Requests that must be judged again start there.
+    /// The handlers of the unary methods, by method. Requests that must be evaluated again start there.
     var handlers: [MethodKind] = []
 
     init(_ context: LoopContext, _ gate: PolicyGate?) {
@@ -39,7 +39,7 @@ final class RequestPath {
         }
     }
 
-    /// Refuses a request that the plugins have not seen, and tells the audit plugins about it.
+    /// Refuses a request that the plugins have not seen, and reports it to the audit plugins.
     func refuse(_ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer) {
         var request = request
         if let gate, let method = Method(request.call) {

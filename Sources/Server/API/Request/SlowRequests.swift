@@ -7,7 +7,7 @@ import Replica
 import StateMachine
 
 extension SlowRequest {
-    /// Describes a write by its log entry if the log took the time, otherwise by the first key that it changed.
+    /// Describes a write by its log entry if the log was the slow part, otherwise by the first key that it changed.
     init(_ proposal: SlowProposal?, _ changed: EventBatch?, arrivedAt: UInt64) {
         self.init()
         guard let proposal else {
@@ -32,7 +32,7 @@ extension SlowRequest {
         }
     }
 
-    /// Describes a range and, if there is one, the size of its reply.
+    /// Describes a range and, if there is one, the size of its response.
     init(range message: UnsafeRawBufferPointer, keys: Int64? = nil, replyBytes: Int = 0) {
         self.init()
         guard let request = try? RangeRequestView(message) else { return }

@@ -15,7 +15,7 @@ final class AuthService {
     private let path: RequestPath
     private let gate: PolicyGate?
 
-    /// A login is repeated if the password changes while it is checked, at most this often.
+    /// The maximum number of login attempts if the password changes while it is checked.
     private static let maximumAttempts = 5
 
     init(_ path: RequestPath, _ passwords: PasswordThread) {
@@ -100,7 +100,7 @@ final class AuthService {
         context.node.report(.requestRefused(refusal))
     }
 
-    /// Gives the user a token: a signed one, or one that all members learn from the log.
+    /// Issues a token: a signed one, or one that all members learn from the log.
     private func signIn(
         _ request: Request, _ login: Etcdserverpb_AuthenticateRequest, _ revision: UInt64, attempts: Int
     ) {

@@ -115,7 +115,7 @@ final class KVService {
     }
 
     private func answer(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
-        // The client may have given up while the request waited, for example for a leader.
+        // The client may have cancelled while the request waited, for example for a leader.
         guard request.call.isOpen else { return request.refuse(.abandoned, about: SlowRequest(range: message)) }
         if isLong(range) || (!request.call.hasRoom && !isSmall(range)) {
             return longReads.add([UInt8](message), request)
@@ -146,7 +146,7 @@ final class KVService {
         return context.keyCount(request.key, request.rangeEnd) > bound
     }
 
-    /// Whether the reply is so short that it can be sent before the client has read earlier ones.
+    /// Whether the response is so short that it can be sent before the client has read earlier ones.
     private func isSmall(_ request: RangeRequestView) -> Bool {
         if request.countOnly { return true }
         guard request.rangeEnd.isEmpty else { return false }

@@ -7,7 +7,7 @@ import RPC
 import Replica
 import StateMachine
 
-/// One LeaseKeepAlive stream. Every message renews a lease, and the replies keep the order of the messages.
+/// One LeaseKeepAlive stream. Every message renews a lease, and the responses keep the order of the messages.
 final class KeepAliveStream: CallHandler {
     private let path: RequestPath
     private var context: LoopContext { path.context }
@@ -15,7 +15,7 @@ final class KeepAliveStream: CallHandler {
     private var outstanding = 0
     private var isHalfClosed = false
     private let order = RequestOrder()
-    /// Keeps the replies in order. A renewal that must be logged takes longer than one that need not.
+    /// Keeps the responses in order. A renewal that must be logged takes longer than one that need not.
     private let answers = RequestOrder()
     private static let maxOutstanding = 1024
 
@@ -69,7 +69,7 @@ final class KeepAliveStream: CallHandler {
         outstanding -= 1
         switch answer {
         case .leaseRenewed(let seconds):
-            // An unknown lease is answered with TTL 0, not with an error.
+            // An unknown lease gets TTL 0, not an error.
             var message = ByteWriter(capacity: 64)
             context.header.append(
                 to: &message, revision: context.node.store.currentRevision, term: context.term)

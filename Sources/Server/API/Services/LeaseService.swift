@@ -42,7 +42,7 @@ final class LeaseService {
             request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0) }) { answer in
                 guard case .leaseTimeToLive(let lease) = answer else { throw RPCStatus.unexpected(answer) }
                 let keys = lease?.keys ?? []
-                // The user as it is now, after the question to the leader.
+                // The user's current state, after the query to the leader.
                 let access = request.path.access
                 let user = request.user.flatMap { access.user($0.caller) }
                 if request.user != nil, access.isOn, !keys.allSatisfy({ user?.mayRead($0, []) == true }) {

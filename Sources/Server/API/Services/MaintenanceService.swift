@@ -150,7 +150,7 @@ final class MaintenanceService {
 
     // MARK: Defragment
 
-    /// The work continues even if the client does not wait for the reply.
+    /// The work continues even if the client does not wait for the response.
     func defragment(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_DefragmentRequest = try decodeMessage(message)
         request.admit(.defragment, message) { [context] request, _ in
@@ -166,14 +166,14 @@ final class MaintenanceService {
 
     // MARK: MoveLeader
 
-    /// Replies when the other member has become the leader, or with an error after a timeout. Only the leader can do
+    /// Responds when the other member has become the leader, or with an error after a timeout. Only the leader can do
     /// this.
     func moveLeader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let move: Etcdserverpb_MoveLeaderRequest = try decodeMessage(message)
         request.admit(.moveLeader, message) { [context] request, _ in
             request.ask({ context.node.transferLeadership(to: move.targetID, $0) }) { answer in
                 guard case .leadershipTransferred = answer else { throw RPCStatus.unexpected(answer) }
-                // As in etcd, only this reply has no header.
+                // As in etcd, only this response has no header.
                 request.reply(encodeMessage(Etcdserverpb_MoveLeaderResponse()))
             }
         }

@@ -1,4 +1,5 @@
-// moonraftpb.Migration: data moves in from a running etcd. The message is the command (StateMachine/Import/ImportStep.swift).
+// moonraftpb.Migration: imports data from a running etcd. The message is the command
+// (StateMachine/Import/ImportStep.swift).
 
 import KVCodec
 import Node
@@ -7,8 +8,8 @@ import StateMachine
 import Text
 
 enum Migration {
-    /// Plugins judge it like a snapshot: a user who may take all data may also bring it. They do not see the data, because
-    /// the rules of a cluster are for new writes.
+    /// Plugins evaluate it like a snapshot: a user who may export all data may also import it. They do not see the
+    /// data, because a cluster's policies apply to new writes.
     static func step(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let step = [UInt8](message)
         // Data that does not fit must be refused now, not after the cut-over.

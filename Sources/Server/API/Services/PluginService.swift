@@ -86,8 +86,8 @@ final class PluginService {
         request.propose(Command.pluginActivate(target, caller: request.caller), asker: request.asker)
     }
 
-    /// An operator does not expect a rollback to remove all policies. The state machine must go on applying such
-    /// entries of old logs, so the check comes before the proposal.
+    /// An operator does not expect a rollback to remove all policies. The state machine must still apply such entries
+    /// of old logs, so the check comes before the proposal.
     private func rollBack(_ request: Request) {
         request.whenReadable(serializable: false) { [context] in
             let (active, before) = context.node.status.plugins.withLock { ($0.active, $0.history.last) }

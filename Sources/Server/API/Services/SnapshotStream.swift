@@ -1,10 +1,10 @@
-// Maintenance.Snapshot: sends a copy of the backend in pieces of 32 KiB, then its SHA-256 digest (etcd
-// api/v3rpc/maintenance.go). etcdctl writes the pieces to a file and checks the digest.
+// Maintenance.Snapshot: sends a copy of the backend in chunks of 32 KiB, then its SHA-256 digest (etcd
+// api/v3rpc/maintenance.go). etcdctl writes the chunks to a file and checks the digest.
 //
-// The copy is a database of etcd, so that etcd's tools can use the file. A client that sends the header
+// The copy is an etcd database, so etcd's tools can use the file. A client that sends the header
 // `moonraft-snapshot-format: moonraft` gets the backend's own file instead, which is made and restored faster.
 //
-// A separate thread makes and reads the copy. It hands over a few pieces at a time and waits until the call can send
+// A separate thread makes and reads the copy. It hands over a few chunks at a time and waits until the call can send
 // more. So a slow client needs a file on disk but no memory, and it delays nobody else.
 
 import KVCodec
@@ -20,7 +20,7 @@ final class SnapshotStream: CallHandler {
     private var format = BackendCopyFormat.etcd
     private var worker: SnapshotWorker?
     private var trail: AuditTrail?
-    /// Whether the worker waits for permission to send more pieces.
+    /// Whether the worker waits for permission to send more chunks.
     private var owesAnswer = false
 
     private static let formatHeader: StaticString = "moonraft-snapshot-format"

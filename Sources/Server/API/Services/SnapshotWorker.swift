@@ -16,7 +16,7 @@ final class SnapshotWorker: Sendable {
 
     enum Answer: Sendable { case more, stop }
 
-    /// The most copies at a time. Each needs disk space and a thread.
+    /// The maximum number of copies at a time. Each needs disk space and a thread.
     static let maxCopies = 4
     private static let pieceBytes = 32 << 10
     private static let piecesAtOnce = 8

@@ -33,7 +33,7 @@ final class WatchHub {
     private(set) var eventsSent: UInt64 = 0
     private var groups: [(group: WatcherGroup<Watcher>, events: [Int])] = []
 
-    /// The most events to read from history in one step, before the loop does other work.
+    /// The maximum number of events to read from history in one step, before the loop does other work.
     private static let eventsPerPass = 1_000
     private static let bytesPerPass = 1 << 20
 
@@ -66,7 +66,7 @@ final class WatchHub {
         }
     }
 
-    /// The watchers that lack the most revisions.
+    /// The watchers that are furthest behind.
     func slowest(_ limit: Int) -> [SlowWatcher] {
         if slowWatcherCount == 0 { return [] }
         let behind = all.watchers.filter { $0.state != .synced && $0.nextRevision <= deliveredRevision }
@@ -89,8 +89,8 @@ final class WatchHub {
         watcher.token = key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { all.add(key: key, rangeEnd: $0, watcher) }
         }
-        // A change may have been published between the answer to the client and the start of the subscription. The watcher
-        // then reads it from history.
+        // A change may have been published between the response to the client and the start of the subscription. The
+        // watcher then reads it from history.
         move(watcher, to: watcher.nextRevision > deliveredRevision ? .synced : .unsynced)
         // Users may have changed between the check of the request and the start of the subscription.
         endIfRefused(watcher)
@@ -139,8 +139,8 @@ final class WatchHub {
 
     // MARK: Live events
 
-    /// Delivers the events that the bus has queued. This also happens before each progress reply, so that the reply
-    /// covers everything that was acknowledged before the client asked.
+    /// Delivers the events that the bus has queued. This also happens before each progress response, so that the
+    /// response covers everything that was acknowledged before the client asked.
     func drain() {
         guard isActive, let subscriber else { return }
         let delivery = subscriber.take()
@@ -150,7 +150,7 @@ final class WatchHub {
                 deliver(batch, to: .synced)
                 deliveredRevision = max(deliveredRevision, batch.revision)
             case .auth:
-                // This event stands before the changes that came after it, so no refused watcher gets one of them.
+                // This event precedes all later changes, so a watcher that lost its permission receives none of them.
                 for watcher in all.watchers { endIfRefused(watcher) }
             default: break
             }
@@ -184,7 +184,7 @@ final class WatchHub {
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
             var encodings = EventEncodings()
-            // Most watchers of a group want the same.
+            // Most watchers of a group want the same variant.
             var variant: EventVariant?
             var payload: EventPayload?
             for watcher in watchers where watcher.state == state && watcher.nextRevision <= batch.revision {

@@ -76,7 +76,7 @@ final class WatchStream: CallHandler, WatcherStream {
 
     private func create(_ request: WatchCreateRequest, for caller: Caller?) {
         if isClosed { return }
-        // Plugins may have taken their time.
+        // Permissions may have changed while the plugins ran.
         if let status = path.access.refusal(ofWatch: request.firstKey, request.rangeEnd, by: caller) {
             return refuseCreation(status.description)
         }
@@ -144,8 +144,8 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
-    /// Answers a progress request if every watcher of the stream has received all events up to the revision in the
-    /// answer.
+    /// Responds to a progress request if every watcher of the stream has received all events up to the revision in the
+    /// response.
     private func progress() {
         hub.drain()
         let revision =

@@ -7,12 +7,12 @@ import StateMachine
 
 /// A range that a client watches, and its progress.
 ///
-/// A watcher is *synced* (gets every batch as it arrives), *unsynced* (reads history until it
-/// has caught up), or *stalled* (its stream accepts no more data; it becomes unsynced when the client reads again). In
-/// every state, `nextRevision` is the first revision that it has not received. So a change of state can neither lose
-/// nor repeat an event.
+/// A watcher is *synced* (gets every batch as it arrives), *unsynced* (reads history until it has caught up), or
+/// *stalled* (its stream accepts no more data; it becomes unsynced when the client reads again). In every state,
+/// `nextRevision` is the first revision that it has not received. So a change of state can neither lose nor repeat an
+/// event.
 ///
-/// The hub's index holds the range, once for all of its watchers. The small fields stand last, which avoids padding.
+/// The hub's index holds the range, once for all of its watchers. The small fields come last, which avoids padding.
 final class Watcher {
     enum State { case synced, unsynced, stalled, detached }
 
@@ -54,7 +54,7 @@ struct SlowWatcher: Sendable {
     var peer: String
     var key: [UInt8]
     var rangeEnd: [UInt8]
-    /// Revisions that it lacks.
+    /// The number of revisions that it is behind.
     var behind: Int64
 }
 

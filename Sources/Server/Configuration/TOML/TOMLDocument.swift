@@ -9,7 +9,7 @@ package enum TOMLDocument {
 
     /// Parses `text`; `file` is the name that locations carry.
     ///
-    /// - Throws: ``ConfigurationError`` with the place of the first mistake.
+    /// - Throws: ``ConfigurationError`` with the place of the first error.
     package static func parse(text: String, file: String) throws(ConfigurationError) -> TOMLTable {
         guard text.utf8.count <= maximumBytes else {
             throw ConfigurationError(

@@ -85,7 +85,7 @@ package struct PluginBinding: Sendable {
         return mode
     }
 
-    /// Takes over what a shadow does not set itself, so that both versions judge the same requests in the same way.
+    /// Takes over what a shadow does not set itself, so that both versions evaluate the same requests in the same way.
     private mutating func follow(_ original: PluginBinding) {
         match = original.match.overridden(by: match)
         budget = original.budget.overridden(by: budget)

@@ -20,7 +20,7 @@ package struct HookReplay {
 
     package init() {}
 
-    /// Keeps the runs of plugins that judge a request together, one of which waits.
+    /// Keeps the runs of plugins that evaluate a request together, one of which waits.
     init(together parts: [HookReplay], waiting: Int) {
         self.parts = parts
         self.waiting = waiting

@@ -76,7 +76,7 @@ extension HookChain {
         var answers: [(shadow: Link, answer: String)] = []
         for shadow in link.shadows where shadow.plugin.hooks.contains(.authn) {
             let (outcome, answer) = identify(shadow, request, nil)
-            // A shadow only ever asks for a read point.
+            // A shadow only ever asks for a read index.
             if let outcome { return outcome }
             answers.append((shadow, answer))
         }

@@ -73,7 +73,7 @@ package final class HookChain {
         let looksAtRequests: Bool
         /// Used when the hook's failure is open.
         var breaker = CircuitBreaker()
-        /// Other versions that judge the same requests first, without effect.
+        /// Other versions that evaluate the same requests first, without effect.
         let shadows: [Link]
 
         init(_ plugin: LoadedPlugin, _ vm: PluginVM, _ hook: PluginHook, shadows: [Link] = []) {

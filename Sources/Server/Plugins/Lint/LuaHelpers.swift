@@ -1,6 +1,6 @@
 /// What is known about the arguments of the functions that a file keeps in local variables.
 ///
-/// A function that only this file calls, and always in the same way, is read with these arguments. So mistakes are found
+/// A function that only this file calls, and always in the same way, is read with these arguments. So errors are found
 /// in the helpers of a hook, too.
 struct LuaHelpers {
     private struct Helper {

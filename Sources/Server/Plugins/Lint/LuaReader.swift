@@ -1,7 +1,7 @@
-/// Reads a file of Lua code, follows what its variables hold, and collects the mistakes.
+/// Reads a file of Lua code, follows what its variables hold, and collects the errors.
 ///
-/// It only says what is certain. A value of unknown origin has no mistakes, and code that it does not understand ends
-/// the search.
+/// It only says what is certain. A value of unknown origin has no errors, and code that it does not understand ends the
+/// search.
 struct LuaReader {
     let vocabulary: LuaVocabulary
     let source: LuaSource

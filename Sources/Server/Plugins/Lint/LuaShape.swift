@@ -46,7 +46,7 @@ indirect enum LuaShape: Sendable {
     }
 }
 
-/// A mistake in the Lua code of a package.
+/// An error in the Lua code of a package.
 package struct LuaMistake: Sendable, Equatable, CustomStringConvertible {
     /// Path below the package.
     package let file: String

@@ -1,7 +1,7 @@
-/// Finds mistakes in the Lua code of a package without running it: unknown names, missing capabilities, values that never
+/// Finds errors in the Lua code of a package without running it: unknown names, missing capabilities, values that never
 /// occur. The package must compile.
 package enum PluginLint {
-    /// The mistakes by file and line. Test files are not checked, because tests run them.
+    /// The errors by file and line. Test files are not checked, because tests run them.
     package static func mistakes(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaMistake] {
         findings(package, manifest).filter { $0.unavailable == nil }
     }

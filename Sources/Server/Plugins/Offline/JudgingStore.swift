@@ -2,7 +2,7 @@ import KVCodec
 import MVCC
 import StateMachine
 
-/// A store that plugins read through `kv`, and that judges requirements as a member does.
+/// A store that plugins read through `kv`, and that evaluates requirements as a member does.
 package class JudgingStore: PolicyStoreView {
     let machine: StateMachine
     let reader: any RecordReader

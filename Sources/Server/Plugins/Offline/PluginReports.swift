@@ -2,10 +2,10 @@ import Configuration
 
 /// The output of `plugin check`, `plugin digest` and `audit verify`.
 package enum PluginReports {
-    /// Checks a package without a binding: files, manifest, schema, syntax, names, declared hooks. `init` runs only if no
-    /// configuration key is required.
+    /// Checks a package without a binding: files, manifest, schema, syntax, names, declared hooks. `init` runs only if
+    /// no configuration key is required.
     ///
-    /// - Throws: the first error, or all mistakes that the code shows without running.
+    /// - Throws: the first error, or all errors that the code shows without running.
     package static func check(path: String) throws(PluginError) -> String {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
@@ -59,7 +59,7 @@ package enum PluginReports {
 
     /// Compiles a package without running it.
     ///
-    /// - Returns: the mistakes that would only show when the code runs, with file and line.
+    /// - Returns: the errors that would only show when the code runs, with file and line.
     /// - Throws: the first syntax error.
     package static func mistakes(
         _ package: PluginPackage, _ manifest: PluginManifest

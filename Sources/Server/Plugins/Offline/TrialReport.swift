@@ -3,7 +3,7 @@ import Text
 /// What a trial has found so far.
 package struct TrialTotals: Sendable {
     package var requests = 0
-    /// Requests that could not be judged, because their keys, values or leases are unknown.
+    /// Requests that could not be evaluated, because their keys, values or leases are unknown.
     package var unknown = 0
     /// Requests that only this policy refused when they were made, and would now pass.
     package var released = 0

@@ -13,7 +13,7 @@ package struct AuditTail {
         package init() {}
     }
 
-    /// The most bytes of one file that are read at once.
+    /// The maximum number of bytes of one file that are read at once.
     private static let maximumBytes = 64 << 10
     /// Longer lines are left out. They have whole values in them.
     private static let maximumLineBytes = 16 << 10

@@ -129,7 +129,7 @@ final class ClientCall {
         output.removeAll()
         isFinishing = true
         connection?.reset(self)
-        // A server that reads nothing does not take the reset either, so nobody waits for that.
+        // A server that does not read will not receive the reset either, so do not wait for it.
         let report = event
         event = nil
         report?(.closed(status, trailers: trailers))

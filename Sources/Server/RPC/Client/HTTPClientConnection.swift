@@ -26,7 +26,7 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
     private let collectsBody: Bool
     private var context: ChannelHandlerContext?
     private var completion: ((Result<Response, any Error>) -> Void)?
-    /// The response whose end is still to come.
+    /// The response that is being received.
     private var response: Response?
     private var failure: (any Error)?
     private var isOpen = true
@@ -106,7 +106,7 @@ package final class HTTPClientConnection: ChannelInboundHandler, @unchecked Send
     private func complete(_ result: Result<Response, any Error>) { completion.take()?(result) }
 }
 
-/// Stands before the decoder, so that heads and chunk framing count too.
+/// Precedes the decoder, so that heads and chunk framing count too.
 private final class ResponseLimit: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer

@@ -1,7 +1,7 @@
 import NIOCore
 import NIOPosix
 
-/// A successful unary answer.
+/// A successful unary response.
 package struct UnaryReply: Sendable {
     package let message: [UInt8]
     package let trailers: [(name: String, value: String)]

@@ -1,7 +1,7 @@
 import CNGHTTP2
 
 extension SessionCallbacks {
-    /// For the client's side. Each callback finds its connection through the user pointer of the session.
+    /// The callbacks of a client session. Each callback finds its connection through the user pointer of the session.
     static func client() -> SessionCallbacks {
         let shared = SessionCallbacks()
         let callbacks = shared.callbacks

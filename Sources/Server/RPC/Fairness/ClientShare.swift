@@ -6,9 +6,10 @@ import NIOCore
 
 /// Whether one connection is a stranger, and how much memory it holds as one.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the rest.
+    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the other
+    // properties.
     let loop: ServerLoop
-    /// Time that requests took after they had waited. The next turn of the connection pays for it.
+    /// Time that requests used after a wait. It is charged to the connection's next turn.
     var owedTime = TimeAmount.zero
     private var isTrusted = false
     private var bytes = 0
@@ -18,10 +19,10 @@ package final class ClientShare: @unchecked Sendable {
 
     var isStranger: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
 
-    /// Whether the connection has ended. Any thread may ask.
+    /// Whether the connection has ended. Any thread may read this.
     package var isClosed: Bool { loop.strangerMemory.lock.withLock { hasClosed } }
 
-    /// Whether the connection holds less than it gets in any case.
+    /// Whether the connection holds less than its guaranteed minimum.
     var isBelowAssured: Bool {
         loop.strangerMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerStranger
     }
@@ -34,8 +35,8 @@ package final class ClientShare: @unchecked Sendable {
 
     func closed() { loop.strangerMemory.lock.withLock { hasClosed = true } }
 
-    /// Strangers that have used up their memory must not keep a new client from logging in. So each connection is
-    /// assured of a little, and may exceed that by one item, such as a page.
+    /// Strangers that have used up their memory must not keep a new client from logging in. So each connection has a
+    /// small guaranteed minimum, and may exceed that by one item, such as a page.
     fileprivate func take(_ count: Int) -> Bool {
         let (memory, limits) = (loop.strangerMemory, loop.configuration)
         return memory.lock.withLock {
@@ -63,7 +64,7 @@ package final class ClientShare: @unchecked Sendable {
 /// call holds its reservation. So a client gains nothing if it cancels its calls.
 final class Reservation {
     let share: ClientShare
-    /// Whether the credentials of the request have been looked at.
+    /// Whether the credentials of the request have been checked.
     var hasAskedForIdentity = false
     private var bytes = 0
 

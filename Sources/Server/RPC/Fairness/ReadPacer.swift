@@ -1,11 +1,11 @@
 import NIOCore
 
-/// Passes the input of a connection on in slices, as long as its turn lasts, and keeps the rest for later turns. It reads
-/// nothing more until that rest is gone and the client has taken its output. So no connection holds the event loop or
-/// piles up responses, whatever its protocol.
+/// Passes the input of a connection on in slices while its turn lasts, and keeps the backlog for later turns. It stops
+/// reading until the backlog is empty and the client has read its output. So no connection can monopolize the event
+/// loop or accumulate responses, whatever its protocol.
 ///
-/// One pacer stands next to the socket. With TLS, a second one stands behind the TLS handler, because a record is
-/// decrypted as a whole. Both use one `Meter`.
+/// One pacer is next to the socket. With TLS, a second one follows the TLS handler, because a record is decrypted as a
+/// whole. Both use one `Meter`.
 final class ReadPacer: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -52,7 +52,7 @@ final class ReadPacer: ChannelDuplexHandler {
         }
     }
 
-    /// SwiftNIO reads less than this at a time. Only when the client closes its side, it reads all that the kernel has.
+    /// SwiftNIO reads less than this at a time, except when the client half-closes: then it drains the socket buffer.
     private static let ordinaryBacklogBytes = 512 << 10
 
     private let meter: Meter
@@ -162,7 +162,7 @@ final class ReadPacer: ChannelDuplexHandler {
         let isStranger = meter.share.isStranger
         if isAtSocket {
             guard context.channel.isWritable else { return }
-            // Many short responses take far more memory than their bytes, so a stranger must have taken all of them.
+            // Many short responses take far more memory than their bytes, so a stranger must have read all of them.
             if isStranger, let unsent = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes), unsent > 0
             {
                 return waitUntilSent(context)
@@ -192,7 +192,7 @@ final class ReadPacer: ChannelDuplexHandler {
         }
     }
 
-    /// Does with the backlog what the channel does when its socket is readable.
+    /// Processes the backlog as the channel processes a readable socket.
     private func takeTurn() {
         (isWaiting, wantsInput) = (false, false)
         guard let context else { return }

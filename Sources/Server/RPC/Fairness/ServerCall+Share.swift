@@ -2,7 +2,7 @@
 
 import NIOCore
 
-/// Tells the server who its clients are. The services of an event loop provide it.
+/// Identifies clients for the server. The services of an event loop provide it.
 package protocol ClientIdentifier: LoginPolicy {
     /// Whether the metadata or the certificate of a call proves an identity. It does not wait and reads no message.
     func identifies(_ call: ServerCall) -> Bool
@@ -20,7 +20,7 @@ extension ServerCall {
     @inline(__always)
     package func trustConnection() { reservation?.share.trust() }
 
-    /// Looks at the credentials of a stranger's call. Returns false if its connection is still a stranger.
+    /// Checks the credentials of a stranger's call. Returns false if its connection is still a stranger.
     package func proveIdentity() -> Bool {
         guard isFromStranger else { return true }
         guard (loop.loginPolicy as? any ClientIdentifier)?.identifies(self) == true else { return false }
@@ -30,8 +30,8 @@ extension ServerCall {
 
     /// Charges memory to a stranger until nothing refers to the call any more. Returns false if there is no room.
     ///
-    /// The first call of a client may be large, or one of thousands. So the server looks at the credentials as soon as
-    /// the connection needs more than a little, and again before it rejects the call.
+    /// The first call of a client may be large, or one of thousands. So the server checks the credentials as soon as
+    /// the connection needs more than its guaranteed minimum, and again before it rejects the call.
     @inline(__always)
     package func reserve(_ bytes: Int) -> Bool { reservation.map { reserve(bytes, $0) } ?? true }
 
@@ -60,8 +60,8 @@ extension ServerCall {
         return reserve(loop.configuration.strangerCallBytes + metadata.byteCount)
     }
 
-    /// Stands for an HTTP/1 request of a stranger while its body arrives. It has credentials and a reservation, but no
-    /// method. Nil if the connection is no stranger.
+    /// A placeholder for an HTTP/1 request of a stranger while its body arrives. It has credentials and a reservation,
+    /// but no method. Nil if the connection is authenticated.
     static func placeholder(_ share: ClientShare, _ peer: PeerAddress, authorization: String?) -> ServerCall? {
         guard share.isStranger else { return nil }
         let call = ServerCall(loop: share.loop)

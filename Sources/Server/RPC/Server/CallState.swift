@@ -6,7 +6,7 @@
 ///       │              └─ finish without a message, or reset ─────▲
 ///       └─ refuse ────────────────────────────────────────────────┘
 ///
-/// An event can come too late, for example a reply to a call that the client has cancelled. It then changes nothing.
+/// An event can come too late, for example a response to a call that the client has cancelled. It then changes nothing.
 struct CallState: Equatable {
     private(set) var phase = CallPhase.head
 }

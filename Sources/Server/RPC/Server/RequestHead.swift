@@ -122,7 +122,7 @@ struct RequestHead {
         return nil
     }
 
-    /// A header's value as an error text repeats it. A long value may have cost the peer one byte.
+    /// A header's value as an error message repeats it. A long value may have cost the peer one byte.
     private static func excerpt(_ value: some Collection<UInt8>) -> String {
         String(decoding: value.prefix(maxExcerptBytes), as: UTF8.self)
     }

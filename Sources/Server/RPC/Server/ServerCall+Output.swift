@@ -12,7 +12,7 @@ extension ServerCall {
 
     /// Answers a unary call with its one message and status OK. A large array is not copied.
     ///
-    /// - Parameter hadRoom: there was room when the reply was begun, so it is not refused now.
+    /// - Parameter hadRoom: there was room when the response was begun, so it is not refused now.
     package func respond(_ message: [UInt8], hadRoom: Bool = false) {
         guard hadRoom ? canSend(message.count) : canRespond(message.count) else { return }
         output.append(message: message)
@@ -87,13 +87,13 @@ extension ServerCall {
         return true
     }
 
-    /// Shorter replies are sent even if the peer does not read.
+    /// Shorter responses are sent even if the peer does not read.
     package static let smallReplyBytes = 4096
 
     private func canRespond(_ size: Int) -> Bool {
         guard canSend(size) else { return false }
         if size < Self.smallReplyBytes { return true }
-        // Building a large reply took time, which belongs to the duration of the call.
+        // Building a large response took time, which belongs to the duration of the call.
         if size >= 256 << 10 { loop.now = .now() }
         if !state.phase.hasResponse, connection?.isOverBuffered == true {
             finish(

@@ -85,7 +85,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         connection.map { ObjectIdentifier($0) } ?? carrier.map { ObjectIdentifier($0) }
     }
 
-    /// Whether the peer has read enough for another large reply to be worth making.
+    /// Whether the peer has read enough for another large response to be worth making.
     package var hasRoom: Bool { connection?.hasRoom ?? true }
 
     /// Calls `body` once when ``hasRoom`` is true again. Calls of one connection are served in order. If the connection

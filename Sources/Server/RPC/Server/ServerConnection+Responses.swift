@@ -21,8 +21,8 @@ extension ServerConnection {
                 && bufferedBytes > loop.configuration.writeBufferHighWaterBytes)
     }
 
-    /// Large replies are begun until half of the limit on unread bytes is used. The other half is for replies that have
-    /// already been begun.
+    /// Large responses are begun until half of the limit on unread bytes is used. The other half is for responses that
+    /// have already been begun.
     var hasRoom: Bool {
         bufferedBytes <= loop.configuration.maxBufferedBytesPerConnection / 2
             && (loop.bufferedBytes <= loop.configuration.maxBufferedBytesPerLoop / 2
