@@ -4,7 +4,7 @@ import NIOCore
 /// Passes results from other threads to one event loop, with one wake-up per batch.
 ///
 /// Any thread may push. On its next turn the loop gets all new elements in one call, in order, and flushes each
-/// connection once afterwards. The length is limited by the number of requests in flight: every element answers one
+/// connection once afterwards. The length is limited by the number of requests in flight: every element completes one
 /// call, or is one batch of events from a bounded queue.
 package final class LoopOutbox<Element>: @unchecked Sendable {
     private struct State {
@@ -53,7 +53,7 @@ package final class LoopOutbox<Element>: @unchecked Sendable {
             loop.now = .now()
             loop.batch {
                 deliver(batch)
-                // Its references end before the answers are written. Otherwise no call could be used again.
+                // Release these references before the responses are written. Otherwise no call could be reused.
                 batch = []
             }
         }

@@ -55,7 +55,7 @@ struct OutputQueue: ~Copyable {
         }
     }
 
-    /// Queues bytes that are no gRPC message.
+    /// Queues bytes that are not a gRPC message.
     mutating func append(plain bytes: UnsafeRawBufferPointer) { appendCopy(bytes) }
 
     /// Queues one message made of private bytes followed by a shared block.

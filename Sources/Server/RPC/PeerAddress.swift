@@ -1,6 +1,6 @@
 import NIOCore
 
-/// A client as its connection shows it: the address, `127.0.0.1:52110` or the path of a Unix socket, and the name in its
+/// The client of a connection: its address (`127.0.0.1:52110` or the path of a Unix socket) and the common name of its
 /// certificate.
 package struct PeerAddress: Sendable, CustomStringConvertible {
     package let socketAddress: SocketAddress?
@@ -11,7 +11,7 @@ package struct PeerAddress: Sendable, CustomStringConvertible {
 
     init(_ address: SocketAddress?) { socketAddress = address }
 
-    /// The address alone, without what the connection proves about the client.
+    /// The address without the identity that the connection proves.
     package var anonymous: PeerAddress { PeerAddress(socketAddress) }
 
     /// Whether the peer is on this machine: loopback, or a Unix socket.

@@ -42,9 +42,9 @@
     }
 }
 
-/// The outcome of a call: a code and a text for people.
+/// The outcome of a call: a code and a human-readable message.
 ///
-/// The text travels percent-encoded in `grpc-message`; any Unicode text is allowed.
+/// The message is percent-encoded in `grpc-message`, so it may contain any Unicode text.
 package struct RPCStatus: Error, Sendable, Equatable, CustomStringConvertible {
     package let code: RPCCode
     package let message: String
@@ -54,12 +54,12 @@ package struct RPCStatus: Error, Sendable, Equatable, CustomStringConvertible {
         self.message = message
     }
 
-    /// Success, without a text.
+    /// Success, with an empty message.
     package static var ok: RPCStatus { RPCStatus(.ok, "") }
 
     /// Clients of etcd compare this message.
     package static let permissionDenied = RPCStatus(.permissionDenied, "etcdserver: permission denied")
 
-    /// The text that clients of gRPC's Go library print: `rpc error: code = NotFound desc = …`.
+    /// The string that clients of gRPC's Go library print: `rpc error: code = NotFound desc = …`.
     package var description: String { "rpc error: code = \(code.name) desc = \(message)" }
 }

@@ -17,7 +17,7 @@ struct RateBucket {
         refilledAt = now
     }
 
-    /// Takes one token. Returns false if there is none, which means that the limit is broken.
+    /// Takes one token. Returns false if there is none, which means that the limit is exceeded.
     mutating func take(now: NIODeadline) -> Bool {
         if tokens > 0 {
             tokens -= 1
@@ -26,7 +26,7 @@ struct RateBucket {
         return refillAndTake(now)
     }
 
-    /// Gives tokens back, up to the capacity.
+    /// Returns tokens, up to the capacity.
     mutating func credit(_ amount: Int) {
         tokens = min(capacity, tokens + amount)
     }

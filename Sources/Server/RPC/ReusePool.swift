@@ -1,6 +1,6 @@
 /// An object that can be used again after its work is done.
 protocol Reusable: AnyObject {
-    /// Makes it as good as new.
+    /// Resets the object to its initial state.
     func prepareForReuse()
 }
 
@@ -16,7 +16,7 @@ final class ReusePool<Element: Reusable> {
 
     func take() -> Element? { elements.popLast() }
 
-    /// Takes over a reference, and keeps the object if nobody else holds one.
+    /// Takes over a reference, and keeps the object if that reference is unique.
     func giveBack(_ reference: Unmanaged<Element>) {
         var element = reference.takeRetainedValue()
         guard elements.count < capacity, isKnownUniquelyReferenced(&element) else { return }

@@ -21,7 +21,7 @@ package struct AuditJSONOptions: Sendable {
     /// Values of these keys are never written. Their hashes are only written with a `hashKey`, because a short value
     /// can be guessed from its hash.
     package var secrets = SecretPrefixes()
-    /// What comes before the ids of requests.
+    /// The prefix of request ids.
     package var idPrefix = ""
 
     package init() {}
@@ -34,12 +34,12 @@ enum RecordForm: CaseIterable, Comparable {
     case dense
     /// Values are left out. Their sizes and hashes stay.
     case withoutValues
-    /// Keys, texts and lists are short, and operations that find no room are only counted.
+    /// Keys, strings and lists are short, and operations that do not fit are only counted.
     case short
     /// Also without roles, decisions, lists and the plugin's extra fields. Its size has a fixed bound.
     case minimal
 
-    /// A longer key or text is written as its prefix, size and hash.
+    /// A longer key or string is written as its prefix, size and hash.
     var fieldBytes: Int {
         switch self {
         case .whole, .dense, .withoutValues: 1024

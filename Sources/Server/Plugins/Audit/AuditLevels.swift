@@ -1,8 +1,9 @@
-/// Decides how much a record says about each of its operations (docs/plugins/reference.md, `sink:records`). A pure value.
+/// Decides how much a record says about each of its operations (docs/plugins/reference.md, `sink:records`). A pure
+/// value.
 ///
-/// The first rule that matches an operation sets its level. So nobody hides a write by putting it into one transaction
-/// with others, nor by a range that begins below a quiet prefix and ends elsewhere. And no value is written because
-/// another operation's values are.
+/// The first rule that matches an operation sets its level. So a client cannot hide a write in a transaction with other
+/// operations, or in a range that begins under a prefix with a low level and ends elsewhere. And one operation's level
+/// never exposes the value of another.
 package struct AuditLevels: Sendable {
     package typealias Level = AuditJSONOptions.Level
 
@@ -39,7 +40,7 @@ package struct AuditLevels: Sendable {
     private let standard: Level
     private let rules: [Rule]
 
-    /// - Parameter standard: the level where no rule matches.
+    /// - Parameter standard: the level if no rule matches.
     package init(_ standard: Level, _ rules: [Rule] = []) {
         self.standard = standard
         self.rules = rules
@@ -63,8 +64,7 @@ package struct AuditLevels: Sendable {
         return Choice(level: highest, each: levels.contains { $0 != highest } ? levels : [])
     }
 
-    /// Where an operation touches keys of several levels, its keys take the highest. Its value is written only as far as
-    /// all of them allow.
+    /// If an operation touches keys of several levels, its keys get the highest. Its value gets the lowest.
     private static func level(of op: PluginOp, _ rules: [Rule], _ rest: Level) -> Level {
         var most = Level.none
         var least = Level.full

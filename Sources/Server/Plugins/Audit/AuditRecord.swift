@@ -18,7 +18,7 @@ package struct AuditRecord: Sendable {
     package var decisions: [DecisionRecord] = []
     /// No hook and no core check denied it.
     package var isAllowed = true
-    /// gRPC code and text of the answer. In the stage *decided*, those of the decision.
+    /// The gRPC code and message of the response. In the stage *decided*, those of the decision.
     package var code = 0
     package var message = ""
     /// The branch that a transaction took; nil if it did not run.
@@ -29,9 +29,9 @@ package struct AuditRecord: Sendable {
     package var isOutcomeUnknown = false
     /// It changed keys although the client got an error.
     package var isAppliedDespiteError = false
-    /// Facts of calls without keys, such as the digests of a plugin set.
+    /// Details of calls without keys, such as the digests of a plugin set.
     package var details: Details = []
-    /// A caller without a login was rejected. Such a record has a smaller size limit.
+    /// An unauthenticated caller was rejected. Such a record has a smaller size limit.
     package var isOfStranger = false
     /// A plugin may get no other record of this request, so `match.stages` must not drop it.
     package var ignoresStages = false
@@ -40,7 +40,7 @@ package struct AuditRecord: Sendable {
     package var index: UInt64 = 0
     /// Time in the hooks.
     package var hooksMicroseconds: Int64 = 0
-    /// Time from the decision to the answer: waiting, replication and apply.
+    /// Time from the decision to the response: waiting, replication and apply.
     package var raftMicroseconds: Int64 = 0
     package var totalMicroseconds: Int64 = 0
 

@@ -33,7 +33,7 @@ extension AuditRecordJSON {
         }
 
         out.add(",\"ops\":[")
-        // Writes get the room first. Otherwise a caller could hide one behind many reads.
+        // Writes are added first. Otherwise a caller could hide one behind many reads.
         if mayOmit { _ = add { !$0.isSkipped && $0.isWrite } }
         guard add(where: { !$0.isSkipped && !(mayOmit && $0.isWrite) }) else { return false }
         if ops.indices.contains(where: { ops[$0].isSkipped && level($0) != .none }) {
@@ -74,7 +74,7 @@ extension AuditRecordJSON {
         return true
     }
 
-    /// Everything else that a hook can see. With it, a policy can be asked about the record later.
+    /// All other fields that a hook can see. They allow a later replay of the record against a policy.
     private func addOptions(_ op: PluginOp) {
         integer(",\"limit\":", op.limit)
         integer(",\"revision\":", op.revision)
@@ -99,13 +99,13 @@ extension AuditRecordJSON {
         options.prefixes.isEmpty || options.prefixes.contains { KeyMatch.within(op.key, op.rangeEnd, $0) }
     }
 
-    /// A long key gets another field name, so no reader takes its prefix for the key.
+    /// A long key gets another field name, so no reader confuses its prefix with the key.
     private func key(_ name: StaticString, _ key: [UInt8], isHidden: Bool) {
         if isHidden { return hash(name, key) }
         if key.count <= form.fieldBytes { return bytes(name, "", key) }
         isTruncated = true
         var count = min(Self.prefixBytes, form.fieldBytes / 2)
-        // The prefix of a text ends between two characters, which have at most three continuation bytes.
+        // The prefix of a string ends between two characters, which have at most three continuation bytes.
         for _ in 0..<3 where key[count] & 0xC0 == 0x80 { count -= 1 }
         bytes(name, "_prefix", Array(key[..<count]))
         sizeAndHash(name, key)

@@ -7,7 +7,7 @@ import Text
 /// A line never exceeds its size limit, whatever the request contains (``RecordForm``). One writer serves many records,
 /// because creating the hash key costs more than using it.
 package final class AuditRecordJSON {
-    /// The longest line about a rejected caller without a login.
+    /// The longest line for a rejected unauthenticated caller.
     private static let strangerBytes = 2 << 10
     /// Memory kept for the next records.
     private static let keptBytes = 256 << 10
@@ -84,7 +84,7 @@ package final class AuditRecordJSON {
     // MARK: - Parts
 
     private func addOutcome(_ record: AuditRecord) {
-        // The node made the id, of plain characters.
+        // The node generated the id, so it needs no escaping.
         out.add("{\"id\":\"")
         out.add(options.idPrefix)
         out.add(record.id)
@@ -215,7 +215,7 @@ package final class AuditRecordJSON {
 
     /// Writes a JSON string. A long one ends with an ellipsis.
     ///
-    /// - Returns: whether the text is whole.
+    /// - Returns: whether the string is complete.
     @discardableResult
     private func string(_ value: String) -> Bool {
         guard let prefix = value.prefix(fittingJSON: form.fieldBytes) else {
@@ -227,7 +227,7 @@ package final class AuditRecordJSON {
         return false
     }
 
-    /// Writes a field unless it is empty. A text that is cut is followed by its size and hash.
+    /// Writes a field unless it is empty. A truncated string is followed by its size and hash.
     func text(_ name: StaticString, _ value: String) {
         guard !value.isEmpty else { return }
         field(name, "")

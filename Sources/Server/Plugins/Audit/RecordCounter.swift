@@ -23,7 +23,7 @@ struct RecordRule: Sendable {
     /// Index of the list of prefixes. The label is the longest one that contains all keys of the operation.
     fileprivate(set) var list = 0
     let except: RPCSet
-    /// Places of series by the code of their labels. At most the metric's `max_series`.
+    /// Indexes of series by the code of their labels. At most the metric's `max_series`.
     fileprivate var places: [UInt64: Int] = [:]
 
     init(metric: Int, update: MetricRegistry.Update, value: Value, labels: [Label], except: RPCSet) {
@@ -69,7 +69,7 @@ package struct RecordCounter: Sendable {
         rules.append(rule)
     }
 
-    /// Passes on all changes since the last time, with one lock.
+    /// Publishes all changes since the last flush, with one lock acquisition.
     mutating func flush(into registry: MetricRegistry) {
         if pending.isEmpty { return }
         registry.apply(pending)

@@ -1,9 +1,9 @@
 import Text
 
-/// Limits the rate of records about callers without a login, and sums up the others. Without it, anybody who reaches
+/// Limits the rate of records for unauthenticated callers, and summarizes the excess. Without it, anybody who reaches
 /// the port could push all other records out of the audit files. A pure value; times are monotonic seconds.
 package struct StrangerTally: Sendable {
-    /// Requests that get their own records at once, and how many more get them each second.
+    /// The burst and the rate per second of requests that get their own records.
     package static let burst = 100.0
     package static let perSecond = 1.0
     /// A summary is due after this many seconds, or when the requests have paused for `pause`.

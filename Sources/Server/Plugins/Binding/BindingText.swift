@@ -1,7 +1,7 @@
 import Configuration
 import Text
 
-/// Texts with `[[plugin]]` tables and nothing else. A set of plugins keeps them as the operator wrote them.
+/// TOML documents that contain only `[[plugin]]` tables. A plugin set keeps them as the operator wrote them.
 package enum BindingText {
     /// A table with its lines.
     package struct Table: Sendable {
@@ -9,10 +9,10 @@ package enum BindingText {
         package let text: String
     }
 
-    /// Splits a text into its tables.
+    /// Splits a document into its tables.
     ///
     /// - Parameter base: the tables that these will join. A shadow may follow one of them.
-    /// - Throws: the place of the first error, a repeated id or another setting included.
+    /// - Throws: the first error with its location; a duplicate id or another setting is an error too.
     package static func tables(
         _ text: String, file: String, beside base: [Table] = []
     ) throws(ConfigurationError) -> [Table] {
@@ -44,8 +44,8 @@ package enum BindingText {
     /// - Parameters:
     ///   - base: the bindings of the set on which the new one builds.
     ///   - changes: tables that replace those with the same id, or are added.
-    ///   - packages: names of the new packages with the priorities in their manifests. One without a table gets the
-    ///     simplest one. It comes after the others if one of them may have the same order.
+    ///   - packages: names of the new packages with the priorities in their manifests. A package without a table gets a
+    ///     minimal one. It comes after the others if one of them may have the same order.
     package static func merge(
         _ base: [Table], changes: [Table], packages: [(name: String, priority: Int)]
     ) -> String {

@@ -13,7 +13,7 @@ import Text
 /// A small table with a file behind it. Changes are written by ``save()``.
 package final class DurableState: Sendable {
     package static let maximumBytes = 256 << 10
-    /// What an entry costs beyond its key and its text.
+    /// The overhead of an entry beyond its key and value.
     private static let entryBytes = 32
     private static let header = "moonraft state 1"
 

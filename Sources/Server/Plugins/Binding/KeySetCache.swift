@@ -4,7 +4,7 @@ import JWT
 struct KeySetCache {
     private var sets: [String: JWTKeySet] = [:]
 
-    /// - Parameter warn: is told once which keys of the file were skipped.
+    /// - Parameter warn: called once with the keys of the file that were skipped.
     mutating func load(
         _ path: String, _ algorithms: Set<JWTAlgorithm>?, warn: (String) -> Void
     ) throws(JWTError) -> JWTKeySet {

@@ -47,7 +47,7 @@ struct AuditFilter: Sendable {
 
     func wants(_ record: AuditRecord) -> Bool {
         let rpc = record.request.rpc
-        // A summary stands for records that any binding may have wanted.
+        // A summary replaces records that any binding may have wanted.
         if rpc == .summary { return true }
         guard (record.stage == .decided ? decided : completed) || record.ignoresStages, rpcs.contains(rpc)
         else { return false }

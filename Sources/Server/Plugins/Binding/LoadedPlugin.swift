@@ -62,7 +62,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     ///
     /// - Parameter previous: the binding with this id in the set that is replaced. Its store, counters and sinks are
     ///   kept, and its metrics if their declarations are unchanged.
-    /// - Throws: the place of the first error.
+    /// - Throws: the first error with its location.
     init(
         _ binding: PluginBinding, package: PluginPackage, manifest: PluginManifest, environment: PluginEnvironment,
         previous: LoadedPlugin?

@@ -1,4 +1,4 @@
-/// Two bindings with the same order and the same request hook. They are refused, because their order can change the
+/// Two bindings with the same order and the same request hook. This is an error, because their order can change the
 /// result.
 struct OrderClash {
     typealias Binding = (id: String, order: Int, hooks: HookSet)

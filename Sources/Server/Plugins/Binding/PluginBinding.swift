@@ -3,7 +3,7 @@ import Configuration
 /// Whether the binding's decisions take effect.
 package enum PluginMode: String, CaseIterable, Sendable {
     case enforce, warn, audit, off
-    /// The binding runs beside another one, and its decisions are only compared (``PluginBinding/shadowOf``).
+    /// The binding runs alongside another one, and its decisions are only compared (``PluginBinding/shadowOf``).
     case shadow
 }
 
@@ -29,12 +29,12 @@ package struct PluginBinding: Sendable {
     package let location: TOMLLocation
     /// Whether the binding belongs to the set that all members share, and not to this member's configuration file.
     var isShared = false
-    /// The whole table, to find the places of errors.
+    /// The whole table, to find the locations of errors.
     let table: TOMLTable
 
     /// Reads one `[[plugin]]` table.
     ///
-    /// - Throws: the place of the first error.
+    /// - Throws: the first error with its location.
     package init(_ table: TOMLTable) throws(ConfigurationError) {
         let reader = TOMLReader(table, path: "plugin")
         try reader.allow([
@@ -85,7 +85,7 @@ package struct PluginBinding: Sendable {
         return mode
     }
 
-    /// Takes over what a shadow does not set itself, so that both versions evaluate the same requests in the same way.
+    /// Inherits the settings that a shadow does not set, so both versions evaluate the same requests in the same way.
     private mutating func follow(_ original: PluginBinding) {
         match = original.match.overridden(by: match)
         budget = original.budget.overridden(by: budget)
@@ -95,7 +95,7 @@ package struct PluginBinding: Sendable {
     /// Reads all `[[plugin]]` tables of a node.
     ///
     /// - Parameter others: bindings from elsewhere that a shadow may follow, too.
-    /// - Throws: the place of the first error, a repeated id included.
+    /// - Throws: the first error with its location; a duplicate id is an error too.
     package static func parse(
         _ tables: [TOMLTable], beside others: [PluginBinding] = []
     ) throws(ConfigurationError) -> [PluginBinding] {

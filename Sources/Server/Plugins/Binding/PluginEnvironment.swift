@@ -24,19 +24,19 @@ package struct PluginEnvironment: Sendable {
     package var configurationDirectory: String
     /// The folder of the sinks.
     package var sinkDirectory: String
-    /// Whether the values of `state` are kept in files, beside the sinks.
+    /// Whether the values of `state` are kept in files, next to the sinks.
     package var keepsState = false
     package var limits = PluginLimits()
     package var clock = PluginClock.system
     package var log: @Sendable (PluginLogEntry) -> Void = { _ in }
-    /// Values that must not get into files.
+    /// Values that must not be written to files.
     package var secrets = SecretPrefixes()
     package var auditRule = NodeConfiguration.Plugins.AuditRule.each
     /// How long a request waits for a required audit record.
     package var auditTimeout = NodeConfiguration().plugins.auditTimeout
     /// False where the files and environment variables of the members are unknown, as in `moonctl plugin push`.
     package var isOnMember = true
-    /// What comes before the ids of requests: `MEMBER/`, or nothing.
+    /// The prefix of request ids: `MEMBER/`, or empty.
     package var idPrefix = ""
     /// Counts for `limit.take`, which all bindings share.
     package var rates = PluginRates()
@@ -55,8 +55,8 @@ package struct PluginEnvironment: Sendable {
         openSink = { options throws(SinkError) in try FileSink(directory: sinkDirectory, options: options) }
     }
 
-    /// `NAME/`, so that the id of a request names the member whose files have its record. Nothing for the default name,
-    /// which only a single member has.
+    /// `NAME/`, so the id of a request names the member whose files have its record. Empty for the default name, which
+    /// only a single member has.
     package static func idPrefix(ofMember name: String) -> String {
         if name == NodeConfiguration().member.name { return "" }
         let plain = name.unicodeScalars.prefix(longestName).map { scalar -> Character in

@@ -14,7 +14,7 @@ package struct PluginLimits: Sendable, Equatable {
     /// `on_event` has this many times the instructions, because an event may contain the largest possible value.
     package var eventFactor: UInt64 = 5
     /// What a request adds to the budget of its hooks for each byte of its keys and values. A policy that decodes all
-    /// of them, and looks at every value inside, then passes the largest request.
+    /// of them, and inspects every value inside, can then handle the largest request.
     package var instructionsPerByte: UInt64 = 8
     package var nanosecondsPerByte: UInt64 = 100
     package var logLinesPerSecond = 100

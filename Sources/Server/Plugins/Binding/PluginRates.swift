@@ -1,15 +1,16 @@
 import Synchronization
 import Text
 
-/// Counts for `limit.take`: how often something happened in this second, here and at the other members.
+/// Counts for `limit.take`: the events in the current second, on this member and on the others.
 ///
-/// Members tell each other once a second how much they have let pass. A member lets pass what the others have left of
-/// the limit, but always its own part. So a client can use the whole limit at any member. When it moves, or begins at
-/// several members at once, more can pass for the two seconds until all of them know.
+/// Once a second, each member reports to the others how many events it has allowed. A member allows the part of the
+/// limit that the others have not used, and always at least its own share. So a client can use the whole limit on any
+/// member. When it moves, or starts on several members at once, the limit can be exceeded for the two seconds until all
+/// of them know.
 package final class PluginRates: Sendable {
-    /// Most keys. All further ones count as one.
+    /// The maximum number of keys. All further keys share one count.
     package static let maximumKeys = 8192
-    /// The busiest keys are told to the others, at most so many.
+    /// The maximum number of keys in a report. The busiest keys are reported.
     static let maximumTold = 128
     /// Seconds after which a silent member counts as idle.
     static let memory = 3.0
@@ -30,7 +31,7 @@ package final class PluginRates: Sendable {
 
     private struct State {
         var counts: [[UInt8]: Count] = [:]
-        /// What other members have told, and when, in monotonic seconds.
+        /// The reports of other members, and their times in monotonic seconds.
         var others: [UInt64: (time: Double, taken: [[UInt8]: Int64])] = [:]
         var members = 1
         var told: [String] = []
@@ -46,7 +47,7 @@ package final class PluginRates: Sendable {
     /// Counts one event, unless there were too many in this second.
     ///
     /// - Parameters:
-    ///   - limit: most events in a second, in the whole cluster.
+    ///   - limit: the maximum number of events per second in the whole cluster.
     ///   - members: members that share the limit; nil for those of the cluster.
     /// - Returns: whether the event is within the limit.
     func take(_ key: [UInt8], limit: Int64, members: Int64? = nil, _ clock: PluginClock) -> Bool {
@@ -74,7 +75,7 @@ package final class PluginRates: Sendable {
 
     package func setMembers(_ count: Int) { state.withLock { $0.members = max(1, count) } }
 
-    /// Sets how lines reach the other members.
+    /// Sets the function that sends reports to the other members.
     package func send(with send: @escaping @Sendable ([String]) -> Void) { sender.withLock { $0 = send } }
 
     /// Takes the lines of another member: `COUNT KEY`, with the key in hexadecimal.
@@ -98,7 +99,7 @@ package final class PluginRates: Sendable {
         return stride(from: 0, to: values.count, by: 2).map { values[$0] << 4 | values[$0 + 1] }
     }
 
-    /// Forgets old counts, and tells the others about the last second. Call it once a second.
+    /// Drops old counts, and reports the last second to the other members. Call it once a second.
     package func share(_ clock: PluginClock = .system) {
         let now = Int64(clock.now())
         let lines = state.withLock { state -> [String]? in
@@ -108,7 +109,7 @@ package final class PluginRates: Sendable {
             let last = state.counts.map { ($0.key, $0.value.second == now ? $0.value.before : $0.value.taken) }
             let lines = last.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }.prefix(Self.maximumTold)
                 .map { "\($0.1) \(Hex.encode($0.0))" }
-            // Equal counts are told again, because old ones are forgotten.
+            // Unchanged counts are reported again, because old reports expire.
             if lines.isEmpty && state.told.isEmpty { return nil }
             state.told = lines
             return lines

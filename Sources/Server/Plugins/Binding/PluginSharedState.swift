@@ -69,10 +69,10 @@ package final class PluginSharedState: Sendable {
         }
     }
 
-    /// Keeps why a request would have been refused. `now` is in monotonic seconds.
+    /// Records why a request would have been refused. `now` is in monotonic seconds.
     func warned(_ text: String, now: Double) { statistics.withLock { $0.lastWarning = (text, now) } }
 
-    /// The last of these texts, if it is not older than ``warningSeconds``.
+    /// The last warning, if it is not older than ``warningSeconds``.
     func recentWarning(now: Double) -> String? {
         statistics.withLock { $0.lastWarning }.flatMap { now - $0.time <= Self.warningSeconds ? $0.text : nil }
     }
@@ -86,7 +86,7 @@ package final class PluginSharedState: Sendable {
     var isHealthy: Bool? { statistics.withLock { $0.isHealthy } }
     package var sinkErrors: UInt64 { statistics.withLock { $0.sinkErrors } }
 
-    /// Asks to log a line about a refusal or failure, like ``LogRateLimit/take(now:)``.
+    /// Whether a rejection or failure may be logged, like ``LogRateLimit/take(now:)``.
     func takeLine(now: Double) -> Int? { boundedLines.withLock { $0.take(now: now) } }
 
     /// Whether one more log line may be written; `now` in monotonic seconds.

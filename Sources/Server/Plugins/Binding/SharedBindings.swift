@@ -2,7 +2,7 @@ import Configuration
 
 /// The set of plugins that all members of the cluster share, as one member has received it.
 package struct SharedBindings: Sendable {
-    /// The activation that puts the set in force.
+    /// The activation that makes this set the active one.
     package let activation: UInt64
     /// The number of the set; 0 for the one without plugins.
     package let set: UInt64
@@ -40,10 +40,10 @@ package struct SharedBindings: Sendable {
         }
     }
 
-    /// What errors call the text of the bindings.
+    /// The file name that errors use for the bindings.
     static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
 
-    /// Whether a package has an `authn` hook, or a manifest that does not say.
+    /// Whether a package has an `authn` hook, or a manifest from which that cannot be determined.
     package var mayAuthenticate: Bool {
         packages.values.contains { (try? PluginManifest($0))?.hooks.contains(.authn) ?? true }
     }

@@ -6,23 +6,23 @@ extension EventHooks {
     package enum AuditOutcome: Sendable, Equatable {
         case written
         /// A required record was not written. In the stage *decided*, refuse the request with FailedPrecondition and
-        /// this text. In *completed*, count a gap.
+        /// this message. In *completed*, count a gap.
         case failed(text: String)
     }
 
-    /// The result for one record so far. ``flushAudit()`` tells whether it was written.
+    /// The result for one record so far. ``flushAudit()`` reports whether it was written.
     package struct AuditReceipt: Sendable {
         /// The required plugins that received it, one bit each, and those of them that did not write it.
         fileprivate var takers: UInt64 = 0
         fileprivate var refusers: UInt64 = 0
-        /// Those that made a line of it. A failed flush does not concern the others.
+        /// The plugins that wrote a line for it. A failed flush does not affect the others.
         fileprivate var writers: UInt64 = 0
         fileprivate var problem: String?
         /// No plugin requires the record, so the outcome is always `written`.
         package var isOptional: Bool { takers == 0 }
     }
 
-    /// Required plugins whose sink failed, with the text for waiting requests.
+    /// Required plugins whose sink failed, with the message for waiting requests.
     package struct AuditFlush: Sendable {
         fileprivate let rule: NodeConfiguration.Plugins.AuditRule
         fileprivate var failures: [(taker: UInt64, text: String)] = []
@@ -71,7 +71,7 @@ extension EventHooks {
         return receipt
     }
 
-    /// Takes lines that event loops have made of records for which no request waits.
+    /// Writes lines that event loops have encoded from records for which no request waits.
     package func write(_ lines: AuditLines) {
         for part in lines.parts {
             // A plugin that was removed in the meantime has closed its file.
@@ -101,7 +101,7 @@ extension EventHooks {
         return flush
     }
 
-    /// Why a sink of a required plugin has not taken its last line; nil if all of them have.
+    /// Why a sink of a required plugin has rejected its last line; nil if there is no such sink.
     package var requiredSinkFailure: String? {
         auditors.lazy.filter(\.isRequired).compactMap { auditor in
             auditor.vm.functions.sinks.failure.map { "plugin \(auditor.plugin.id): \($0)" }

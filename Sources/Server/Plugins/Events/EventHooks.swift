@@ -39,7 +39,7 @@ package final class EventHooks {
     /// Creates the VMs, which open their sinks. A file has only one sink, so call ``shutdown()`` on an old object
     /// first.
     ///
-    /// - Parameter onSinkRoom: called on any thread when a full sink has room again, see ``deliveries(_:)``.
+    /// - Parameter onSinkRoom: called on any thread when a full sink has capacity again, see ``deliveries(_:)``.
     /// - Throws: the first plugin whose VM cannot be created, for example because its sink cannot be opened.
     package convenience init(
         _ set: PluginSet, storeView: (any PluginStoreView)? = nil, onSinkRoom: (@Sendable () -> Void)? = nil

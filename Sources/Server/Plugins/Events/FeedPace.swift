@@ -2,11 +2,11 @@
 
 /// The result of one call of `on_event`.
 package enum FeedOutcome: Sendable, Equatable {
-    /// The plugin took the batch and used this share of its budget.
+    /// The plugin accepted the batch and used this fraction of its budget.
     case taken(load: Double)
-    /// The plugin cannot take events now, for example because its sink is full.
+    /// The plugin cannot accept events now, for example because its sink is full.
     case refused(String)
-    /// The hook failed on these events: it raised an error or broke a budget.
+    /// The hook failed on these events: it raised an error or exceeded a budget.
     case failed(String)
 
     package var isTaken: Bool {
@@ -41,11 +41,11 @@ package struct FeedPace: Sendable, Equatable {
         case skip
     }
 
-    /// Most events in the next batch.
+    /// The maximum number of events in the next batch.
     package private(set) var events = firstEvents
     /// Monotonic nanoseconds; 0: at once.
     package private(set) var retryAt: UInt64 = 0
-    /// Why the last call did not take its events, or nil.
+    /// Why the last call did not accept its events, or nil.
     package private(set) var problem: String?
     private var wait = firstWait
     private var failures = 0
@@ -58,7 +58,7 @@ package struct FeedPace: Sendable, Equatable {
 
     /// - Parameters:
     ///   - count: events in the batch.
-    ///   - isRecord: the batch was the record of a skipped event. That it was taken says nothing about the next event.
+    ///   - isRecord: the batch was the notice about a skipped event. Its success says nothing about the next event.
     package mutating func next(
         after outcome: FeedOutcome, of count: Int, isRecord: Bool = false, now: UInt64
     ) -> Step {
@@ -75,8 +75,8 @@ package struct FeedPace: Sendable, Equatable {
             return .goOn
         case .refused(let text):
             problem = text
-            // A few events are enough to find out whether the plugin takes them again. The sink may have written a part
-            // of the batch, which is repeated.
+            // A few events are enough to find out whether the plugin accepts them again. The sink may have written a
+            // part of the batch, which is repeated.
             events = min(events, Self.firstEvents)
             rest(now)
             return .again
@@ -98,7 +98,7 @@ package struct FeedPace: Sendable, Equatable {
         }
     }
 
-    /// There should have been something to read, but there was not. Try again later.
+    /// A read unexpectedly returned nothing. Retry later.
     package mutating func pause(now: UInt64) { retryAt = now &+ Self.firstWait }
 
     private mutating func rest(_ now: UInt64) {

@@ -1,11 +1,11 @@
-// The positions of the feeds, stored beside the files of the sinks.
+// The positions of the feeds, stored next to the sink files.
 //
-//   moonraft feeds 1 CLUSTER
-//   ID REVISION
-//   …
+//     moonraft feeds 1 CLUSTER
+//     ID REVISION
+//     …
 //
 // CLUSTER is the cluster's id in hexadecimal, ID the id of a binding, and REVISION the first revision that the binding
-// has not taken completely. The file is replaced as a whole, so it is always complete.
+// has not completely received. The file is replaced atomically.
 
 /// The file of positions below a sink directory.
 package struct FeedPositions: Sendable {
@@ -20,8 +20,8 @@ package struct FeedPositions: Sendable {
         self.clusterID = clusterID
     }
 
-    /// The first revision that each binding has not taken. Empty if there is no file, or if it is from another cluster,
-    /// whose revisions mean nothing here.
+    /// The first revision that each binding has not received. Empty if there is no file, or if it is from another
+    /// cluster, whose revisions mean nothing here.
     ///
     /// - Throws: why the file cannot be read.
     package func read() throws(SinkError) -> [String: Int64] {

@@ -1,5 +1,5 @@
-/// Starts the plugins of a set for a moment, beside those in use. Loading a set does not open its sinks, and a set that
-/// cannot open them must not take effect.
+/// Starts the plugins of a set as a dry run, alongside those in use. Loading a set does not open its sinks, and a set
+/// that cannot open them must not take effect.
 package enum PluginTrial {
     /// - Throws: why the plugins would not start.
     package static func run(
@@ -13,7 +13,7 @@ package enum PluginTrial {
             try checkReceiver(options)
             return try sinks.open(options)
         }
-        // Without the previous set, so that the plugins in use keep their metrics and stores to themselves.
+        // Without the previous set, so the plugins in use do not share their metrics and stores with the trial.
         let set = try PluginSet(bindings: own, folder: folder, environment: environment, shared: shared)
         try EventHooks(set).shutdown()
     }

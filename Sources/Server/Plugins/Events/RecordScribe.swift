@@ -45,7 +45,7 @@ package final class RecordScribe {
     private let others: [AuditFilter]
     private let required: [AuditFilter]
 
-    /// Has no plugins.
+    /// Creates an encoder without plugins.
     package init() {
         auditors = []
         others = []
@@ -91,7 +91,7 @@ package final class RecordScribe {
         }
     }
 
-    /// Makes what was counted visible, and returns the lines since the last call; nil if there are none.
+    /// Publishes the counts, and returns the lines since the last call; nil if there are none.
     package func finish() -> AuditLines? {
         if count == 0 { return nil }
         for auditor in auditors where auditor.records > 0 {

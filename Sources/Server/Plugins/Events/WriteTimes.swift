@@ -10,7 +10,7 @@
 
 import Synchronization
 
-/// The newest revision by time. The farther a time is in the past, the fewer rows remain.
+/// The newest revision by time. Older rows are sparser.
 package final class WriteTimes: Sendable {
     private struct Row {
         var revision: Int64
@@ -23,7 +23,7 @@ package final class WriteTimes: Sendable {
     private static let maximumBytes = 1 << 20
     /// Rows are thinned out when there are this many.
     static let maximumRows = 2048
-    /// Neighbours in the past are this part of their age apart, or less.
+    /// Adjacent rows are at most this fraction of their age apart.
     private static let resolution = 1.0 / 32
     /// How often the file is written while no revisions are added.
     private static let idlePause = 60.0
@@ -43,8 +43,8 @@ package final class WriteTimes: Sendable {
         self.clusterID = clusterID
     }
 
-    /// Reads the file. A file of another cluster is ignored. Of a damaged file, the rows before the damage are used: the
-    /// times are no reason to stop a node, and a power failure may have torn the file.
+    /// Reads the file. A file of another cluster is ignored. If the file is corrupt, the rows before the corruption are
+    /// used: these times do not justify stopping a node, and a power failure may have torn the file.
     ///
     /// - Throws: why the file cannot be read.
     package func load() throws(SinkError) {
@@ -66,7 +66,7 @@ package final class WriteTimes: Sendable {
     /// Notes the newest revision. Call it about once a second.
     package func note(_ revision: Int64, now: Double) {
         state.withLock { state in
-            // A store that was set back has other revisions under the same numbers.
+            // A store that was rolled back has different revisions under the same numbers.
             while let newest = state.rows.last, newest.revision > revision { state.rows.removeLast() }
             let now = max((now * 1000).rounded() / 1000, state.rows.last?.last ?? 0)
             if state.rows.last?.revision == revision {
@@ -86,7 +86,7 @@ package final class WriteTimes: Sendable {
             }
             kept.append(rows[i])
         }
-        // After a jump of the clock many rows can have the same age.
+        // After a clock jump many rows can have the same age.
         rows = kept.prefix(maximumRows * 3 / 4).reversed()
     }
 
@@ -109,7 +109,7 @@ package final class WriteTimes: Sendable {
 
     private var header: String { "moonraft times 1 \(String(clusterID, radix: 16))" }
 
-    /// Writes the file if there are new revisions, and otherwise now and then.
+    /// Writes the file if there are new revisions, and otherwise occasionally.
     package func save(now: Double, isLast: Bool = false) throws(SinkError) {
         let rows: [Row]? = state.withLock { state in
             let newest = state.rows.last?.revision ?? 0

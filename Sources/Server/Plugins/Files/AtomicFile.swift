@@ -4,7 +4,7 @@ import Storage
     import Glibc
 #endif
 
-/// A small text file that is always replaced as a whole.
+/// A small text file that is always replaced atomically.
 struct AtomicFile: Sendable {
     let directory: String
     let name: String
@@ -29,7 +29,7 @@ struct AtomicFile: Sendable {
         guard mkdir(directory, 0o700) == 0 || errno == EEXIST else {
             throw SinkError("\(path): mkdir: \(FileReading.reason(errno))")
         }
-        // If a power failure brings back the old file, it is only older.
+        // If a power failure restores the old file, it is merely outdated.
         let sync: FileReplacement.Sync = isNew ? .fileAndDirectory : .file
         do throws(DiskError) {
             try PosixDisk().replaceFile(path, with: Array(text.utf8), syncing: isSynced ? sync : .nothing)

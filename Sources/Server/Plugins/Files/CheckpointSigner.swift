@@ -11,7 +11,7 @@ struct CheckpointSigner {
     private let method: SignatureMethod
     private let name: String
 
-    /// Nil if the text is no private key.
+    /// Nil if the text is not a private key.
     init?(pem: [UInt8]) {
         guard let key = PrivateKey(pem: pem) else { return nil }
         self.key = key

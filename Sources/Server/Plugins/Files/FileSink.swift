@@ -8,9 +8,9 @@ import Text
 /// A file to which lines are appended. It rotates by size and age and can have a hash chain. A batch is written
 /// completely or not at all.
 ///
-/// Confined to one thread. The file is locked, so a second sink cannot open it. Of the rotated files (``RotatedFiles``)
-/// the oldest ones are deleted. After a crash the last line can be incomplete. It
-/// was never acknowledged, so it is cut when the file is opened.
+/// Confined to one thread. The file is locked, so a second sink cannot open it. The oldest rotated files
+/// (``RotatedFiles``) are deleted. After a crash the last line can be incomplete. It was never acknowledged, so it is
+/// truncated when the file is opened.
 package final class FileSink: PluginSink {
     /// A larger batch is written early.
     private static let maximumBatch = 8 << 20
@@ -20,7 +20,7 @@ package final class FileSink: PluginSink {
     private let path: String
     private var descriptor: Int32 = -1
     private var size = 0
-    /// The size when the file last left the page cache, and by how much it must grow until the next time.
+    /// The file size when its pages were last dropped from the page cache, and the growth that triggers the next drop.
     private var dropped = 0
     private static let droppedBytes = 1 << 20
     /// When the current file was started, in seconds since 1970.
@@ -71,7 +71,7 @@ package final class FileSink: PluginSink {
             }
             var info = stat()
             guard lstat(current, &info) == 0 else { throw SinkError("\(current): \(FileReading.reason(errno))") }
-            // The operator may make the root a link, but not the folders below it.
+            // The operator may make the root a symbolic link, but not the folders below it.
             guard info.st_mode & S_IFMT == S_IFDIR || part.isEmpty else { throw SinkError("\(current): not a folder") }
         }
     }
@@ -271,7 +271,7 @@ package final class FileSink: PluginSink {
         signed.sequence = written.sequence
     }
 
-    /// Whether somebody has deleted or renamed the file. Further lines would be lost, or in the wrong place.
+    /// Whether the file was deleted or renamed. Further lines would be lost, or in the wrong place.
     private var isGone: Bool {
         var (current, own) = (stat(), stat())
         guard descriptor >= 0, fstat(descriptor, &own) == 0 else { return false }
@@ -280,7 +280,7 @@ package final class FileSink: PluginSink {
 
     package func tick(now: Double) throws(SinkError) {
         latest = now
-        // The next batch makes a new file.
+        // The next batch creates a new file.
         if isGone {
             closeFile()
             (size, begun) = (0, 0)
@@ -299,8 +299,8 @@ package final class FileSink: PluginSink {
         dropCachedPages()
     }
 
-    /// Nobody reads the lines soon. In the page cache they would push out the database, and count towards the memory of
-    /// a container.
+    /// The lines are rarely read soon. In the page cache they would evict database pages and count towards a
+    /// container's memory limit.
     private func dropCachedPages() {
         guard descriptor >= 0, size - dropped >= Self.droppedBytes else { return }
         posix_fadvise(descriptor, 0, off_t(size), POSIX_FADV_DONTNEED)

@@ -21,7 +21,7 @@ extension HashChain {
         package var description: String { line > 0 ? "\(file):\(line): \(message)" : "\(file): \(message)" }
     }
 
-    /// Verifies the files of one sink, oldest first. The current one stands for its rotated files, too.
+    /// Verifies the files of one sink, oldest first. The current file implies its rotated files.
     ///
     /// - Parameters:
     ///   - key: the chain's secret key, if it has one.

@@ -2,7 +2,7 @@
     import Glibc
 #endif
 
-/// The last line of a file without its newline. Nil if there is no file, or nothing in it.
+/// The last line of a file without its newline. Nil if there is no file, or it is empty.
 func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {
     let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
     guard descriptor >= 0 else {

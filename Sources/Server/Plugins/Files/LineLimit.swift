@@ -1,12 +1,12 @@
 import Cryptography
 import Text
 
-/// The size of the lines that sinks take.
+/// The size limit for sink lines.
 enum LineLimit {
     /// Room for the largest value of a key, written as base64 in JSON.
     static let bytes = 4 << 20
 
-    /// A JSON object of at most `limit` bytes that stands for a longer line. A line that is only cut would be no JSON.
+    /// A JSON object of at most `limit` bytes that replaces a longer line. A truncated line would not be valid JSON.
     static func substitute(for line: UnsafeRawBufferPointer, within limit: Int) -> [UInt8] {
         let out = TextBuffer()
         out.add("{\"truncated\":true,\"size\":\(line.count),\"hash\":\"")

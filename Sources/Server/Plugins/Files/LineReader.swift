@@ -2,15 +2,15 @@
     import Glibc
 #endif
 
-/// Reads a file in large pieces that end where a line ends. Another process may append to the file meanwhile.
+/// Reads a file in large chunks that end at a line boundary. Another process may append to the file meanwhile.
 ///
-/// The file is not mapped into memory, because access to a part that is cut off would stop the process.
+/// The file is not mapped into memory, because access to a truncated part would crash the process.
 package final class LineReader {
     private static let usualBytes = 1 << 20
     /// Room for the longest line of a sink with its chain fields.
     static let maximumLine = 5 << 20
 
-    /// Tells files apart, whatever their names are by now.
+    /// Identifies a file even after a rename.
     struct Identity: Hashable {
         fileprivate let device: UInt64
         fileprivate let number: UInt64
@@ -19,7 +19,7 @@ package final class LineReader {
     let identity: Identity
     private let descriptor: Int32
     private var buffer: UnsafeMutableRawBufferPointer
-    /// Bytes in the buffer, and how many of them the caller has had.
+    /// Bytes in the buffer, and how many of them the caller has consumed.
     private var filled = 0
     private var taken = 0
 

@@ -9,7 +9,7 @@ package final class MemorySink: PluginSink {
 
         package init() {}
         package var lines: [String] { state.withLock { $0.lines } }
-        /// Makes writes fail with this text.
+        /// Makes writes fail with this message.
         package var failure: String? {
             get { state.withLock { $0.failure } }
             set { state.withLock { $0.failure = newValue } }

@@ -31,7 +31,7 @@ package struct SinkError: Error, Equatable, Sendable {
     package init(_ message: String) { self.message = message }
 }
 
-/// Takes the lines that a plugin writes. Confined to the thread of the events VM.
+/// Receives the lines that a plugin writes. Confined to the thread of the events VM.
 package protocol PluginSink: AnyObject {
     /// Adds one line, without its newline, to the batch.
     func write(_ line: UnsafeRawBufferPointer, now: Double) throws(SinkError)
@@ -43,7 +43,7 @@ package protocol PluginSink: AnyObject {
     /// Rotates by age, and syncs by interval.
     func tick(now: Double) throws(SinkError)
     func close()
-    /// How far the lines have come, if another system receives them.
+    /// The delivery state, if another system receives the lines.
     var delivery: SinkDelivery? { get }
 }
 

@@ -2,7 +2,7 @@
     import Glibc
 #endif
 
-/// The older files of a sink. They are beside the current one and named `NAME.YYYYMMDDTHHMMSS.ffffffZ`, after the time
+/// The older files of a sink. They are next to the current one and named `NAME.YYYYMMDDTHHMMSS.ffffffZ`, after the time
 /// of their rotation.
 package enum RotatedFiles {
     /// Names of the rotated files of `path`, oldest first.

@@ -1,8 +1,8 @@
 import Synchronization
 
-/// How far the lines of a sink have come on their way to another system.
+/// The delivery state of a sink that sends to another system.
 ///
-/// The plugin thread adds lines, and the thread that sends them settles them. It outlives the VM that opened the sink.
+/// The plugin thread adds lines, and the sending thread settles them. It outlives the VM that opened the sink.
 package final class SinkDelivery: Sendable {
     package struct State: Sendable, Equatable {
         /// Lines that were accepted, and lines that were received or became dead letters.
@@ -12,9 +12,9 @@ package final class SinkDelivery: Sendable {
         package var requests: UInt64 = 0
         package var failures: UInt64 = 0
         package var waitingBytes = 0
-        /// Whether new lines should wait. A sink takes some more, but not many.
+        /// Whether new lines should wait. A sink still accepts a few more.
         package var isFull = false
-        /// Why nothing gets through now.
+        /// Why delivery is failing.
         package var problem: String?
 
         package var waiting: UInt64 { accepted > settled ? accepted - settled : 0 }
@@ -36,7 +36,7 @@ package final class SinkDelivery: Sendable {
 
     package var state: State { values.withLock { $0 } }
 
-    /// Called on any thread when a full sink has room again.
+    /// Called on any thread when a full sink has capacity again.
     package func onRoom(_ call: (@Sendable () -> Void)?) { room.withLock { $0 = call } }
 
     /// Sets how ``clear()`` drops the lines.

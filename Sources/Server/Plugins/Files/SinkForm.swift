@@ -5,7 +5,7 @@ import Text
     import Glibc
 #endif
 
-/// What a plugin, or the hook that runs, says about a line.
+/// Attributes of a line, set by the plugin or derived from the running hook.
 struct LineAttributes {
     var id: String?
     var type: String?
@@ -17,7 +17,7 @@ struct LineAttributes {
     var severity: Int64?
 }
 
-/// Turns lines into what their receiver expects. The result has no newline inside.
+/// Formats lines for their receiver. The result has no newline inside.
 enum SinkForm {
     case plain
     case json
@@ -30,9 +30,9 @@ enum SinkForm {
         return false
     }
 
-    /// Adds a line to `out`, or returns what is wrong with it.
+    /// Adds a line to `out`, or returns an error message.
     ///
-    /// - Parameter isJSON: whether the line certainly is.
+    /// - Parameter isJSON: whether the line is known to be JSON.
     func add(
         _ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, to out: TextBuffer, isJSON: Bool = false
     ) -> String? {
@@ -90,7 +90,8 @@ struct SyslogForm {
     ]
     static let severities = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"]
 
-    /// The default size limit. Receivers should take 8,192 bytes (RFC 5425), but rsyslog cuts messages after 8,096.
+    /// The default size limit. Receivers should accept 8,192 bytes (RFC 5425), but rsyslog truncates messages after
+    /// 8,096.
     static let standardBytes = 8000
     static let sizes = Int64(2 << 10)...Int64(LineLimit.bytes)
     /// The longest priority, version and time.
@@ -104,7 +105,7 @@ struct SyslogForm {
     /// The longest line that fits into a message.
     let room: Int
 
-    /// - Parameter maximumBytes: of a message with its header.
+    /// - Parameter maximumBytes: the limit for a message including its header.
     init(facility: Int64, severity: Int64, program: String, messageID: String, isLocal: Bool, maximumBytes: Int) {
         self.facility = facility
         self.severity = severity

@@ -47,7 +47,8 @@ final class SinkSequence {
         out.add("}")
     }
 
-    /// Syncs the last number. Call it before the lines can leave, or a crash would give their numbers to other records.
+    /// Syncs the last number. Call it before the lines can be sent, or a crash would give their numbers to other
+    /// records.
     func save() throws(SinkError) {
         guard descriptor >= 0, saved != last else { return }
         let text = Self.text(last)

@@ -16,9 +16,9 @@ package struct SinkTLS: Sendable, Equatable {
 
 /// How lines are sent to another system, whatever the protocol.
 package struct DeliveryOptions: Sendable, Equatable {
-    /// Seconds for connecting, sending and the answer.
+    /// The timeout in seconds for connecting, sending and the response.
     package var timeout = 10.0
-    /// Seconds after which lines that do not get through become dead letters; 0: never.
+    /// Seconds after which undelivered lines become dead letters; 0: never.
     package var patience = 0.0
     /// Whether lines wait in files instead of in memory. Events can be read from the store's history again, audit
     /// records cannot.
@@ -39,7 +39,7 @@ package struct WebhookTarget: Sendable, Equatable {
 
     package var url: SinkURL
     package var isCloudEvents = true
-    /// Most lines in one request. With 1, the body is the line itself, otherwise an array.
+    /// The maximum number of lines in one request. With 1, the body is the line itself, otherwise an array.
     package var batch = 500
     package var headers: [Header] = []
     package var signingKey: [UInt8]?

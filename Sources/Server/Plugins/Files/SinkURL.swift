@@ -8,7 +8,7 @@ package struct SinkURL: Sendable, Equatable {
     /// A name or an address; an IPv6 address without its brackets.
     package let host: String
     package let port: Int
-    /// Path and query as the request line has them.
+    /// Path and query as they appear in the request line.
     package private(set) var target: String
 
     package struct Problem: Error { package let message: String }

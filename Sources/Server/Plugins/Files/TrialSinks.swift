@@ -5,8 +5,8 @@ import Synchronization
     import Glibc
 #endif
 
-/// Sinks that write nothing. They only find out whether the sinks of a set could be opened together, while another set
-/// may still write to them.
+/// Sinks that write nothing. They only check whether the sinks of a set could be opened together, while another set may
+/// still write to them.
 final class TrialSinks: Sendable {
     private let directory: String?
     private let paths = Mutex([String]())

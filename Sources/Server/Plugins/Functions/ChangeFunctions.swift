@@ -7,7 +7,7 @@ final class ChangeFunctions {
 
     private let context: VMContext
     private let sinks: SinkFunctions
-    /// What `sink:changes` asked for.
+    /// The writers that `sink:changes` has created.
     private var writers: [(sink: Int, hasValues: Bool)] = []
     private let text = TextBuffer()
 
@@ -42,7 +42,7 @@ final class ChangeFunctions {
             var attributes = LineAttributes(time: event.time)
             attributes.id = event.id
             attributes.type = "moonraft.\(event.type)"
-            // All members describe a change in the same way, so a receiver can drop what it gets twice.
+            // All members describe a change in the same way, so a receiver can drop duplicates.
             attributes.source = "moonraft/\(event.source.prefix { $0 != "/" })"
             if let key = event.keyValue?.key, key.isUTF8 { attributes.subject = String(decoding: key, as: UTF8.self) }
             for writer in writers {
@@ -96,7 +96,7 @@ final class ChangeFunctions {
         text.add(decimal: event.revision)
         text.add(isPut ? ",\"type\":\"put\"" : ",\"type\":\"delete\"")
         if isPut {
-            // The values of secret prefixes stay here.
+            // Values under secret prefixes are never sent.
             if hasValue && !context.hides(pair.key) { add(",\"value", pair.value, isTight) }
             text.add(",\"version\":")
             text.add(decimal: pair.version)

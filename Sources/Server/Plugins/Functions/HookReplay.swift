@@ -1,7 +1,7 @@
-/// What a hook keeps when it is stopped and runs again from the beginning, because it waits for a lease.
+/// The state that a hook keeps when it waits for a lease and then runs again from the beginning.
 ///
-/// The second run must not repeat what others see. So the results of such calls are kept, and the same calls of the next
-/// run return them without doing anything.
+/// The second run must not repeat side effects. So the results of calls with side effects are saved, and the same calls
+/// in the next run return them without doing anything.
 package struct HookReplay {
     /// Each lease takes one more run.
     static let maximumLeases = 16
@@ -14,20 +14,20 @@ package struct HookReplay {
     private var effects: [(function: HostFunction, result: Int64)] = []
     private var repeated = 0
 
-    /// For a plugin with shadows: what each of them keeps, and which one waits.
+    /// For a plugin with shadows: the state of each version, and which one waits.
     private var parts: [HookReplay] = []
     private var waiting = 0
 
     package init() {}
 
-    /// Keeps the runs of plugins that evaluate a request together, one of which waits.
+    /// Combines the state of plugins that evaluate a request together, one of which waits.
     init(together parts: [HookReplay], waiting: Int) {
         self.parts = parts
         self.waiting = waiting
         wantedLease = parts[waiting].wantedLease
     }
 
-    /// What each of these plugins keeps.
+    /// The state of each of these plugins.
     func separated(_ count: Int) -> [HookReplay] {
         guard parts.count == count else { return Array(repeating: HookReplay(), count: count) }
         var parts = parts
@@ -53,7 +53,7 @@ package struct HookReplay {
     mutating func result(of function: HostFunction) -> Int64? {
         guard repeated < effects.count else { return nil }
         guard effects[repeated].function == function else {
-            // This run took another way, for example because time has passed. What follows is new.
+            // This run has diverged, for example because time has passed. All further calls are new.
             effects.removeSubrange(repeated...)
             return nil
         }

@@ -29,7 +29,7 @@ extension HookScope {
     /// Shorter values also occur in ordinary words.
     private static let shortestValue = 8
 
-    /// A plugin's text without the values of the request or events. It goes to logs and audit records, whose readers
+    /// A plugin's message without the values of the request or events. It goes to logs and audit records, whose readers
     /// may not be allowed to read every key.
     func withoutValues(_ text: String) -> String {
         var found = SecretText(Array(text.utf8))

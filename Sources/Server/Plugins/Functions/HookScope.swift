@@ -6,19 +6,20 @@ final class HookScope {
     let view: OpaquePointer
     let environment: PluginEnvironment
     weak var storeView: (any PluginStoreView)?
-    /// Called on any thread when a sink that was full has room again.
+    /// Called on any thread when a sink that was full has capacity again.
     let onSinkRoom: (@Sendable () -> Void)?
 
     /// Whether the store has every write that was acknowledged before the request arrived. If not, a request hook is
-    /// stopped before it reads the store, and runs again later from the beginning (``HostFunction/waitsForReadPoint``).
+    /// suspended before it reads the store, and runs again later from the beginning
+    /// (``HostFunction/waitsForReadPoint``).
     var hasReadPoint = true
-    /// What the running hook keeps if it must run again.
+    /// The state that the running hook keeps if it must run again.
     package var replay = HookReplay()
     /// The result of the last `incr`.
     var sum: Int64 = 0
     /// Whether the running hook has read the store.
     var hasRead = false
-    /// Whether the hook has read metadata of the call. Its answer then holds for this call alone.
+    /// Whether the hook has read metadata of the call. Its result is then valid only for this call.
     var hasReadMetadata = false
 
     var request = PluginRequest(rpc: .range)
@@ -120,7 +121,7 @@ final class HookScope {
         }
     }
 
-    /// Takes a pointer, because a copy would count references to each part of the operation.
+    /// Takes a pointer, because a copy would retain each part of the operation.
     private func show(_ op: UnsafePointer<PluginOp>) {
         requestBytes += op.pointee.key.count + op.pointee.value.count
         var header = Self.header(op)

@@ -1,6 +1,6 @@
 import CLua
 
-/// Why a host function refuses. It becomes a Lua error that starts with the script's position.
+/// The error of a host function. It becomes a Lua error that starts with the script's position.
 struct HostError: Error {
     let message: String
     init(_ message: String) { self.message = message }
@@ -131,7 +131,7 @@ struct HostCall {
 
     /// Runs the function behind the call.
     ///
-    /// - Returns: the status that C expects: 0, or 1 with the text of an error.
+    /// - Returns: the status that C expects: 0, or 1 with an error message.
     func run(_ body: (HostCall) throws(HostError) -> Void) -> Int32 {
         do {
             try body(self)

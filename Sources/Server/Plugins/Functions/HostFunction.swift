@@ -1,7 +1,7 @@
 import CLua
 
 /// The functions that the host offers to scripts. Their definitions say where they may be called and which capability
-/// they need. The VMs, the editor types and the list in docs/plugins/reference.md are made from them.
+/// they need. The VMs, the editor types and the list in docs/plugins/reference.md are generated from them.
 enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case hookSkip, hookPure, hookRecords, hookChanges
@@ -73,7 +73,7 @@ enum HostFunction: Int32, CaseIterable {
     }
 
     /// Whether a hook with access to the store must wait here for a read index: at its first read, or at an earlier
-    /// effect that others would see twice if the hook ran again.
+    /// side effect that would be repeated if the hook ran again.
     var waitsForReadPoint: Bool {
         switch self {
         case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .leaseGet: true
@@ -81,7 +81,7 @@ enum HostFunction: Int32, CaseIterable {
         }
     }
 
-    /// Whether others see what the call does.
+    /// Whether the call has a side effect.
     var hasEffect: Bool {
         switch self {
         case .storeSet, .storeDelete, .storeIncrement, .limitTake, .stateSet, .stateIncrement: true

@@ -15,7 +15,7 @@ final class HostFunctions {
 
     /// The VM that calls; nil while there is none.
     var vm: OpaquePointer?
-    /// Whether the running hook is stopped before it reads the store.
+    /// Whether the running hook is suspended before it reads the store.
     var mayStop = false
 
     init(_ context: VMContext) {
@@ -42,7 +42,7 @@ final class HostFunctions {
         guard let vm, let function = HostFunction(rawValue: id) else { return 1 }
         let call = HostCall(vm: vm, arguments: arguments, count: Int(count))
         if mayStop && function.waitsForReadPoint {
-            // The node can ask for the lease while it waits.
+            // The node can look up the lease while it waits.
             if function == .leaseGet, let id = try? call.integer(0, "id") { _ = context.scope.replay.want(id) }
             moonraft_vm_stop(vm)
             return 0

@@ -4,7 +4,7 @@ import Text
 /// The methods of metrics. Confined to the VM's thread.
 final class MetricFunctions {
     private let context: VMContext
-    /// The metrics that follow audit records.
+    /// The metrics that are computed from audit records.
     private(set) var counter = RecordCounter()
     /// The labels of the series that is changed. The memory is kept from call to call.
     private var key: [UInt8] = []
@@ -66,10 +66,10 @@ final class MetricFunctions {
         try counter.add(call.any(1), metric: index, registry.declarations[index])
     }
 
-    /// Whether any metric follows records.
+    /// Whether any metric is computed from records.
     var followsRecords: Bool { !counter.isEmpty }
 
-    /// Counts a record in every metric that follows records.
+    /// Counts a record in every metric that is computed from records.
     ///
     /// - Returns: the work done, as ``RecordCounter/count(_:into:)``.
     func count(_ record: AuditRecord) -> Int {

@@ -47,7 +47,7 @@ final class RecordFunctions {
                 }))
     }
 
-    /// Renders the record. The writer is kept for the next call, because a plugin mostly passes the same options.
+    /// Renders the record. The writer is kept for the next call, because a plugin usually passes the same options.
     func json(_ call: HostCall) throws(HostError) {
         let record = try record()
         let encoded = call.encoded(1)
@@ -113,7 +113,7 @@ final class RecordFunctions {
 
     // MARK: - Records without Lua
 
-    /// Does with a record what `init` has described: writes it with all writers, and counts it.
+    /// Processes a record as `init` has declared: writes it with all writers, and counts it.
     ///
     /// - Returns: why it was not written, or nil.
     func take(_ record: AuditRecord, _ call: HostCall? = nil) throws(HostError) -> String? {

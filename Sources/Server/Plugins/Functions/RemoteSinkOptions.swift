@@ -130,7 +130,7 @@ struct RemoteSinkOptions {
     }
 
     private func check(_ delivery: inout DeliveryOptions, isSecure: Bool) throws(HostError) {
-        // Records have no history from which they could be read again.
+        // Unlike events, records cannot be read again from history.
         delivery.isSpooled = context.plugin.hooks.contains(.audit)
         guard isSecure || delivery.tls == SinkTLS() else {
             throw HostError("ca, certificate and key need a receiver with TLS")
@@ -142,7 +142,7 @@ struct RemoteSinkOptions {
 
     // MARK: - Values
 
-    /// A string, or the text of a secret of the configuration.
+    /// A string, or the value of a configured secret.
     private func text(_ value: LuaValue, _ name: String) throws(HostError) -> String {
         guard let bytes = value.bytes ?? context.configuredSecret(value) else {
             throw HostError("\(name) must be a string or a secret of the configuration")
@@ -157,7 +157,7 @@ struct RemoteSinkOptions {
         return context.plugin.files[Int(number) - 1].path
     }
 
-    /// The place of a text in a list of names.
+    /// The index of a string in a list of names.
     static func place(_ pair: LuaValue.Pair, in names: [String]) throws(HostError) -> Int64 {
         guard let place = names.firstIndex(where: { $0 == pair.value.string }) else {
             throw HostError("\(pair.key.described) must be one of \(names.joined(separator: ", "))")

@@ -11,7 +11,7 @@ enum RequestFunctions {
     static func annotate(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let name = try call.string(1, "name").cut(to: 256)
         let value = context.scope.withoutValues(try call.label(2, "value")).cut(to: 256)
-        // Names are the keys of an object in audit records, so none may come twice.
+        // Names are the keys of an object in audit records, so they must be unique.
         if let same = context.scope.annotations.firstIndex(where: { $0.name == name }) {
             context.scope.annotations[same].value = value
             return

@@ -5,7 +5,7 @@ import StateMachine
 /// A requirement of the running hook for its request, from `req:require`.
 struct HookRequirement: Equatable {
     var alternatives: [Condition] = []
-    /// What the client gets if the requirement is not met.
+    /// The status that the client gets if the requirement is not met.
     var code = RPCCode.failedPrecondition
     var text = ""
 

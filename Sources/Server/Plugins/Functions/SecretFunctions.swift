@@ -40,7 +40,7 @@ enum SecretFunctions {
 
     /// Equality in a time that depends only on the lengths.
     private static func constantTimeEquals(_ a: [UInt8], _ b: [UInt8]) -> Bool {
-        // Compares digests, which have the same length, so the time does not reveal where the texts differ.
+        // Compares digests, which have the same length, so the time does not reveal where the inputs differ.
         Secret.equal(HashFunction.sha256.hash(a).bytes, HashFunction.sha256.hash(b).bytes)
     }
 

@@ -4,7 +4,7 @@
 
 /// Secret values that a hook has read from the store.
 struct SecretsRead {
-    /// After more bytes, values are no longer kept, and the texts of the hook are left out.
+    /// Beyond this many bytes, values are no longer kept, and the hook's messages are omitted.
     static let maximumBytes = 4 << 20
 
     private(set) var values: [[UInt8]] = []
@@ -19,9 +19,9 @@ struct SecretsRead {
 /// Replaces secret values in a text. All values are found before any is replaced, so a short value cannot hide parts of a
 /// longer one.
 struct SecretText {
-    /// Shorter pieces are also in ordinary words.
+    /// Shorter substrings also occur in ordinary words.
     private static let shortestPiece = 4
-    /// Texts can be cut, so the first bytes of a value count as the value.
+    /// Messages can be truncated, so the first bytes of a value count as the value.
     private static let tellingBytes = 16
 
     private let text: [UInt8]
@@ -49,10 +49,10 @@ struct SecretText {
         for i in range { isSecret[i] = true }
     }
 
-    /// Finds every piece of the value, such as one field of a JSON document.
+    /// Finds every substring of the value, such as one field of a JSON document.
     mutating func findPieces(of value: [UInt8]) {
         guard value.count >= Self.shortestPiece, text.count >= Self.shortestPiece else { return }
-        // Values can be long, so most of their pieces are ruled out without a search.
+        // Values can be long, so most of their substrings are ruled out without a search.
         var mayHave = [Bool](repeating: false, count: 1 << 16)
         var pieces: Set<UInt32> = []
         Self.forEachPiece(of: text) { _, piece in
@@ -100,7 +100,7 @@ struct SecretText {
 
     private static func place(_ piece: UInt32) -> Int { Int((piece ^ piece >> 13) & 0xFFFF) }
 
-    /// Calls `body` with each four bytes in a row, and where they end.
+    /// Calls `body` with each four-byte window and its end offset.
     private static func forEachPiece(of bytes: [UInt8], _ body: (_ end: Int, UInt32) -> Void) {
         var piece: UInt32 = 0
         for i in bytes.indices {

@@ -23,7 +23,7 @@ final class SinkFunctions {
 
     /// Sinks by handle number from 1.
     private var sinks: [Opened] = []
-    /// The line in the form that its sink wants.
+    /// The line in the format of its sink.
     private let formed = TextBuffer()
     private let numbered = TextBuffer()
     /// Sinks with lines that are not flushed yet, one bit each.
@@ -89,10 +89,10 @@ final class SinkFunctions {
         return form.room - SinkSequence.addedBytes
     }
 
-    /// Why a sink has not taken its last line; nil if all have.
+    /// Why a sink has rejected its last line; nil if none has.
     var failure: String? { sinks.lazy.compactMap(\.problem).first }
 
-    /// What other systems receive from this VM.
+    /// The delivery states of this VM's remote sinks.
     var deliveries: [SinkDelivery] { sinks.compactMap { $0.sink?.delivery } }
 
     private func options(_ value: LuaValue) throws(HostError) -> (SinkOptions, SinkForm) {
@@ -201,8 +201,8 @@ final class SinkFunctions {
         report(try append(line, to: place, options), call)
     }
 
-    /// Returns `true`, or `false` and the problem. It is not nil, so that a hook that ends with `return out:write(line)`
-    /// refuses.
+    /// Returns `true`, or `false` and the problem. It is not nil, so a hook that ends with `return out:write(line)`
+    /// reports the failure.
     func report(_ problem: String?, _ call: HostCall) {
         call.push(problem == nil)
         if let problem { call.push(problem) }
@@ -220,8 +220,8 @@ final class SinkFunctions {
     }
 
     /// - Parameters:
-    ///   - attributes: what a receiver other than a file wants to know about the line.
-    ///   - isJSON: whether the line certainly is.
+    ///   - attributes: metadata of the line, for receivers other than files.
+    ///   - isJSON: whether the line is known to be JSON.
     func append(
         _ line: UnsafeRawBufferPointer, to place: Int, as attributes: LineAttributes?, isJSON: Bool = true
     ) throws(HostError) -> String? {
@@ -306,7 +306,7 @@ final class SinkFunctions {
         if let problem = sinks[try place(call)].problem { call.push(problem) } else { call.pushNil() }
     }
 
-    /// What the hook that runs says about a line, or what the plugin says instead.
+    /// The attributes of a line: the defaults of the running hook, overridden by the plugin's options.
     private func attributes(_ options: LuaValue?) throws(HostError) -> LineAttributes {
         var attributes = LineAttributes(time: 0)
         if let record = context.scope.record {
@@ -357,7 +357,7 @@ final class SinkFunctions {
         if let first { throw first }
     }
 
-    /// Syncs the lines that were flushed, so that the events behind them need not be delivered again.
+    /// Syncs the lines that were flushed, so their events need not be delivered again.
     func makeDurable() throws(SinkError) {
         for opened in sinks { try opened.sink?.makeDurable() }
     }

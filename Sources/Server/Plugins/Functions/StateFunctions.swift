@@ -1,4 +1,4 @@
-/// `state.*`, values that a binding keeps over restarts.
+/// `state.*`, values that a binding keeps across restarts.
 enum StateFunctions {
     static func run(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         guard let state = context.plugin.state else { throw HostError("this plugin has no state") }

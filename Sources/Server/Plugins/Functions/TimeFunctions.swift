@@ -18,7 +18,7 @@ enum TimeFunctions {
         }
     }
 
-    /// The fields of `os.date("*t")`, on the clocks of a time zone.
+    /// The fields of `os.date("*t")`, in a time zone.
     private static func date(
         _ call: HostCall, _ clock: PluginClock
     ) throws(HostError) -> [(String, LuaValue)] {

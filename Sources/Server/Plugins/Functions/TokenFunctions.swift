@@ -43,7 +43,7 @@ final class TokenFunctions {
             if call.isHandle(0, MOONRAFT_HANDLE_SECRET) {
                 keys = try JWTKeySet(secret: try context.secret(call, 0), algorithms: algorithms)
             } else if call.isHandle(0, MOONRAFT_HANDLE_FILE) && !context.plugin.environment.isOnMember {
-                // Only the members have the file. Any key lets `init` go on.
+                // Only the members have the file. Any key lets `init` continue.
                 keys = try JWTKeySet(secret: ConfigValues.placeholder(0), algorithms: [.hs256])
             } else {
                 let path = try context.file(call, 0, "source").path
@@ -86,7 +86,7 @@ final class TokenFunctions {
         var options = JWTOptions()
         for pair in pairs {
             switch pair.key.string {
-            // A value of another type must not read as "not checked".
+            // A value of another type must not be treated as "not checked".
             case "issuer":
                 guard let issuer = pair.value.string else { throw HostError("issuer must be a string") }
                 options.issuer = issuer

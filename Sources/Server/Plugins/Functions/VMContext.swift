@@ -23,7 +23,7 @@ final class VMContext {
     let scope: HookScope
     /// During the check of a set nothing outside the VM is touched: sinks are not opened.
     let isCheck: Bool
-    /// Whether the script has looked into a secret or file that only the members have. If it fails, it may work there.
+    /// Whether the script has read a secret or file that only the members have. If it fails, it may work there.
     var hasUsedPlaceholder = false
 
     init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool) {
@@ -40,7 +40,7 @@ final class VMContext {
         role == .events && !scope.environment.secrets.isEmpty && scope.environment.secrets.cover(key, rangeEnd)
     }
 
-    /// Whether the scripts may have the value of a key. A secret one is remembered, because no text may show it.
+    /// Whether the scripts may read the value of a key. A secret one is recorded, so it can be redacted from messages.
     func mayRead(_ kv: PluginKeyValue) -> Bool {
         if scope.environment.secrets.isEmpty || !scope.environment.secrets.cover(kv.key) { return true }
         if role != .events { scope.secretsRead.add(kv.value) }

@@ -1,7 +1,7 @@
 import CLua
 
 extension HookChain {
-    /// Asks the `authn` hooks in order. On an event loop, a password returns `needsWorker`, because bcrypt would block
+    /// Runs the `authn` hooks in order. On an event loop, a password returns `needsWorker`, because bcrypt would block
     /// the loop for tens of milliseconds.
     package func authenticate(_ request: AuthnRequest) -> AuthnOutcome {
         guard set.hasAuthn else { return .pass }

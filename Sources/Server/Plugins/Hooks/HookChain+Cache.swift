@@ -1,5 +1,5 @@
-// Most requests are like earlier ones, so pure hooks cache that they allow them (`hook.pure`). No script runs then, and
-// the scope needs no copy of the request.
+// Most requests resemble earlier ones, so the decisions of pure hooks to allow a request are cached (`hook.pure`). On a
+// cache hit no script runs, and the scope needs no copy of the request.
 
 extension HookChain {
     /// Skips the first hooks of a request for as long as their caches allow it, and records their decisions. Call it

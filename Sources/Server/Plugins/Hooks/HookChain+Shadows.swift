@@ -1,10 +1,10 @@
-// Runs other versions of a plugin beside it and counts the requests that they decide differently.
+// Runs shadow versions of a plugin alongside it, and counts the requests that they decide differently.
 //
-// A shadow sees each request as the plugin does, before the plugin changes it. If one of the two must wait for a read index
-// or a lease, both start again afterwards. What must happen once does not happen again (HookReplay.swift).
+// A shadow sees each request as the plugin does, before the plugin changes it. If either must wait for a read index or
+// a lease, both start again afterwards. Side effects are not repeated (HookReplay.swift).
 
 extension HookChain {
-    /// What one version made of a request. The wording of a refusal does not count.
+    /// One version's decision about a request. The wording of a rejection is ignored.
     private struct Answer {
         enum Kind: String { case agrees, refuses, fails }
 
@@ -26,7 +26,7 @@ extension HookChain {
 
     /// Runs the shadows of a link, then the link, and compares. Returns nil if the chain continues.
     ///
-    /// - Parameter runs: whether the plugin itself is asked about this request.
+    /// - Parameter runs: whether the plugin itself evaluates this request.
     func runWithShadows(
         _ hook: PluginHook, _ link: Link, _ position: Int, _ warnings: inout [String],
         _ request: PluginRequest, _ identity: PluginIdentity, runs: Bool
@@ -76,7 +76,7 @@ extension HookChain {
         var answers: [(shadow: Link, answer: String)] = []
         for shadow in link.shadows where shadow.plugin.hooks.contains(.authn) {
             let (outcome, answer) = identify(shadow, request, nil)
-            // A shadow only ever asks for a read index.
+            // A shadow can wait only for a read index.
             if let outcome { return outcome }
             answers.append((shadow, answer))
         }
@@ -106,7 +106,7 @@ extension HookChain {
         return (outcome, record.verdict == .error ? "fails" : "refuses it")
     }
 
-    /// The answer of the hook that ran last; nil if the circuit breaker left it out.
+    /// The decision of the hook that ran last; nil if the circuit breaker skipped it.
     private func lastAnswer() -> Answer? {
         guard let record = records.last else { return nil }
         let reason = record.detail?.text ?? ""

@@ -23,11 +23,11 @@ package final class HookChain {
 
     /// Where the next run of a chain begins. The hooks before it have allowed the request.
     var start = Position.first
-    /// Where the last hook was stopped.
+    /// Where the last hook was suspended.
     private var stop = Position.first
 
     let scope: HookScope
-    /// What the first hook of a continued request keeps from its last run.
+    /// The state that the first hook of a resumed request keeps from its last run.
     var resumed: HookReplay?
     private let vms: [PluginVM?]
     /// By request hook, in the order in which they run.
@@ -35,15 +35,15 @@ package final class HookChain {
     let clock: PluginClock
     /// Used by ``authenticate(_:)``.
     var tokens = TokenCache()
-    /// Until when the last identity from ``authenticate(_:)`` holds for the same token and client, in seconds since 1970;
-    /// 0 if it must be asked for again.
+    /// When the last identity from ``authenticate(_:)`` expires for the same token and client, in seconds since 1970; 0
+    /// if it must not be cached.
     package internal(set) var identityHolds = 0.0
     /// The operations as the last `admit_mutate` hook changed them, if its changes were not kept.
     var discardedOps: [PluginOp]?
     /// The identity that the last `authn` hook returned.
     var foundIdentity: PluginIdentity?
 
-    /// A place in the hooks of a request.
+    /// A position in the hooks of a request.
     struct Position {
         static let first = Position(hook: .authz, index: 0)
 
@@ -58,7 +58,7 @@ package final class HookChain {
         fileprivate let position: Position
         fileprivate let requirements: [RequestRequirements.Item]
         package let records: [DecisionRecord]
-        /// What the stopped hook keeps for its next run.
+        /// The state that the suspended hook keeps for its next run.
         package var replay: HookReplay
     }
 
@@ -68,10 +68,10 @@ package final class HookChain {
         let vm: PluginVM
         let rpcs: RPCSet
         let isOpen: Bool
-        /// Copies of the plugin's, so that a remembered decision need not load the plugin.
+        /// Copied from the plugin, so a cached decision need not load the plugin.
         let label: PluginLabel
         let looksAtRequests: Bool
-        /// Used when the hook's failure is open.
+        /// Used if the hook's failure policy is `open`.
         var breaker = CircuitBreaker()
         /// Other versions that evaluate the same requests first, without effect.
         let shadows: [Link]
@@ -145,7 +145,7 @@ package final class HookChain {
         if !requirements.isEmpty { requirements = [] }
     }
 
-    /// What the plugins require for the request; nil if they require nothing. Call it after the last hook.
+    /// The plugins' requirements for the request; nil if they require nothing. Call it after the last hook.
     package var requestRequirements: RequestRequirements? {
         requirements.isEmpty ? nil : RequestRequirements(requirements)
     }
@@ -155,7 +155,7 @@ package final class HookChain {
         Suspension(position: stop, requirements: requirements, records: records, replay: scope.replay)
     }
 
-    /// Continues a request after its read index. The next run of the stopped chain begins with the stopped hook.
+    /// Resumes a request after its read index. The next run of the suspended chain begins with the suspended hook.
     package func resume(_ suspension: Suspension) {
         beginRequest()
         start = suspension.position
@@ -166,7 +166,7 @@ package final class HookChain {
 
     // MARK: - Chains
 
-    /// Runs the `authz` hooks. The client gets etcd's text for a denial. The plugin's text is in ``records``.
+    /// Runs the `authz` hooks. The client gets etcd's message for a denial. The plugin's message is in ``records``.
     package func authorize(_ request: PluginRequest, _ identity: PluginIdentity) -> Decision {
         guard set.selects(request.rpc).contains(.authz) else { return .allow }
         return run(.authz, request, identity)
@@ -295,7 +295,7 @@ package final class HookChain {
             return try refused(hook, plugin, vm, &warnings)
         } catch {
             restores = true
-            // A malformed refusal still refuses. It neither lets the request pass nor opens the breaker.
+            // A malformed rejection still rejects. It neither allows the request nor opens the breaker.
             let isExcused = isOpen && !error.isRefusal
             if isExcused { link.breaker.failed(now: clock.monotonic()) }
             let text = scope.withoutValues("\(error.kind.name): \(error.text)")

@@ -2,8 +2,8 @@ import NIOCore
 
 /// Decides how long the input of one connection may occupy its event loop. It reads no clock.
 ///
-/// A connection works in turns. After a turn, an ordinary client only lets the others go first. A stranger pauses, and
-/// the longer the more strangers are waiting, so together they get a fixed part of the loop's time.
+/// A connection is served in turns. After a turn, an ordinary client only yields to the others. A stranger pauses, and
+/// the pause grows with the number of waiting strangers, so together they get a fixed fraction of the loop's time.
 struct TurnBudget {
     private let clientTurn: TimeAmount
     private let strangerTurn: TimeAmount
@@ -11,7 +11,7 @@ struct TurnBudget {
     private let maxStrangerPause: TimeAmount
     private var used = TimeAmount.zero
     private var beganAt: NIODeadline
-    /// Turns in a row that have ended with a pause.
+    /// Consecutive turns that ended with a pause.
     private var pauses = 0
 
     init(_ limits: RPCServerConfiguration, now: NIODeadline) {

@@ -3,7 +3,7 @@ import NIOCore
 /// The connections of one event loop that have input left after their turn. They continue one at a time, in order.
 /// Each connection waits here at most twice. Only the event loop may use it.
 final class TurnQueue {
-    /// SwiftNIO looks at its sockets only when no task is due. This gap between two turns lets it do so.
+    /// SwiftNIO polls its sockets only when no task is due. This gap between two turns lets it do so.
     private static let gap = TimeAmount.microseconds(100)
 
     /// Strangers that wait for the end of their pause.
@@ -30,7 +30,7 @@ final class TurnQueue {
     private func schedule() {
         guard !isScheduled, !waiting.isEmpty else { return }
         isScheduled = true
-        // The gap begins after the tasks that the last turn has left behind.
+        // The gap begins after the tasks that the last turn has scheduled.
         eventLoop.assumeIsolated().execute { [self] in
             eventLoop.assumeIsolated().scheduleTask(in: Self.gap) { [self] in
                 waiting.removeFirst()()

@@ -3,7 +3,7 @@ import NIOHTTP1
 
 /// One HTTP/1.1 connection. It collects a whole request, passes it to the handler, and then waits for the next request.
 ///
-/// If a client sends more requests before the answer, NIO's pipeline handler holds them and stops reading.
+/// If a client sends more requests before the response, NIO's pipeline handler holds them and stops reading.
 final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -13,7 +13,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         case body(HTTPRequestHead, since: NIODeadline)
         case answering
         case upgraded(WebSocket)
-        /// The last answer is on its way. Input is ignored.
+        /// The last response is being sent. Input is ignored.
         case finishing(since: NIODeadline)
         /// Everything has been sent, and the client gets time to read it.
         case ending(since: NIODeadline)
@@ -31,7 +31,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     /// Set while a stranger's request is being read or served.
     private var strangerCall: ServerCall?
     private var responder: HTTPResponder?
-    /// The request of `responder`, while the socket takes no output.
+    /// The request of `responder`, while the channel is not writable.
     private var waiting: HTTPRequest?
     private var isDraining = false
     private var isInputClosed = false
@@ -57,7 +57,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         handler: @escaping HTTPRequestHandler, after sniffer: any ChannelHandler,
         _ channel: any Channel
     ) throws {
-        // A client may close its side after the request, and still waits for the answer.
+        // A client may half-close after the request and still wait for the response.
         try channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
         let operations = channel.pipeline.syncOperations
         let input = HTTP1InputGuard(
@@ -132,13 +132,13 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         context.fireChannelWritabilityChanged()
     }
 
-    /// The client sends no more.
+    /// Handles the client's half-close.
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard event as? ChannelEvent == .inputClosed else { return context.fireUserInboundEventTriggered(event) }
         switch phase {
         case .answering where responder?.endsWithInput == false: isInputClosed = true
         case .head:
-            // The last answer may still be on its way.
+            // The last response may still be unsent.
             endOutput()
         case .finishing, .ending: break
         case .answering, .body, .upgraded: context.close(promise: nil)
@@ -146,7 +146,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // NIO's error handler has answered a malformed request with 400. Give the peer time to read the answer.
+        // NIO's error handler has responded to a malformed request with 400. Give the peer time to read the response.
         if error is HTTPParserError {
             phase = .ending(since: .now())
             context.close(mode: .output, promise: nil)
@@ -171,7 +171,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         serve(request)
     }
 
-    /// Passes a request to the handler once the client has read earlier answers. Otherwise they would pile up.
+    /// Passes a request to the handler once the client has read earlier responses. Otherwise they would pile up.
     private func serve(_ request: HTTPRequest) {
         guard let responder else { return }
         guard unwritableSince == nil else { return waiting = request }
@@ -179,7 +179,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         closeIfAbandoned()
     }
 
-    /// An answer without an end, such as a watch, must not outlive its client.
+    /// An unbounded response, such as a watch, must not outlive its client.
     private func closeIfAbandoned() {
         if input.hasInputEnded, responder?.endsWithInput == true { context?.close(promise: nil) }
     }
@@ -295,7 +295,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         if case .upgraded(let webSocket) = phase { webSocket.onDrain?() }
         responder?.onDrain?()
         guard case .head = phase, input.headBegunAt == nil else { return }
-        // The last answer may still be on its way.
+        // The last response may still be unsent.
         phase = .finishing(since: .now())
         input.whenSent { [self] in context?.close(promise: nil) }
     }

@@ -2,7 +2,7 @@ import NIOCore
 import NIOHTTP1
 
 /// Counts the bytes before they reach the HTTP/1 parser. The parser allows far longer heads than the server, and does
-/// not tell when a head began to arrive.
+/// not report when a head began to arrive.
 final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -48,7 +48,7 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
         context?.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in body() }
     }
 
-    /// NIO's pipeline handler stops reading while a request waits for its answer. A WebSocket reads on.
+    /// NIO's pipeline handler stops reading while a request waits for its response. A WebSocket must keep reading.
     func readOn() { context?.read() }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -3,7 +3,7 @@ import NIOHTTP1
 
 /// A plain HTTP request on an HTTP/2 connection, such as `GET /metrics`. Clients that may choose by ALPN prefer HTTP/2.
 ///
-/// It follows its stream like a call without gRPC messages, so the limits and timeouts of calls hold for it too.
+/// It follows its stream like a call without gRPC messages, so the limits and timeouts of calls apply to it too.
 final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     /// Headers that HTTP/2 does not have (RFC 9113, section 8.2.2).
     private static let forbidden: Set<String> = ["connection", "keep-alive", "transfer-encoding", "upgrade"]
@@ -14,7 +14,7 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     private let handler: HTTPRequestHandler
     private var call: ServerCall?
     private var responder: HTTPResponder?
-    /// The answer's status and headers.
+    /// The response's status and headers.
     private var answerHead = HeaderList()
 
     init(_ call: ServerCall, _ head: borrowing RequestHead, path: String, _ handler: @escaping HTTPRequestHandler) {
@@ -44,7 +44,7 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
         finish(keepsAlive: true)
     }
 
-    /// A request that broke a limit of calls has no answer of its own.
+    /// A request that exceeded a call limit has no response of its own.
     func responseHead() -> HeaderList {
         if answerHead.isEmpty { send(HTTPResponseHead(version: .http2, status: .serviceUnavailable)) }
         return answerHead

@@ -6,13 +6,13 @@ package struct HTTPRequest {
     package let method: String
     /// Path and query as sent, for example `/health?serializable=true`.
     package let uri: String
-    /// In the order of the request. Compare names without regard to case.
+    /// In the order of the request. Compare names case-insensitively.
     package let headers: [(name: String, value: String)]
     package let body: [UInt8]
     package let peer: PeerAddress
     /// Whether the connection is encrypted.
     package let isSecure: Bool
-    /// That of the connection.
+    /// The share of the connection.
     package let share: ClientShare
 
     /// The first header of that name.
@@ -20,7 +20,7 @@ package struct HTTPRequest {
         headers.first { $0.name.utf8.count == name.utf8.count && $0.name.lowercased() == name.lowercased() }?.value
     }
 
-    /// The time limit of a call, as gRPC writes it. Nil without one, and if it is malformed.
+    /// The timeout of a call, in gRPC's format. Nil if it is missing or malformed.
     package var timeoutNanoseconds: UInt64? {
         header("grpc-timeout").flatMap { text in
             Array(text.utf8).withUnsafeBytes { RequestHead.parseTimeout($0) }
@@ -43,5 +43,5 @@ package struct HTTPRequest {
     }
 }
 
-/// Answers one HTTP request on the connection's loop, immediately or later.
+/// Responds to one HTTP request on the connection's loop, immediately or later.
 package typealias HTTPRequestHandler = (HTTPRequest, ServerLoop, HTTPResponder) -> Void

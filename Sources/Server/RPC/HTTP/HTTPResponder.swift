@@ -1,7 +1,7 @@
 import NIOCore
 import NIOHTTP1
 
-/// Where an answer goes: an HTTP/1 connection, or a stream of HTTP/2.
+/// The destination of a response: an HTTP/1 connection or an HTTP/2 stream.
 protocol HTTPAnswer: AnyObject {
     var isWritable: Bool { get }
     /// Charges a body to the client. Returns false if a stranger has no room for it.
@@ -10,11 +10,11 @@ protocol HTTPAnswer: AnyObject {
     func send(_ bytes: ByteBuffer)
     func flush()
     func finish(keepsAlive: Bool)
-    /// Makes the connection a WebSocket. Nil if it cannot become one.
+    /// Upgrades the connection to a WebSocket. Nil if that is not possible.
     func upgrade(_ headers: [(String, String)]) -> WebSocket?
 }
 
-/// Answers one HTTP request. Only its loop may use it. Other threads may hold a reference.
+/// Responds to one HTTP request. Only its loop may use it. Other threads may hold a reference.
 ///
 /// Call `respond` once, or call `begin`, then `write` any number of times, then `end`. If the connection is gone, the
 /// methods do nothing.
@@ -26,17 +26,17 @@ package final class HTTPResponder: @unchecked Sendable {
     }
 
     package let loop: ServerLoop
-    /// Headers that every answer gets.
+    /// Headers that every response gets.
     package var commonHeaders: [(String, String)] = []
-    /// Called once if the connection closes before the answer has ended.
+    /// Called once if the connection closes before the response has ended.
     package var onClose: (() -> Void)?
-    /// Called if the server drains before the answer has ended.
+    /// Called if the server drains before the response has ended.
     package var onDrain: (() -> Void)?
     /// Called when `isWritable` becomes true again.
     package var onWritable: (() -> Void)?
-    /// Whether a client that closes its side gives up the answer. Otherwise it still gets it.
+    /// Whether a half-close by the client cancels the response. Otherwise the response is still sent.
     package var endsWithInput = false
-    /// Nil once the answer has ended or the connection is gone. The connection refers to its responder until then.
+    /// Nil once the response has ended or the connection is gone. The connection refers to its responder until then.
     private var connection: (any HTTPAnswer)?
     private let isHead: Bool
     private let keepsAlive: Bool
@@ -57,10 +57,10 @@ package final class HTTPResponder: @unchecked Sendable {
     /// Whether anything can still be sent.
     package var isOpen: Bool { connection != nil && state != .ended }
 
-    /// False while the socket takes no more output. Wait for `onWritable` before the next `write`.
+    /// False while the channel is not writable. Wait for `onWritable` before the next `write`.
     package var isWritable: Bool { connection?.isWritable ?? false }
 
-    /// Sends a whole answer with its length.
+    /// Sends a complete response with `Content-Length`.
     package func respond(
         _ status: Int, headers: [(String, String)] = [], body: [UInt8] = []
     ) {
@@ -74,7 +74,7 @@ package final class HTTPResponder: @unchecked Sendable {
         connection.finish(keepsAlive: keepsAlive)
     }
 
-    /// Begins an answer of unknown length (chunked, or until close for HTTP/1.0).
+    /// Begins a response of unknown length (chunked, or until close for HTTP/1.0).
     package func begin(_ status: Int, headers: [(String, String)] = []) {
         guard state == .waiting, let connection else { return }
         state = .streaming
@@ -94,7 +94,7 @@ package final class HTTPResponder: @unchecked Sendable {
         connection.finish(keepsAlive: keepsAlive && version.minor >= 1)
     }
 
-    /// Answers a request for a WebSocket. Nil, and no answer, if the connection cannot become one.
+    /// Accepts a WebSocket upgrade. Returns nil and sends nothing if the connection cannot be upgraded.
     package func upgrade(headers: [(String, String)]) -> WebSocket? {
         guard state == .waiting, let webSocket = connection?.upgrade(headers) else { return nil }
         finishState()

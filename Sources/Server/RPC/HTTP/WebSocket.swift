@@ -3,7 +3,7 @@ import NIOWebSocket
 
 /// A WebSocket (RFC 6455) on the connection of an HTTP/1.1 request that asked for one. Only its loop may use it.
 ///
-/// It stands behind NIO's frame decoder and encoder. It joins fragments itself, because NIO's aggregator keeps the read
+/// It follows NIO's frame decoder and encoder. It joins fragments itself, because NIO's aggregator keeps the read
 /// buffer of each fragment and does not report how much memory it holds.
 package final class WebSocket: ChannelInboundHandler {
     package typealias InboundIn = WebSocketFrame
@@ -12,10 +12,10 @@ package final class WebSocket: ChannelInboundHandler {
     /// A control frame has room for 125 bytes, and the code takes two.
     private static let maxReasonBytes = 123
 
-    /// Gets each message of the client.
+    /// Called with each message from the client.
     package var onMessage: (([UInt8]) -> Void)?
     package var onWritable: (() -> Void)?
-    /// The server drains; end the exchange soon.
+    /// Called when the server drains. The handler should close the WebSocket soon.
     package var onDrain: (() -> Void)?
     /// Called once when the connection has ended, unless ``close(_:_:)`` was called before.
     package var onClose: (() -> Void)?
@@ -59,7 +59,7 @@ package final class WebSocket: ChannelInboundHandler {
 
     package func send(text: [UInt8]) { send(.text, ByteBuffer(bytes: text)) }
 
-    /// Ends the exchange. The client's response is not waited for longer than `lingerTimeout`.
+    /// Starts the closing handshake. It waits at most `lingerTimeout` for the client's close frame.
     package func close(_ code: WebSocketErrorCode = .normalClosure, _ reason: String = "") {
         var payload = ByteBuffer()
         payload.write(webSocketErrorCode: code)
@@ -71,7 +71,7 @@ package final class WebSocket: ChannelInboundHandler {
         sent.assumeIsolated().whenComplete { [self] _ in context?.close(mode: .output, promise: nil) }
     }
 
-    /// - Returns: a future that completes once the socket has taken the frame; nil if the exchange has ended.
+    /// - Returns: a future that completes once the frame is written; nil if the WebSocket is closed.
     @discardableResult
     private func send(_ opcode: WebSocketOpcode, _ payload: ByteBuffer) -> EventLoopFuture<Void>? {
         if isClosing { return nil }
@@ -79,8 +79,8 @@ package final class WebSocket: ChannelInboundHandler {
         return context?.writeAndFlush(wrapOutboundOut(WebSocketFrame(fin: true, opcode: opcode, data: payload)))
     }
 
-    /// Only one pong waits for the socket. Of the pings that arrive meanwhile, the newest is answered (RFC 6455, section
-    /// 5.5.3).
+    /// Only one pong is queued at a time. Of the pings that arrive meanwhile, only the newest gets a pong (RFC 6455,
+    /// section 5.5.3).
     private func answer(ping payload: ByteBuffer) {
         if isPongUnsent { return unansweredPing = payload }
         isPongUnsent = true
@@ -175,7 +175,7 @@ package final class WebSocket: ChannelInboundHandler {
         onClose?()
     }
 
-    /// Pings a client that is silent, as on HTTP/2.
+    /// Pings an idle client, as on HTTP/2.
     ///
     /// - Returns: whether the connection must be closed.
     func sweep(now: NIODeadline) -> Bool {

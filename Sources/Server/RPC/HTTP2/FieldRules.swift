@@ -45,7 +45,7 @@ struct FieldRules {
         switch name.count {
         case 2 where name.equals("te"): return value.equals("trailers")
         case 12 where name.equals("content-type") || name.equals("grpc-timeout"): return isValue(value)
-        // These belong to a connection of HTTP/1.
+        // These headers are specific to HTTP/1 connections.
         case 7 where name.equals("upgrade"), 10 where name.equals("connection") || name.equals("keep-alive"),
             16 where name.equals("proxy-connection"), 17 where name.equals("transfer-encoding"):
             return false

@@ -8,7 +8,7 @@ enum FlowControl {
 
 /// How much of a window the peer has used. The window opens when messages are taken, not when bytes arrive.
 struct ReceiveWindow {
-    /// Bytes that have arrived and were not given back by a WINDOW_UPDATE.
+    /// Bytes that have arrived and have not been returned by a WINDOW_UPDATE.
     private var used = 0
     /// The part of them that has been consumed.
     private var consumed = 0
@@ -21,7 +21,7 @@ struct ReceiveWindow {
 
     /// Counts bytes that have been consumed.
     ///
-    /// - Returns: the increment of a WINDOW_UPDATE, once half of the window can be given back.
+    /// - Returns: the increment of a WINDOW_UPDATE, once half of the window can be returned.
     mutating func consume(_ count: Int, size: Int) -> Int? {
         consumed += count
         guard consumed > 0, consumed >= size / 2 else { return nil }

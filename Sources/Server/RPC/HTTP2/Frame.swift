@@ -29,7 +29,7 @@ struct FrameHeader {
     }
 
     static var size: Int { 9 }
-    /// The longest payload that every peer accepts. The server neither announces nor sends longer ones.
+    /// The longest payload that every peer accepts. The server neither advertises nor sends longer ones.
     static var maximumLength: Int { 16_384 }
 
     let kind: Kind
@@ -66,7 +66,7 @@ struct FrameHeader {
     }
 }
 
-/// What a client has sent. A header block counts as one frame, however many carried it.
+/// A frame from a client. A header block counts as one frame, even if CONTINUATION frames follow.
 enum Frame {
     case data(UnsafeRawBufferPointer)
     /// An HPACK block.

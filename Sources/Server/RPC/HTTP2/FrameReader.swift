@@ -6,14 +6,14 @@ struct Violation: Error {
     let code: HTTP2ErrorCode
     let text: StaticString
 
-    /// The peer has broken a rule of HTTP/2.
+    /// A protocol error of the peer.
     static func malformed(_ text: StaticString, _ code: HTTP2ErrorCode = .protocolError) -> Violation {
         Violation(reason: .malformed, code: code, text: text)
     }
 }
 
-/// Splits the input of a client into frames, and checks every rule that does not depend on the state of a stream (RFC
-/// 9113, sections 3.4, 4 and 6).
+/// Splits a client's input into frames, and checks every rule that does not depend on the state of a stream (RFC 9113,
+/// sections 3.4, 4 and 6).
 ///
 /// Frames that arrive whole are not copied. The reader keeps at most one incomplete frame and one incomplete header
 /// block.
@@ -40,7 +40,7 @@ struct FrameReader {
 
     init(maxContinuationFrames: Int) { self.maxContinuationFrames = maxContinuationFrames }
 
-    /// Whether the preface and the first SETTINGS have arrived.
+    /// Whether the connection preface and the first SETTINGS frame have arrived.
     var hasGreeted: Bool {
         switch expected {
         case .preface, .settings: false

@@ -1,5 +1,5 @@
 // HPACK (RFC 7541), by nghttp2. Each direction of a connection has a table, so every block must be decoded or encoded,
-// in the order of the wire.
+// in wire order.
 
 import CNGHTTP2
 import NIOCore
@@ -17,8 +17,8 @@ final class HeaderDecoder {
 
     deinit { nghttp2_hd_inflate_del(inflater) }
 
-    /// Calls `field` with each name and value. Their bytes are valid only inside. After an error, the decoder must not be
-    /// used again.
+    /// Calls `field` with each name and value. Their bytes are valid only during the call. After an error, the decoder
+    /// must not be used again.
     @inline(__always)
     func decode(
         _ block: UnsafeRawBufferPointer,
@@ -43,7 +43,7 @@ final class HeaderDecoder {
 
 /// Encodes the header blocks of responses, and writes their frames.
 final class HeaderEncoder {
-    /// The blocks of nearly every call.
+    /// The header blocks that nearly every call sends.
     enum Common {
         case head
         case trailers

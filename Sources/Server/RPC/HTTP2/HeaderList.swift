@@ -20,7 +20,7 @@ struct HeaderList {
 
     mutating func add(_ name: String, _ value: String) { add(name, value.utf8) }
 
-    /// Calls `body` with the list. The pointers are valid only inside.
+    /// Calls `body` with the list. The pointers are valid only during the call.
     mutating func withFields<R>(
         _ body: (UnsafeMutablePointer<nghttp2_nv>?, Int) -> R
     ) -> R {

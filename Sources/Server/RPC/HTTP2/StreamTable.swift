@@ -1,7 +1,7 @@
 /// The open streams of a connection, by id.
 ///
-/// A client's ids ascend, so the table is a sorted array and needs no hash that a peer could choose ids against. A removed
-/// stream leaves a gap. The gaps are closed when they outnumber the streams.
+/// A client's ids ascend, so the table is a sorted array and needs no hash function, for which a peer could choose
+/// colliding ids. A removed stream leaves a gap. The gaps are closed when they outnumber the streams.
 struct StreamTable<Stream: AnyObject>: ~Copyable {
     private struct Slot {
         let id: Int32
@@ -9,7 +9,7 @@ struct StreamTable<Stream: AnyObject>: ~Copyable {
         var stream: Unmanaged<Stream>?
     }
 
-    /// Gaps that are always tolerated, so that a few streams are not moved at each removal.
+    /// Gaps that are always tolerated, so a few streams are not moved at each removal.
     private static var toleratedGaps: Int { 32 }
 
     private var slots: [Slot] = []
@@ -43,7 +43,7 @@ struct StreamTable<Stream: AnyObject>: ~Copyable {
 
     private mutating func closeGaps() {
         slots.removeAll { $0.stream == nil }
-        // Give back the memory of a burst.
+        // Release the memory of a burst.
         if slots.capacity > 1024, slots.capacity > 8 * count { slots = slots.map { $0 } }
     }
 
@@ -51,7 +51,7 @@ struct StreamTable<Stream: AnyObject>: ~Copyable {
     private func position(of id: Int32) -> Int? {
         slots.withUnsafeBufferPointer { slots in
             guard let last = slots.last, id <= last.id else { return nil }
-            // Clients use every odd id. So this guess is right unless gaps behind the stream have been closed.
+            // Clients use every odd id. So this guess is correct unless gaps after the stream have been closed.
             var low = slots.count - 1 - Int((last.id - id) >> 1)
             if low >= 0, slots[low].id == id { return low }
             low = max(0, low)

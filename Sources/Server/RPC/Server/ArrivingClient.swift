@@ -7,7 +7,7 @@ import NIOCore
 package final class ArrivingClient: @unchecked Sendable {
     package private(set) var peer: PeerAddress
     private(set) var isRefused = false
-    /// Whether a transport stands below HTTP.
+    /// Whether there is a transport below HTTP.
     let isSecure: Bool
     let acceptedAt = NIODeadline.now()
     let share: ClientShare
@@ -33,5 +33,5 @@ package final class ArrivingClient: @unchecked Sendable {
     }
 }
 
-/// Makes the handlers that stand before the protocol of a client, such as a TLS handler.
+/// Creates the handlers that precede the protocol handlers of an accepted connection, such as a TLS handler.
 package typealias ServerTransport = @Sendable (any Channel, ArrivingClient) throws -> [any ChannelHandler]

@@ -1,12 +1,13 @@
-/// Stands between a call and a client that does not speak gRPC, such as one that sends JSON over HTTP/1.1.
+/// Adapts a call to a client that does not use gRPC, such as one that sends JSON over HTTP/1.1.
 ///
-/// It gives the call the messages of the request, and takes those of the answer. Everything else is as for other calls:
-/// routes, deadlines, limits, metrics. Only the call's loop uses it.
+/// It passes the request messages to the call, and receives the response messages. Everything else is as for other
+/// calls: routes, deadlines, limits, metrics. Only the call's loop uses it.
 package protocol CallCarrier: AnyObject {
-    /// Whether the client takes more. After false, tell `ServerCall.carrierIsWritable` when it does.
+    /// Whether the client accepts more data. After returning false, call `ServerCall.carrierIsWritable` when it does
+    /// again.
     var isWritable: Bool { get }
-    /// Takes one message of the answer. The bytes are valid only until the method returns.
+    /// Sends one response message. The bytes are valid only until the method returns.
     func send(_ message: UnsafeRawBufferPointer)
-    /// The call has ended. Comes once, after all messages, unless the carrier has cancelled the call.
+    /// Called once after all messages, when the call has ended. Not called if this transport cancelled the call.
     func finish(_ status: RPCStatus, trailers: [(String, String)])
 }

@@ -1,4 +1,4 @@
-/// How long the calls of one loop took until they were answered, by method and by whether the answer was OK.
+/// The durations of one loop's calls, by method and by whether the status was OK.
 ///
 /// One count serves two sets of buckets: etcd's, which double from 1 ms to 8192 ms
 /// (`etcd_server_request_duration_seconds`), and those of gRPC's Prometheus library, from 5 ms to 10 s
@@ -76,7 +76,7 @@ package struct CallDurations: Sendable {
         return result
     }
 
-    /// The histogram with the buckets of gRPC's library, for all answers.
+    /// The histogram with the buckets of gRPC's library, for all statuses.
     package func decimal(_ method: MethodID) -> Histogram {
         let (failed, succeeded) = (row(method, isOK: false), row(method, isOK: true))
         let sum = failed[Self.rowWidth - 1] &+ succeeded[Self.rowWidth - 1]

@@ -17,7 +17,7 @@ import Text
 
     var byteCount: Int { fields?.count ?? 0 }
 
-    /// Calls `body` with the first value of `name`. The bytes are valid only inside.
+    /// Calls `body` with the first value of `name`. The bytes are valid only during the call.
     @inlinable @inline(__always) package func withValue<R>(
         _ name: StaticString, _ body: (UnsafeRawBufferPointer) throws -> R
     ) rethrows -> R? {

@@ -1,4 +1,4 @@
-/// Where a call stands. `CallState` moves from one phase to the next; combinations that cannot occur have no case.
+/// The phase of a call. `CallState` moves from one phase to the next; combinations that cannot occur have no case.
 enum CallPhase: Equatable {
     /// The header block of the request is not complete.
     case head
@@ -33,7 +33,7 @@ enum CallPhase: Equatable {
         case none
         /// The queue holds messages. `isFull`: it went above the high-water mark and not yet below the low one.
         case sending(hasSent: Bool, isFull: Bool)
-        /// All queued messages have been sent. The connection must be told of the next one.
+        /// All queued messages have been sent. The connection must be notified of the next one.
         case waiting
     }
 }

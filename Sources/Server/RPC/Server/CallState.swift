@@ -20,7 +20,8 @@ extension CallState {
         phase = .open(isUnary ? .awaitingMessage : .reading, .none)
     }
 
-    /// The header block is complete and refused. A status or a reset is submitted instead of calling a handler.
+    /// The header block is complete and the request is rejected. A status or a reset is submitted instead of calling a
+    /// handler.
     mutating func refuse() {
         guard phase == .head else { return }
         phase = .ended(hasSent: false, requestEnded: false)
@@ -77,7 +78,7 @@ extension CallState {
         case nothing
         /// Call the unary handler with the message that was held.
         case deliverHeld
-        /// Tell the handler that the client has sent everything.
+        /// Notify the handler that the client has sent everything.
         case halfClose
         /// The request ends inside a message.
         case refuseTruncated
@@ -163,9 +164,9 @@ extension CallState {
         case nothing
         /// Submit the response headers; the queue follows them.
         case submitHeaders
-        /// Answer with one header block that holds the status.
+        /// Send a trailers-only response.
         case submitTrailersOnly
-        /// Tell the connection that there is something to send again.
+        /// Notify the connection that there is something to send again.
         case resume
     }
 
@@ -234,7 +235,7 @@ extension CallState {
     /// Bytes of the queue have gone to the socket.
     ///
     /// - Parameter isLow: the queue is below the low-water mark.
-    /// - Returns: whether to tell the handler that it may send again.
+    /// - Returns: whether to notify the handler that it may send again.
     mutating func sent(isLow: Bool) -> Bool {
         switch phase {
         case .open(let request, .sending(_, let isFull)):
@@ -260,7 +261,7 @@ extension CallState {
         case nothing
         /// Finish with DeadlineExceeded.
         case finish
-        /// The client has not taken the response. A status would have to wait behind it.
+        /// The client has not read the response. A status would have to wait behind it.
         case reset
     }
 
@@ -275,7 +276,7 @@ extension CallState {
         }
     }
 
-    /// The stream is gone. Returns whether the call had been answered or reset before.
+    /// The stream is gone. Returns whether the call had sent its status or been reset before.
     mutating func close() -> Bool {
         defer { phase = .closed }
         switch phase {

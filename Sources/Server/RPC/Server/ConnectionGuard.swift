@@ -1,17 +1,16 @@
 import NIOCore
 
 /// Limits frames that cost the server time and the peer nothing: resets, pings, control frames, tiny frames, refused
-/// requests and frames on closed streams. It only decides. The connection ends itself with the violation that is
-/// thrown.
+/// requests and frames on closed streams. It does no I/O: it throws a violation, and the connection closes itself.
 struct ConnectionGuard {
-    /// How a call stood when its peer cancelled it.
+    /// The state of a call when its peer cancelled it.
     enum CancelledCall {
-        /// The server had already ended the call. The answer and the cancellation crossed.
+        /// The server had already ended the call. The response and the cancellation crossed.
         case ended
         /// The peer had received a message, or had waited for one. Cancelling is then an ordinary end of a call:
         /// clients end many streams this way, and a slow server makes their deadlines pass.
         case served
-        /// The peer gave the server no time to answer. The limit of concurrent streams does not count such calls, so
+        /// The peer gave the server no time to respond. The limit of concurrent streams does not count such calls, so
         /// their rate has a limit of its own.
         case untouched
     }
@@ -48,7 +47,7 @@ struct ConnectionGuard {
         guard control.take(now: now) else { throw Violation(code: .enhanceYourCalm, text: "too_many_control_frames") }
     }
 
-    /// A DATA frame that does not end its stream. `messageCompleted` gives the token of a tiny one back.
+    /// A DATA frame that does not end its stream. `messageCompleted` refunds the token of a tiny frame.
     mutating func data(_ bytes: Int, now: NIODeadline) throws(Violation) {
         if bytes < tinyDataFrameBytes { try controlFrame(now: now) }
     }
@@ -71,7 +70,7 @@ struct ConnectionGuard {
         }
     }
 
-    /// A frame makes the server look at all open streams. Every 64 of them cost as much as a control frame.
+    /// A frame makes the server visit all open streams. Every 64 of them cost as much as a control frame.
     mutating func visits(streams: Int, now: NIODeadline) throws(Violation) {
         for _ in 0..<streams / 64 { try controlFrame(now: now) }
     }
@@ -94,7 +93,7 @@ struct ConnectionGuard {
     }
 
     /// A compressed message of `received` bytes has become `inflated` bytes. Bytes beyond 16 times its length cost as
-    /// much as ignored bytes, because the server has much work with a message that was cheap to send.
+    /// much as ignored bytes, because the server spends a lot of work on a message that was cheap to send.
     mutating func inflated(_ inflated: Int, from received: Int, now: NIODeadline) throws(Violation) {
         var excess = inflated - 16 * received
         while excess > 1024 {
@@ -108,7 +107,7 @@ struct ConnectionGuard {
         control.credit(1)
     }
 
-    /// The server has sent headers or data. The peer may answer them with control frames.
+    /// The server has sent headers or data. The peer may respond with control frames.
     mutating func sentHeadersOrData() {
         pings.sentHeadersOrData()
         control.credit(controlFrameCredit)

@@ -1,22 +1,22 @@
-/// Why the server refused a connection, or ended one that broke a limit.
+/// Why the server refused a connection, or ended one that exceeded a limit.
 package enum ConnectionRefusal: Int, CaseIterable, Sendable {
     /// The limit on open connections was reached.
     case limit
     /// The peer did not send a complete request head in time.
     case handshake
-    /// The socket took none of the server's output for too long.
+    /// The peer read none of the server's output for too long.
     case unread
     /// The peer sent more pings than the keepalive policy allows.
     case pings
     /// The peer sent more cancelled calls, control frames or errors than one connection may.
     case flood
-    /// The input is not HTTP, or breaks its rules.
+    /// The input is not valid HTTP.
     case malformed
     /// The TLS handshake failed.
     case tls
-    /// The peer showed no certificate, or one that did not pass the checks.
+    /// The peer presented no certificate, or one that failed verification.
     case certificate
-    /// The peer spoke plain text to a port with TLS, or TLS to a port without.
+    /// The peer sent plaintext to a TLS port, or TLS to a plaintext port.
     case scheme
     /// Too many TLS handshakes were waiting.
     case busy
@@ -29,6 +29,6 @@ package enum ConnectionRefusal: Int, CaseIterable, Sendable {
 package struct RefusedConnection: Sendable {
     package let reason: ConnectionRefusal
     package let peer: PeerAddress
-    /// The text that the peer received. It may be empty.
+    /// The message that the peer received. It may be empty.
     package let text: String
 }

@@ -4,7 +4,7 @@ import CZlib
 /// compressed.
 package enum Gzip {
     enum Failure: Error {
-        /// The input is not a sequence of whole gzip members. The text is for the client. `inflated` bytes had been
+        /// The input is not a sequence of whole gzip members. The message is for the client. `inflated` bytes had been
         /// decompressed before.
         case malformed(String, inflated: Int)
         /// The result is longer than the limit. No more than the limit is kept in memory.

@@ -1,10 +1,10 @@
 /// The stream of a plain HTTP request, as calls and connections see it.
 protocol PageStream: AnyObject {
     var contentType: String? { get }
-    /// The request is complete.
+    /// Called when the request is complete.
     func answer(body: [UInt8], headers: [(name: String, value: String)])
-    /// The body is too long.
+    /// Called if the body is too long.
     func refuseBody()
-    /// The status and headers of the answer.
+    /// The status and headers of the response.
     func responseHead() -> HeaderList
 }

@@ -26,7 +26,7 @@ struct PingPolicy {
         isForgiven = true
     }
 
-    /// Counts a ping. Returns false if the peer has broken the policy.
+    /// Counts a ping. Returns false if the peer has violated the policy.
     mutating func allows(now: NIODeadline, openStreams: Int) -> Bool {
         defer { lastPing = now }
         if isForgiven {

@@ -1,9 +1,9 @@
 import NIOCore
 
-/// Reads the first bytes of a connection to tell HTTP/2 from HTTP/1, and then builds the rest of the pipeline. etcd
-/// serves both on one port, too (server/embed/serve.go).
+/// Reads the first bytes of a connection to distinguish HTTP/2 from HTTP/1, and then builds the rest of the pipeline.
+/// etcd serves both on one port, too (server/embed/serve.go).
 ///
-/// With TLS, the TLS handler stands in front, so these are decrypted bytes.
+/// With TLS, the TLS handler comes first, so these are decrypted bytes.
 final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, SweptConnection {
     typealias InboundIn = ByteBuffer
 
@@ -18,10 +18,10 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     private let client: ArrivingClient
     private var context: ChannelHandlerContext?
     private var buffered = ByteBuffer()
-    /// Whether the pipeline has been built. If the first answer cannot be written, NIO reads the rest of the input before
-    /// that write returns. So more bytes can arrive before this handler has been removed.
+    /// Whether the pipeline has been built. If the first response cannot be written, NIO reads the rest of the input
+    /// before that write returns. So more bytes can arrive before this handler has been removed.
     private var hasDecided = false
-    /// After a refusal, input is discarded until this time, so that the peer can read the answer.
+    /// After a refusal, input is discarded until this time, so the peer can read the response.
     private var lingersUntil: NIODeadline?
 
     init(
@@ -81,7 +81,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
         pipeline.removeHandler(self, promise: nil)
     }
 
-    /// Answers a client that expects TLS here. Go's clients understand this answer and say what is wrong.
+    /// Responds to a client that expects TLS here. Go clients recognize this response and report the cause.
     private func refuseTLS(_ context: ChannelHandlerContext) {
         client.refused(.scheme, "a TLS handshake on a port without TLS")
         lingersUntil = .now() + loop.configuration.lingerTimeout

@@ -9,7 +9,7 @@ import NIOPosix
 /// The services of one event loop. They are built on that loop, so they may capture its state.
 package struct LoopServices {
     package let routes: RouteTable
-    /// Answers HTTP/1 requests. Without it, such connections are closed.
+    /// Handles HTTP/1 requests. Without it, such connections are closed.
     package let http: HTTPRequestHandler?
 
     package init(routes: RouteTable, http: HTTPRequestHandler? = nil) {
@@ -18,7 +18,7 @@ package struct LoopServices {
     }
 }
 
-/// Makes the handlers that stand before the protocol of a connection to a server, such as a TLS handler.
+/// Creates the handlers that precede the protocol handlers of an outgoing connection, such as a TLS handler.
 package typealias TransportHandlers = @Sendable (any Channel) throws -> [any ChannelHandler]
 
 /// A gRPC and HTTP/1 server on the event loops of one group.
@@ -116,8 +116,8 @@ package final class RPCServer: Sendable {
         return address.withSockAddr { Glibc.connect(probe, $0, socklen_t($1)) } == 0 || errno == EAGAIN
     }
 
-    /// Stops listening, tells every client to use another connection (GOAWAY), and tells the handler of every stream to
-    /// end it. Open calls continue.
+    /// Stops listening, sends GOAWAY to every client, and asks the handler of every stream to end it. Open calls
+    /// continue.
     package func beginDrain() {
         for listener in takeListeners() { listener.close(promise: nil) }
         for loop in loops { loop.eventLoop.execute { loop.beginDrain() } }
@@ -227,7 +227,7 @@ package final class RPCServer: Sendable {
             ProtocolSniffer(loop: loops[index], sessions: sessions, http: services[index].http, client: client))
     }
 
-    /// The limit on open files, less the 150 that etcd reserves for the process itself (embed/etcd.go).
+    /// The limit on open files, minus the 150 that etcd reserves for the process itself (embed/etcd.go).
     private static func descriptorLimit() -> Int {
         var limit = rlimit()
         guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return 874 }

@@ -5,19 +5,19 @@ import NIOCore
 package struct RPCServerConfiguration: Sendable {
     // MARK: Messages
 
-    /// Longest request message in bytes. Longer messages are answered with ResourceExhausted.
+    /// Longest request message in bytes. Longer messages are rejected with ResourceExhausted.
     package var maxReceiveMessageBytes: Int
     /// Bytes of incomplete request messages that are held for one connection.
     package var maxPartialBytesPerConnection = 64 << 20
     /// Bytes of incomplete request messages that are held for all connections of one loop. Beyond it, a connection may
-    /// still use its equal part of these bytes.
+    /// still use its equal share of these bytes.
     package var maxPartialBytesPerLoop = 256 << 20
 
     // MARK: Streams and windows
 
-    /// Open streams per connection, announced in SETTINGS.
+    /// Open streams per connection, advertised in SETTINGS.
     package var maxConcurrentStreams: Int
-    /// Open streams of all connections of one loop. Beyond it, a connection may still use its equal part of them.
+    /// Open streams of all connections of one loop. Beyond it, a connection may still use its equal share of them.
     package var maxStreamsPerLoop = 100_000
     /// Receive window of each stream in bytes.
     package var initialWindowBytes: Int
@@ -25,10 +25,10 @@ package struct RPCServerConfiguration: Sendable {
     package var connectionWindowBytes: Int
     /// Size of the header list of one request (RFC 9113, section 6.5.2: names, values, and 32 bytes for each header).
     package var maxHeaderListBytes: Int
-    /// Metadata of the open calls of one connection, in bytes. Further calls are answered with ResourceExhausted.
+    /// Metadata of the open calls of one connection, in bytes. Further calls are rejected with ResourceExhausted.
     package var maxMetadataBytesPerConnection = 32 << 20
-    /// The same for all connections of one loop. Each connection may still use its assured bytes, so that a few clients
-    /// cannot shut out the others.
+    /// The same for all connections of one loop. Each connection may still use its guaranteed minimum, so a few clients
+    /// cannot starve the others.
     package var maxMetadataBytesPerLoop = 256 << 20
     package var assuredMetadataBytesPerConnection = 256 << 10
 
@@ -43,14 +43,14 @@ package struct RPCServerConfiguration: Sendable {
     package var maxBufferedBytesPerConnection: Int
     /// The same for all connections of one loop.
     package var maxBufferedBytesPerLoop = 512 << 20
-    /// A stream whose unsent bytes have not moved for this long is reset.
+    /// A stream that has sent none of its pending bytes for this long is reset.
     package var stalledStreamTimeout = TimeAmount.minutes(5)
-    /// A connection whose socket has taken nothing for this long is closed.
+    /// A connection whose socket has accepted no output for this long is closed.
     package var stalledConnectionTimeout = TimeAmount.minutes(2)
 
     // MARK: Turns (`ReadPacer`)
 
-    /// How long the input of one connection may occupy the loop before others go first.
+    /// How long the input of one connection may occupy the loop before it yields.
     package var turnTime = TimeAmount.milliseconds(2)
     /// The time is checked after this many bytes of input.
     package var sliceBytes = 16 << 10
@@ -60,16 +60,16 @@ package struct RPCServerConfiguration: Sendable {
     /// `turnTime` and `sliceBytes` for strangers.
     package var strangerTurnTime = TimeAmount.milliseconds(1)
     package var strangerSliceBytes = 512
-    /// The strangers of one loop together get about one part in this many of its time.
+    /// Together, the strangers of one loop get about 1/`strangerTimeDivisor` of its time.
     package var strangerTimeDivisor = 8
     /// The longest pause of a stranger between two turns.
     package var maxStrangerPause = TimeAmount.seconds(2)
     /// Memory of one stranger's requests and responses. The longest request fits, in JSON and as a message.
     package var maxBytesPerStranger = 6 << 20
-    /// The same for all strangers of the server. Each connection may still use its assured bytes.
+    /// The same for all strangers of the server. Each connection may still use its guaranteed minimum.
     package var maxBytesOfStrangers = 16 << 20
     package var assuredBytesPerStranger = 64 << 10
-    /// What a call and a message are charged besides their bytes. The first also limits the streams of strangers.
+    /// The overhead that is charged for a call and for a message. The first also limits the streams of strangers.
     package var strangerCallBytes = 4 << 10
     package var strangerMessageBytes = 1 << 10
     /// Longest compressed message of a stranger, before and after decompression.
@@ -77,14 +77,14 @@ package struct RPCServerConfiguration: Sendable {
 
     // MARK: Ping policy (etcd: grpc-keepalive-*)
 
-    /// A ping that follows the one before sooner than this is a strike. After more than two strikes the connection ends
-    /// with ENHANCE_YOUR_CALM "too_many_pings". The strikes are cleared when the server sends headers or data.
+    /// A ping that follows the previous one sooner than this is a strike. After more than two strikes the connection
+    /// ends with ENHANCE_YOUR_CALM "too_many_pings". The strikes are cleared when the server sends headers or data.
     package var keepaliveMinInterval: TimeAmount
     /// Whether clients may ping at that rate without an open stream. If not, their pings must be 2 hours apart.
     package var keepalivePermitWithoutStream = false
     /// The server pings after this time without input.
     package var keepaliveInterval: TimeAmount
-    /// The connection is closed if the ping is not answered in this time.
+    /// The connection is closed if the ping is not acknowledged in this time.
     package var keepaliveTimeout: TimeAmount
 
     // MARK: Time limits
@@ -98,15 +98,15 @@ package struct RPCServerConfiguration: Sendable {
     package var idleTimeout: TimeAmount
     /// How long a drain waits for open calls before it closes their connections.
     package var drainTimeout: TimeAmount
-    /// After an error, input is discarded for this time, so that the peer can read the GOAWAY.
+    /// After an error, input is discarded for this time, so the peer can read the GOAWAY.
     package var lingerTimeout = TimeAmount.seconds(1)
     /// How often the time limits above are checked, and so their precision.
     package var sweepInterval = TimeAmount.seconds(1)
 
     // MARK: Abuse, per connection
 
-    /// Calls that the peer may cancel within `earlyCancelTime` and before any answer: at once, and per second after
-    /// that.
+    /// Calls that the peer may cancel within `earlyCancelTime` and before any response: the burst, and the rate per
+    /// second.
     package var maxResetBurst: Int
     package var resetsPerSecond: Int
     /// A call that was open for longer had to wait for the server. Its client may cancel it freely.
@@ -114,11 +114,11 @@ package struct RPCServerConfiguration: Sendable {
     /// While this process is paused, the deadlines of its clients pass. Afterwards it reads all their cancellations at
     /// once. A connection therefore saves its unused rate for this many seconds.
     package var savedResetSeconds = 60
-    /// Streams that the server may have to reset because of errors of the peer: at once, and per second after that.
+    /// Streams that the server may have to reset because of the peer's errors: the burst, and the rate per second.
     package var maxProvokedResetBurst = 200
     package var provokedResetsPerSecond = 10
-    /// SETTINGS, PING, PRIORITY, WINDOW_UPDATE, unknown, empty and tiny DATA frames: at once, and per second after
-    /// that. Each frame that the server sends allows `controlFrameCredit` more.
+    /// SETTINGS, PING, PRIORITY, WINDOW_UPDATE, unknown, empty and tiny DATA frames: the burst, and the rate per
+    /// second. Each frame that the server sends allows `controlFrameCredit` more.
     package var maxControlFrameBurst: Int
     package var controlFramesPerSecond: Int
     package var controlFrameCredit = 4
@@ -131,7 +131,7 @@ package struct RPCServerConfiguration: Sendable {
 
     // MARK: Connections
 
-    /// Accepted connections. If nil, it is the limit on open files less 150, as in etcd.
+    /// Accepted connections. If nil, it is the limit on open files minus 150, as in etcd.
     package var maxConnections: Int? = nil
     /// Called for each refused connection, on its event loop.
     package var connectionRefused: (@Sendable (RefusedConnection) -> Void)?
@@ -177,7 +177,7 @@ package struct RPCServerConfiguration: Sendable {
 }
 
 extension TimeAmount {
-    /// A limit of at most 292 years.
+    /// Converts a duration, clamped to 292 years.
     fileprivate init(limit duration: Duration) {
         let (seconds, attoseconds) = duration.components
         let (whole, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)

@@ -1,6 +1,6 @@
-/// What a server must know of a request's header block: whether to refuse it, and how to read its messages.
+/// What the server needs from a request's header block: whether to reject the request, and how to read its messages.
 struct RequestHead {
-    /// The answer to a refused request. The HTTP status is 200 if the gRPC status is enough.
+    /// The response to a refused request. The HTTP status is 200 if the gRPC status is enough.
     struct Refused {
         let httpStatus: Int
         let status: RPCStatus
@@ -18,7 +18,7 @@ struct RequestHead {
     /// The path, if it names no method.
     var unknownPath: String?
     private var isPost = false
-    /// For requests that may be for a page: what the checks of gRPC do not keep.
+    /// Fields that plain HTTP requests need and gRPC requests do not.
     private(set) var pageMethod = "POST"
     private(set) var pageType: String?
     private var isGRPC = false
@@ -87,15 +87,15 @@ struct RequestHead {
         return .done
     }
 
-    /// The path if this is no gRPC request, so that it may be one for a page.
+    /// The path if this is not a gRPC request, and so may be a plain HTTP request.
     var pagePath: String? { isGRPC ? nil : unknownPath }
 
-    /// The answer to a complete header block if it is refused. The order of the checks is grpc-go's (http2_server.go,
+    /// The rejection of a complete header block, if any. The order of the checks is grpc-go's (http2_server.go,
     /// operateHeaders; then server.go, handleStream).
     ///
     /// - Parameters:
     ///   - isRouted: the path names a method.
-    ///   - unknown: the answer to a path that names none.
+    ///   - unknown: the status for an unknown path.
     func refusal(isRouted: Bool, unknown: (String) -> RPCStatus) -> Refused? {
         if !isGRPC {
             return refused?.httpStatus == 415
@@ -122,7 +122,7 @@ struct RequestHead {
         return nil
     }
 
-    /// A header's value as an error message repeats it. A long value may have cost the peer one byte.
+    /// A header's value, shortened for an error message. With HPACK, a long value may have cost the peer only one byte.
     private static func excerpt(_ value: some Collection<UInt8>) -> String {
         String(decoding: value.prefix(maxExcerptBytes), as: UTF8.self)
     }

@@ -1,11 +1,11 @@
-/// Answers a unary call.
+/// Handles a unary call.
 ///
 /// It runs on the call's event loop when the whole request has arrived. The bytes are the message without gRPC's
 /// prefix. They are valid only until the handler returns, because they usually lie in the socket's read buffer. The
 /// handler must call `respond` or `finish` once, immediately or later on the same loop.
 package typealias UnaryHandler = (ServerCall, UnsafeRawBufferPointer) -> Void
 
-/// Follows a call with streams in at least one direction. All methods run on the call's loop.
+/// Handles a call that streams in at least one direction. All methods run on the call's loop.
 package protocol CallHandler: AnyObject {
     /// One whole request message. The bytes are valid only until the method returns.
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall)
@@ -122,7 +122,7 @@ package final class RouteTable {
         }
     }
 
-    /// The answer to an unknown path. The texts are grpc-go's (server.go, handleStream).
+    /// The status for an unknown path. The messages are grpc-go's (server.go, handleStream).
     func unknownPathStatus(_ text: String) -> RPCStatus {
         let name = text.hasPrefix("/") ? text.dropFirst() : text[...]
         guard let slash = name.lastIndex(of: "/") else {

@@ -1,12 +1,12 @@
 import NIOCore
 
 extension ServerCall: FlushedConnection {
-    /// Begins a call that has a carrier. Its answer comes at the end of the loop's turn at the earliest.
+    /// Begins a call that does not arrive as gRPC. Its response comes at the end of the loop's turn at the earliest.
     ///
     /// - Parameters:
     ///   - metadata: names in lower case, and their values.
-    ///   - peer: the client, with as much of its identity as counts for this call.
-    ///   - share: that of the client's connection, to which the call is charged.
+    ///   - peer: the client, with the part of its identity that is valid for this call.
+    ///   - share: the share of the client's connection, to which the call is charged.
     package static func begin(
         _ method: MethodID, _ routes: RouteTable, on loop: ServerLoop, carrier: any CallCarrier,
         metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress,
@@ -43,7 +43,7 @@ extension ServerCall: FlushedConnection {
     /// The client has sent its whole request.
     package func endCarriedRequest() { endRequest() }
 
-    /// The client has gone.
+    /// The client has disconnected.
     package func cancel() {
         guard carrier != nil else { return }
         carrier = nil
@@ -55,8 +55,8 @@ extension ServerCall: FlushedConnection {
 
     package func carrierIsWritable() { markCarried() }
 
-    /// Lets the carrier have the output at the end of the loop's turn. So a handler may go on using its call after it has
-    /// answered, and answers that belong together are written together.
+    /// Passes the output to the transport at the end of the loop's turn. So a handler may still use its call after it
+    /// has responded, and related responses are written together.
     func markCarried() {
         guard carrier != nil, !isMarked else { return }
         isMarked = true

@@ -1,8 +1,8 @@
 // The client's half of a call: from the payload of DATA frames to whole messages for the handler.
 
 extension ServerCall {
-    /// Takes the payload of a DATA frame, or a part of it. Returns false if the bytes completed no message, which many
-    /// tiny frames in a row may not do.
+    /// Takes the payload of a DATA frame, or a part of it. Returns false if the bytes completed no message. The number
+    /// of such frames is limited if they are tiny.
     func receive(_ chunk: UnsafeRawBufferPointer, ends: Bool, _ connection: ServerConnection?) -> Bool {
         if isOpen, !reserve(chunk.count) { finish(.strangerLimit) }
         switch state.receiveData() {
@@ -151,7 +151,7 @@ extension ServerCall {
         return offset
     }
 
-    /// Returns false if the message is rejected or cannot be decompressed. The call has then been answered.
+    /// Returns false if the message is rejected or cannot be decompressed. The call has then been finished.
     private func deliver(_ message: UnsafeRawBufferPointer, flag: UInt8) -> Bool {
         guard let entry else { return false }
         guard reserve(loop.configuration.strangerMessageBytes) else { return rejectStranger() }
@@ -184,10 +184,10 @@ extension ServerCall {
             inflated.withUnsafeBytes { deliver($0, entry) }
             return true
         } catch {
-            // grpc-go's codes and texts (rpc_util.go, recvAndDecompress).
+            // grpc-go's codes and messages (rpc_util.go, recvAndDecompress).
             switch error {
             case .malformed(let text, let inflated):
-                // The work was done even though the message turned out to be damaged.
+                // The work was done even though the message turned out to be corrupt.
                 connection?.inflated(inflated, from: message.count)
                 finish(RPCStatus(.internal, "grpc: failed to decompress the received message: \(text)"))
             case .tooLarge:
@@ -211,8 +211,8 @@ extension ServerCall {
         switch flag {
         case 0: return nil
         case 1 where isGzip: return nil
-        // Encodings other than gzip and identity were refused with the headers. The text is grpc-go's, but grpc-go
-        // answers Internal here, and Unimplemented for all other missing compressions (docs/reference/divergence.md).
+        // Encodings other than gzip and identity were refused with the headers. The message is grpc-go's, but grpc-go
+        // returns Internal here, and Unimplemented for all other missing compressions (docs/reference/divergence.md).
         case 1:
             return RPCStatus(
                 .unimplemented, "grpc: compressed flag set with identity or empty encoding")

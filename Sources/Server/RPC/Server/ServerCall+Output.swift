@@ -3,14 +3,14 @@
 import Text
 
 extension ServerCall {
-    /// Answers a unary call with its one message and status OK.
+    /// Completes a unary call with its one message and status OK.
     package func respond(_ message: UnsafeRawBufferPointer) {
         guard canRespond(message.count) else { return }
         output.append(message: message)
         finishResponse()
     }
 
-    /// Answers a unary call with its one message and status OK. A large array is not copied.
+    /// Completes a unary call with its one message and status OK. A large array is not copied.
     ///
     /// - Parameter hadRoom: there was room when the response was begun, so it is not refused now.
     package func respond(_ message: [UInt8], hadRoom: Bool = false) {
@@ -19,7 +19,7 @@ extension ServerCall {
         finishResponse()
     }
 
-    /// Answers a unary call with status OK and one message, made of private bytes and a shared block.
+    /// Completes a unary call with status OK and one message, made of private bytes and a shared block.
     package func respond(head: UnsafeRawBufferPointer, shared: [UInt8]) {
         guard canRespond(head.count + shared.count) else { return }
         output.append(head: head, shared: shared)
@@ -70,14 +70,14 @@ extension ServerCall {
         if let connection { connection.submit(.reset(code), self) } else { markCarried() }
     }
 
-    /// Adds trailing metadata to the answer, whichever it will be. Names must be lower case.
+    /// Adds trailing metadata to the response, whatever its status will be. Names must be lower case.
     package func addTrailers(_ more: [(String, String)]) {
         guard isOpen else { return }
         // Clients refuse headers with line breaks, and a call that has succeeded must not fail.
         trailers += more.map { ($0, String(decoding: Percent.encode($1), as: UTF8.self)) }
     }
 
-    /// Forgets the trailing metadata that has been added so far.
+    /// Discards the trailing metadata that has been added so far.
     package func dropTrailers() { if !trailers.isEmpty { trailers = [] } }
 
     private func canSend(_ size: Int) -> Bool {
@@ -149,7 +149,7 @@ extension ServerCall {
 
 extension RPCStatus {
     static let deadlineExceeded = RPCStatus(.deadlineExceeded, "context deadline exceeded")
-    // The texts of grpc-go's stream.go.
+    // The error messages of grpc-go's stream.go.
     static let tooManyRequestMessages = RPCStatus(
         .internal,
         "cardinality violation: received multiple request messages for non-client-streaming RPC")

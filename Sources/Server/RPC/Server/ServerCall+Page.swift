@@ -1,6 +1,6 @@
 import NIOCore
 
-// A plain HTTP request takes the same way as a stream of messages, but its bytes have no frames of gRPC.
+// A plain HTTP request takes the same path as a streaming call, but its bytes have no gRPC framing.
 
 extension ServerCall {
     func beginPage(_ page: some CallHandler & PageStream) {
@@ -37,7 +37,7 @@ extension ServerCall {
         page.answer(body: body, headers: headers)
     }
 
-    /// Queues a part of the answer's body. Without bytes, only its head is sent.
+    /// Queues a part of the response's body. Without bytes, only its head is sent.
     func sendPage(_ bytes: ByteBuffer) {
         guard isOpen else { return }
         bytes.withUnsafeReadableBytes { output.append(plain: $0) }

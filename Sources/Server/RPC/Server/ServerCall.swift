@@ -13,7 +13,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     unowned(unsafe) var connection: ServerConnection?
     var stream = StreamState()
     var entry: RouteTable.Entry?
-    /// Set if this is no call but a plain HTTP request. `handler` is then the same object.
+    /// Set if this is a plain HTTP request. `handler` is then the same object.
     var page: (any PageStream)?
     /// Set if the call did not arrive as gRPC. There is no connection then.
     var carrier: (any CallCarrier)?
@@ -23,7 +23,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     package var handler: (any CallHandler)?
     package var userState: AnyObject?
     package internal(set) var metadata = CallMetadata()
-    /// From `grpc-timeout`. When it passes, the call is answered with DeadlineExceeded.
+    /// From `grpc-timeout`. When it passes, the call ends with DeadlineExceeded.
     package internal(set) var deadline: NIODeadline?
     /// When the request head arrived, to the precision of one read.
     package internal(set) var arrivedAt = NIODeadline.uptimeNanoseconds(0)
@@ -39,11 +39,11 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var assemblyCharge = 0
     var output = OutputQueue()
     var outputCharge = 0
-    /// When unsent bytes last moved; for the stall limit.
+    /// When pending bytes were last sent; for the stall timeout.
     var progressAt = NIODeadline.uptimeNanoseconds(0)
     package internal(set) var status = RPCStatus.ok
     var trailers: [(String, String)] = []
-    /// The client's address, kept for handlers that ask after the client has gone.
+    /// The client's address, kept for handlers that need it after the client has disconnected.
     var formerPeer: PeerAddress?
     /// Set if the call began on the connection of a stranger. It stays after the call has closed.
     var reservation: Reservation?
@@ -54,7 +54,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 
     // MARK: What handlers may ask
 
-    /// The code the call was answered with; `ok` before that, `cancelled` if the client has gone without an answer.
+    /// The status code of the call; `ok` before it has ended, `cancelled` if the client left before the response.
     package var code: RPCCode { status.code }
 
     package var loopIndex: Int { loop.index }
@@ -85,7 +85,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         connection.map { ObjectIdentifier($0) } ?? carrier.map { ObjectIdentifier($0) }
     }
 
-    /// Whether the peer has read enough for another large response to be worth making.
+    /// Whether the peer has read enough for another large response to be worth building.
     package var hasRoom: Bool { connection?.hasRoom ?? true }
 
     /// Calls `body` once when ``hasRoom`` is true again. Calls of one connection are served in order. If the connection
@@ -130,7 +130,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         }
     }
 
-    /// Counts how long the call took. Called once: when the call is answered, or when it ends without an answer.
+    /// Records the duration of the call. Called once: when the response is sent, or when the call ends without one.
     func noteDuration(_ code: RPCCode) {
         guard entry != nil else { return }
         // The loop's time of the current cycle is close enough and costs no system call.
@@ -164,7 +164,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         metadata.removeAll()
     }
 
-    /// Makes a closed call as good as new.
+    /// Resets a closed call to its initial state.
     func prepareForReuse() {
         state = CallState()
         entry = nil

@@ -1,4 +1,4 @@
-// Frames that steer a connection: settings, pings, window updates and resets (RFC 9113, section 6).
+// Control frames: settings, pings, window updates and resets (RFC 9113, section 6).
 
 import NIOCore
 
@@ -53,7 +53,7 @@ extension ServerConnection {
             guard (FrameHeader.maximumLength..<1 << 24).contains(value) else {
                 throw .malformed("invalid SETTINGS_MAX_FRAME_SIZE")
             }
-        // The server opens no streams, and the limit on headers is only advice.
+        // The server opens no streams, and the limit on headers is only advisory.
         case .maxConcurrentStreams, .maxHeaderListSize: break
         }
     }
@@ -101,7 +101,7 @@ extension ServerConnection {
         return streams[stream]
     }
 
-    /// Resets a stream because of an error of the peer.
+    /// Resets a stream because of a peer error.
     func streamError(_ call: ServerCall, _ code: HTTP2ErrorCode) throws(Violation) {
         try peerGuard.provoked("too_many_stream_errors", now: loop.now)
         call.reset(code)

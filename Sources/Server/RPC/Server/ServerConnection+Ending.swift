@@ -73,7 +73,7 @@ extension ServerConnection {
     func beginDrain() {
         guard case .open = phase else { return }
         phase = .drainAnnounced(.now() + Self.drainPingTimeout)
-        // Calls that are on their way are still served. The answer to the ping shows that all of them have arrived.
+        // Calls in flight are still served. The acknowledgement of the ping shows that all of them have arrived.
         control.writeGoAway(lastStream: .max, .noError)
         control.writePing(Self.drainPing)
         for call in streams.all where call.isOpen { call.handler?.draining(call) }
@@ -95,7 +95,7 @@ extension ServerConnection {
     func linger(_ context: ChannelHandlerContext) {
         guard isTalking else { return }
         let limits = loop.configuration
-        // Complete answers may still wait for the socket. A peer that has broken no rule gets time to read them.
+        // Complete responses may still wait for the socket. A well-behaved peer gets time to read them.
         phase = .lingering(.now() + (violation == nil ? limits.stalledConnectionTimeout : limits.lingerTimeout))
         releaseStreams()
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { [self] _ in

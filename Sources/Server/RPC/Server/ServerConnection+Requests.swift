@@ -1,4 +1,4 @@
-// The life of a stream: HEADERS begins a call, DATA feeds it, and the end of the stream releases it.
+// The lifecycle of a stream: HEADERS begins a call, DATA feeds it, and the end of the stream releases it.
 
 import NIOCore
 
@@ -8,7 +8,7 @@ extension ServerConnection {
     func receivedHeaders(_ header: FrameHeader, _ block: UnsafeRawBufferPointer) throws(Violation) {
         guard header.stream > lastStream else { return try receivedTrailers(header, block) }
         lastStream = header.stream
-        // The GOAWAY has told the peer that this call will not be served.
+        // The GOAWAY has informed the peer that this call will not be served.
         if case .draining = phase {
             lastAbandonedStream = header.stream
             return try ignore(block)
@@ -85,7 +85,7 @@ extension ServerConnection {
         if let route { call.begin(route, timeoutNanoseconds: head.timeoutNanoseconds, isGzip: head.isGzip) }
     }
 
-    /// Counts the metadata of a call until its stream closes. With HPACK, a few bytes on the wire can stand for many.
+    /// Counts the metadata of a call until its stream closes. With HPACK, a few bytes on the wire can expand to many.
     ///
     /// - Returns: false if there is no room for it.
     @inline(__always)
@@ -120,7 +120,7 @@ extension ServerConnection {
         var listBytes = 0
         let limit = loop.configuration.maxHeaderListBytes
         try decoder.decode(block) { name, value in
-            // With HPACK a short block can stand for many long fields, so the checks end at the limit.
+            // With HPACK a short block can expand to many long fields, so the checks end at the limit.
             listBytes += name.count + value.count
             areAllowed = areAllowed && listBytes <= limit && FieldRules.isAllowed(name, value)
         }
@@ -136,7 +136,7 @@ extension ServerConnection {
         try peerGuard.ignored(FrameHeader.size + block.count, now: loop.now)
     }
 
-    /// Even a block without use changes the decoder's table.
+    /// Even an ignored block changes the decoder's table.
     private func skip(_ block: UnsafeRawBufferPointer) throws(Violation) {
         try decoder.decode(block) { _, _ in }
     }
@@ -199,7 +199,7 @@ extension ServerConnection {
 
     // MARK: The end
 
-    /// The server has ended a stream before the client did, so frames of the client may still be on their way.
+    /// The server has ended a stream before the client did, so frames of the client may still be in flight.
     func endedEarly(_ stream: Int32) {
         lastAbandonedStream = max(lastAbandonedStream, stream)
         peerGuard.endedEarly()

@@ -3,12 +3,13 @@ import Text
 
 // Turns the queues of calls into frames.
 //
-// A stream with news enters `ready`. Its headers, trailers or reset go out from there, because they need no window. So
-// does its first DATA frame, unless other streams are waiting. Streams with more data take turns in `sending`, so a long
-// response does not hold back a short one. A stream whose own window is closed is in neither queue.
+// A stream with new output enters `ready`. Its headers, trailers or reset go out from there, because they need no
+// window. So does its first DATA frame, unless other streams are waiting. Streams with more data take turns in
+// `sending`, so a long response does not hold back a short one. A stream whose own window is closed is in neither
+// queue.
 
 extension ServerConnection {
-    /// Output is handed to the socket in pieces of about this size.
+    /// Output is handed to the socket in chunks of about this size.
     private static var writeChunkBytes: Int { 256 << 10 }
     /// While the connection's window is closed, cancelled streams stay in `sending`. This many are tolerated.
     static var toleratedClosedStreams: Int { 64 }
@@ -162,8 +163,8 @@ extension ServerConnection {
         return answered(call, &out)
     }
 
-    /// After a complete answer the peer need not send the rest of its request. As in grpc-go, a reset with NO_ERROR tells
-    /// it so.
+    /// After a complete response the peer need not send the rest of its request. As in grpc-go, a reset with NO_ERROR
+    /// signals this.
     @inline(__always)
     private func answered(_ call: ServerCall, _ out: inout ByteBuffer) -> Bool {
         peerGuard.sentHeadersOrData()

@@ -2,9 +2,9 @@ import NIOCore
 
 /// One HTTP/2 connection, between a socket and its calls.
 ///
-/// It handles frames as soon as they are read. Calls only queue their answers. The connection writes all of them at once:
-/// when the read cycle ends, or else at the end of the loop's turn. The payload of DATA frames goes straight from the queue
-/// of a call into the outgoing buffer.
+/// It handles frames as soon as they are read. Calls only queue their responses. The connection writes all of them at
+/// once: when the read cycle ends, or else at the end of the loop's turn. The payload of DATA frames goes straight from
+/// the queue of a call into the outgoing buffer.
 ///
 /// The extensions handle the frames of the connection (`+Control`), requests (`+Requests`), responses (`+Responses`)
 /// and the end (`+Ending`).
@@ -22,7 +22,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
 
     enum Phase {
         case open
-        /// The first GOAWAY has been sent. The second follows with the answer to a ping, at the latest at this time.
+        /// The first GOAWAY has been sent. The second follows when a ping is acknowledged, at the latest at this time.
         case drainAnnounced(NIODeadline)
         /// Open calls may finish until this time.
         case draining(NIODeadline)
@@ -35,14 +35,14 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     let shared: Shared
     let peer: PeerAddress
     let share: ClientShare
-    /// Answers plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC by HTTP/2.
+    /// Handles plain HTTP requests. Nil on connections without TLS, where etcd serves only gRPC over HTTP/2.
     let pages: HTTPRequestHandler?
     /// Belongs to handlers, see `ServerCall.connectionState`.
     var userState: AnyObject?
     private(set) var context: ChannelHandlerContext?
     var phase = Phase.open
     var peerGuard: ConnectionGuard
-    /// The first reason to end the connection. After it, nothing is read or answered.
+    /// The first reason to end the connection. After it, nothing is read or sent.
     private(set) var violation: Violation?
 
     // Input.
@@ -97,7 +97,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
     private(set) var lastReadAt: NIODeadline
     var idleSince: NIODeadline
     private(set) var unwritableSince: NIODeadline?
-    /// When the header block began that is not complete yet.
+    /// When the incomplete header block began.
     private(set) var headersSince: NIODeadline?
     var pingSentAt: NIODeadline?
 

@@ -59,17 +59,17 @@ package final class ServerLoop: @unchecked Sendable {
 
     // MARK: Limits that all connections share
 
-    /// Whether a connection that holds `own` bytes of incomplete requests must give some up.
+    /// Whether a connection that holds `own` bytes of incomplete requests must release some.
     func exceedsPartialBytes(own: Int) -> Bool {
         exceedsShare(own: own, total: partialBytes, limit: configuration.maxPartialBytesPerLoop)
     }
 
-    /// Whether a connection with `own` open streams must give one up.
+    /// Whether a connection with `own` open streams must end one.
     func exceedsStreams(own: Int) -> Bool {
         exceedsShare(own: own, total: statistics.streamsOpen, limit: configuration.maxStreamsPerLoop)
     }
 
-    /// A limit of the loop stops only connections that use more than an equal part of it.
+    /// A limit of the loop stops only connections that use more than an equal share of it.
     @inline(__always)
     private func exceedsShare(own: Int, total: Int, limit: Int) -> Bool {
         total > limit && own > limit / max(1, connections.count)
@@ -110,7 +110,7 @@ package final class ServerLoop: @unchecked Sendable {
         }
     }
 
-    /// Clients wait for the answers, so these go out first.
+    /// Clients wait for the responses, so these go out first.
     private func endTurn() {
         flushDirty()
         if hasGathered {
@@ -205,7 +205,7 @@ package final class ServerLoop: @unchecked Sendable {
         }
     }
 
-    /// Tells every connection to accept no new calls and to finish the open ones.
+    /// Asks every connection to accept no new calls and to finish the open ones.
     func beginDrain() {
         guard !isDraining else { return }
         isDraining = true
@@ -215,7 +215,7 @@ package final class ServerLoop: @unchecked Sendable {
         }
     }
 
-    /// Counts and reports a connection that was refused, or ended because it broke a limit.
+    /// Counts and reports a connection that was refused, or ended because it exceeded a limit.
     func refused(_ reason: ConnectionRefusal, _ peer: PeerAddress, _ text: String = "") {
         statistics.refusals[reason.rawValue] &+= 1
         configuration.connectionRefused?(RefusedConnection(reason: reason, peer: peer, text: text))

@@ -9,7 +9,7 @@ package struct ServerStatistics: Sendable {
     package var connectionsAccepted: UInt64 = 0
     package var connectionsOpen: Int = 0
     package var streamsOpen: Int = 0
-    /// Connections that were refused, or ended because they broke a limit, by ``ConnectionRefusal``.
+    /// Connections that were refused, or ended because they exceeded a limit, by ``ConnectionRefusal``.
     package var refusals = [UInt64](repeating: 0, count: ConnectionRefusal.allCases.count)
     /// Requests that named no known method.
     package var unknownMethods: UInt64 = 0

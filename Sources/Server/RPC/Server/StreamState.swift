@@ -17,7 +17,7 @@ struct StreamState {
     var isSending = false
     /// Whether the client has sent END_STREAM.
     var isHalfClosed = false
-    /// Window updates less bytes sent. The stream may send this plus the peer's initial window, so a change of that
+    /// Window updates minus bytes sent. The stream may send this plus the peer's initial window, so a change of that
     /// setting changes no stream.
     var credit = 0
     var window = ReceiveWindow()
