@@ -1,6 +1,6 @@
 -- Writes one line of JSON for each stage of each request: to a file, a webhook, a syslog server, or several of them.
 --
--- `init` says what to write. The node then writes the records itself, so that no Lua runs for a request.
+-- `init` declares what to write. The node then writes the records itself, so no Lua runs for a request.
 local sinks = {}
 
 local M = { audit = hook.records }

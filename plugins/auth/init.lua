@@ -1,7 +1,7 @@
--- Who asks (authn), and which keys that caller may read and write (authz).
+-- Authenticates callers (authn), and decides which keys they may read and write (authz).
 --
--- Rules add up: an operation is allowed when some rule for the caller grants it and its whole range lies
--- below that rule's prefix. A deny rule wins over every grant as soon as the range touches its prefix.
+-- Rules are additive: an operation is allowed if a rule for the caller grants it and its whole range is below that
+-- rule's prefix. A deny rule overrides every grant if the range overlaps its prefix.
 local identity = require("auth.identity")
 
 local EFFECT = {
@@ -12,12 +12,12 @@ local EFFECT = {
   ["deny-write"] = { write = "deny" },
 }
 
--- Stands for calls without keys: as powerful as reading and writing every key, so that a caller who is
--- limited to a prefix can neither compact history nor revoke a lease whose keys are not known.
+-- Represents calls without keys. They count as reading and writing every key, so a caller who is limited to a prefix
+-- can neither compact history nor revoke a lease whose keys are unknown.
 --
--- Who uses a lease takes part in the fate of its keys: revoking deletes them, renewing keeps them, and whoever puts a key
--- of his own on it keeps others from revoking it. So all of this asks for the right to write every key on the lease;
--- the node shows them as operations.
+-- Using a lease affects its keys: revoking deletes them, renewing keeps them, and attaching another key prevents others
+-- from revoking the lease. So each of these requires permission to write every key on the lease. The node presents
+-- those keys as operations.
 local EVERYTHING = {
   write = true,
   prev_kv = true,
@@ -29,7 +29,7 @@ local rules
 local open_calls = {}
 local base -- what is allowed where no rule speaks, to named and to anonymous callers
 
--- Why the rules do not allow one access to the keys of an operation, "read" or "write"; nil when they do.
+-- Why the rules deny "read" or "write" access to the keys of an operation; nil if they allow it.
 local function objection(op, access, mine, granted)
   for _, rule in ipairs(mine) do
     local effect = EFFECT[rule.access][access]

@@ -1,6 +1,6 @@
 -- Sends each change of a key to a webhook, a syslog server, or both.
 --
--- `init` says where to. The node then describes and sends the changes itself, so that no Lua runs for a change.
+-- `init` declares the destinations. The node then encodes and sends the changes itself, so no Lua runs for a change.
 local M = { on_event = hook.changes }
 
 function M.init(conf)

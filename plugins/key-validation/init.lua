@@ -1,11 +1,11 @@
--- Refuses writes whose keys or values break the rules of their prefix. All rules that a write touches apply.
+-- Refuses writes whose keys or values violate the rules of their prefix. All rules that a write touches apply.
 local INVALID, CONFLICT = "invalid_argument", "failed_precondition"
 
 local rules
 local exempt_roles -- nil if there are none
 local counts_deletes -- whether a rule limits how many keys one request deletes
 
--- A key as it may stand in an error message.
+-- A key, formatted for an error message.
 local function show(key)
   if #key > 80 then key = key:sub(1, 77) .. "..." end
   return '"' .. key:gsub("[^ -~]", "?") .. '"'
@@ -13,7 +13,7 @@ end
 
 local function depth(key) return select(2, key:gsub("[^/]+", "")) end
 
--- Asks only what it needs, since the node remembers the answers (hook.pure).
+-- Reads only the fields that it needs, because the node caches the decision by them (hook.pure).
 local function check_key(rule, op)
   if op:exceeds(rule.max_key_bytes) then
     return ("key %s is too long: %d bytes, at most %d"):format(show(op.key), #op.key, rule.max_key_bytes)
@@ -50,8 +50,8 @@ local function is_guarded(req, put)
   return false
 end
 
--- A permanent key that is put on a lease will be deleted by its end. So it counts as a deleted key, and what else the
--- lease holds with it. Keys that are born with a lease are left alone: they were to go from the start.
+-- A permanent key that is attached to a lease is deleted when the lease ends. So it counts as a deleted key, together
+-- with the lease's other keys. Keys that are created with a lease are exempt, because they were always temporary.
 local function check_lease(rule, op, req, hit)
   local most = rule.max_delete_keys
   if not most or op.lease == 0 then return end

@@ -12,7 +12,7 @@ local prefixes
 local count_keys
 local next_prefix = 1
 
--- The node counts the records itself, as `init` says, so that no Lua runs for a request.
+-- The node counts the records itself, as `init` declares, so no Lua runs for a request.
 local M = { audit = hook.records }
 
 function M.init(conf)
@@ -29,12 +29,12 @@ function M.init(conf)
   end
   operations:from_records{ value = "operations", labels = { "prefix", "kind", "result" }, prefixes = prefixes }
   written_bytes:from_records{ value = "written_bytes", labels = { "prefix" }, prefixes = prefixes }
-  -- A watch lasts as long as its client likes.
+  -- The client decides how long a watch lasts.
   duration:from_records{ value = "seconds", labels = { "prefix", "rpc" }, prefixes = prefixes, except = { "watch" } }
   return true
 end
 
--- Takes the core's own count when there is one; counting is the way out, and stops where it gets slow.
+-- Uses the core's own count if there is one. Otherwise it counts the keys, up to a limit that keeps it fast.
 local function collect(prefix)
   local stats = kv.stats(prefix)
   if stats then
@@ -45,7 +45,7 @@ local function collect(prefix)
   metric.prefix_keys:set(kv.count{ prefix = prefix, limit = MOST_KEYS }, prefix)
 end
 
--- One scrape counts as many prefixes as fit into its time; the next goes on where it stopped.
+-- One scrape counts as many prefixes as fit into its time; the next continues where it stopped.
 function M.metrics_collect()
   if not count_keys then return end
   local start = time.monotonic()

@@ -1,4 +1,4 @@
--- Limits the writes of each user in each second of the clock, over all members together.
+-- Limits the writes of each user per wall-clock second, across all members.
 local M, most, members = {}, nil, nil
 
 function M.init(conf) most, members = conf.writes_per_second, conf.members end

@@ -1,10 +1,10 @@
-// `[[cluster.member]]`: one file for all members of a cluster. Each table says what differs between them;
-// `--member NAME` picks the one that this process is, everything else in the file is shared.
+// `[[cluster.member]]`: one file for all members of a cluster. Each table holds the settings of one member, and
+// `--member NAME` selects the table of this process. Everything else in the file is shared.
 
 extension Setting {
-    /// A key of a member's table, and the setting that it stands for on the member it names.
+    /// A key of a member's table, and the setting that it sets for that member.
     struct MemberKey: Sendable {
-        /// Written to the configuration of the member that was picked.
+        /// Written to the configuration of the selected member.
         let setting: Setting
         let standsFor: String
         let isRequired: Bool
@@ -63,15 +63,15 @@ struct ClusterMember {
     let peerURLs: [EndpointURL]
     /// Where the table starts.
     let location: TOMLLocation
-    /// By the key of the setting that each stands for.
+    /// The values, each with its setting and its key in the table.
     private(set) var values: [(setting: Setting, key: String, value: Setting.Value, location: TOMLLocation)] = []
 
-    /// Members that one file may list; as many as a cluster may have.
+    /// The maximum number of members in one file; the same as in a cluster.
     static let maximumCount = 64
 
     /// Reads all tables of a file.
     ///
-    /// - Throws: the first error, with its place; two members with one name or URL are an error.
+    /// - Throws: the first error with its location. Two members with the same name or URL are an error.
     static func list(_ value: TOMLValue) throws(ConfigurationError) -> [ClusterMember] {
         guard let elements = value.array else {
             throw ConfigurationError(

@@ -1,7 +1,7 @@
-/// The flags of `moonraft`, in the form of Go's flag package, which etcd's users and their scripts know:
-/// one dash or two, `--flag value` or `--flag=value`, a boolean alone means true, the last of several wins.
+/// The flags of `moonraft`, with the syntax of Go's flag package, which etcd uses: one dash or two, and `--flag value`
+/// or `--flag=value`. A Boolean flag without a value means true. If a flag is repeated, the last value wins.
 ///
-/// Every setting has a flag: etcd's name where etcd has the setting, and its key (`--raft.pre-vote`) always.
+/// Every setting has a flag named after its key (`--raft.pre-vote`). If etcd has the setting, etcd's flag works too.
 package struct CommandLineFlags: Sendable {
     /// One flag as it was given.
     package struct Occurrence: Sendable {
@@ -16,25 +16,25 @@ package struct CommandLineFlags: Sendable {
 
     /// The file named by `--config`.
     package private(set) var file: String?
-    /// The member of the file that `--member` picks.
+    /// The member of the file that `--member` selects.
     package private(set) var member: String?
     /// etcd's own configuration file, named by `--config-file`.
     package private(set) var etcdFile: String?
     /// In the order given.
     package private(set) var occurrences: [Occurrence] = []
-    /// What to log about flags of etcd that have no setting here.
+    /// Log messages about etcd flags that have no setting here.
     package private(set) var remarks: [EtcdFlags.Remark] = []
     package private(set) var wantsHelp = false
     package private(set) var wantsVersion = false
-    /// `--force-new-cluster`. A flag and nothing else: in a file or a variable it would be found again
-    /// at every start, and drop the members that were added since.
+    /// `--force-new-cluster`. It exists only as a flag. In a file or a variable it would apply at every start, and drop
+    /// the members that were added since.
     package private(set) var forcesNewCluster = false
-    /// Arguments that are no flags, for commands that take some.
+    /// Positional arguments, for commands that take them.
     package private(set) var operands: [String] = []
 
     /// Reads the arguments that follow the program's name (and its subcommand).
     ///
-    /// - Parameter takesOperands: whether arguments that are no flags are kept; else they are errors.
+    /// - Parameter takesOperands: whether positional arguments are kept; otherwise they are errors.
     /// - Throws: an error without location that names the flag.
     package init(
         _ arguments: [String], takesOperands: Bool = false
@@ -68,7 +68,7 @@ package struct CommandLineFlags: Sendable {
         return flags
     }
 
-    /// Takes out the flags with names of etcd, and returns them as they were written.
+    /// Removes the flags with etcd's names, and returns them as they were written.
     mutating func removeEtcdFlags() -> [String] {
         let removed = occurrences.filter { !$0.isOurs }
         occurrences.removeAll { !$0.isOurs }
@@ -110,7 +110,7 @@ package struct CommandLineFlags: Sendable {
         }
     }
 
-    /// A flag of etcd that has no setting here; its value decides.
+    /// Reads an etcd flag that has no setting here. Its value decides whether it is accepted.
     private mutating func readEtcdFlag(
         name: String, spelling: String, inline: String?, rest: inout ArraySlice<String>
     ) throws(ConfigurationError) {
@@ -172,7 +172,7 @@ package struct CommandLineFlags: Sendable {
         return ConfigurationError(message: "flag provided but not defined: \(spelling)\(hint)")
     }
 
-    /// What `--help` prints about flags: name, default and reason of every setting.
+    /// The flag section of `--help`: the name, default and description of every setting.
     package static var help: String {
         var lines = [
             "  --config-file FILE",

@@ -1,4 +1,4 @@
-/// A place in a TOML file: the file as it was named, and a line and a column that both start at 1.
+/// A location in a TOML file: the file as it was named, and a line and a column that both start at 1.
 ///
 /// Columns count Unicode code points, as the TOML parser does.
 package struct TOMLLocation: Equatable, Hashable, Sendable, CustomStringConvertible {
@@ -15,7 +15,7 @@ package struct TOMLLocation: Equatable, Hashable, Sendable, CustomStringConverti
     package var description: String { "\(file):\(line):\(column)" }
 }
 
-/// A setting that cannot be used, with the place it was written at when it came from a file.
+/// An invalid setting, with its location if it came from a file.
 ///
 /// Printed as `file:line:column: message`, or as the message alone for flags and environment variables.
 package struct ConfigurationError: Error, Equatable, Sendable, CustomStringConvertible {

@@ -4,9 +4,9 @@
 
 /// Reads the text of a configuration file.
 package enum ConfigurationFile {
-    /// Reads at most ``TOMLDocument/maximumBytes`` and one byte more, so that the parser can say "too large".
+    /// Reads at most ``TOMLDocument/maximumBytes`` and one byte more, so the parser can report "too large".
     ///
-    /// - Throws: an error that names the file and what the system said.
+    /// - Throws: an error that names the file and the system error.
     package static func read(_ path: String) throws(ConfigurationError) -> String {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw failure(path) }

@@ -4,10 +4,10 @@ package enum ConfigurationPage {
 
     // MARK: - Effective configuration
 
-    /// The whole configuration in force, each value with where it came from. The result can be used as a file.
+    /// The effective configuration, with the origin of each value. The result is a valid configuration file.
     ///
-    /// - Parameter isSecret: whether a value of a plugin's `config` table must not be shown, asked with the
-    ///   binding and the path of keys below `config`. Nothing but text and numbers in it is asked about.
+    /// - Parameter isSecret: whether a value of a plugin's `config` table must be hidden. It gets the binding and the
+    ///   key path below `config`, and is called only for strings and numbers.
     package static func effective(
         _ loaded: LoadedConfiguration, isSecret: (_ binding: TOMLTable, _ path: [String]) -> Bool
     ) -> String {

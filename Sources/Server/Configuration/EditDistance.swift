@@ -1,6 +1,7 @@
-/// Finds the name a misspelt one was probably meant to be.
+/// Finds the closest known name for a misspelled one.
 package enum EditDistance {
-    /// Insertions, deletions, replacements and swaps of neighbours that turn one text into the other.
+    /// The number of insertions, deletions, substitutions and adjacent transpositions that turn one string into the
+    /// other.
     package static func between(_ left: String, _ right: String) -> Int {
         let a = Array(left.utf8)
         let b = Array(right.utf8)

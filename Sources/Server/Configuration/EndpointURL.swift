@@ -11,11 +11,11 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     package enum Scheme: String, Sendable { case http, https, unix, unixs }
 
     package let scheme: Scheme
-    /// A name or an address; an IPv6 address stands without its brackets; empty means every address, or a Unix socket.
+    /// A host name or an IP address, IPv6 without brackets. Empty for all addresses, and for a Unix socket.
     package let host: String
     /// 0 for a Unix socket.
     package let port: Int
-    /// The file of a Unix socket; else empty.
+    /// The path of a Unix socket; otherwise empty.
     package let path: String
 
     package init(_ scheme: Scheme = .http, host: String, port: Int) {
@@ -48,7 +48,7 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
         (host, self.port, path) = (authority.host, port, "")
     }
 
-    /// Reads a comma-separated list, as flags carry it.
+    /// Parses a comma-separated list, as in flags.
     package static func list(_ text: String) throws(SettingText.Problem) -> [EndpointURL] {
         var urls: [EndpointURL] = []
         for part in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -66,9 +66,9 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     /// Whether connections use TLS.
     package var isSecure: Bool { scheme == .https || scheme == .unixs }
 
-    /// The address to bind a listener to. `localhost` becomes the IPv4 loopback address, as in etcd, whatever the
-    /// machine's name service says first. All addresses of the machine are `::`, which takes IPv4 as well, also when they
-    /// were written as `0.0.0.0`: Go, and so etcd, does the same.
+    /// The address to bind a listener to. As in etcd, `localhost` becomes the IPv4 loopback address, whatever the
+    /// resolver returns first. The wildcard address is `::`, which accepts IPv4 too, even if it was written as
+    /// `0.0.0.0`. Go, and so etcd, does the same.
     package var bindHost: String {
         if isUnspecified { return "::" }
         return host == "localhost" ? "127.0.0.1" : host
@@ -90,11 +90,11 @@ package struct EndpointURL: Equatable, Hashable, Comparable, Sendable, CustomStr
     /// Whether a listener on this URL also accepts the connections to the other.
     func covers(_ other: EndpointURL) -> Bool {
         if isUnixSocket || other.isUnixSocket { return isUnixSocket && path == other.path }
-        // Port 0 asks the system for any free port, each time another.
+        // Port 0 asks the system for a free port, which differs each time.
         return port != 0 && port == other.port && (isUnspecified || bindHost == other.bindHost)
     }
 
-    /// Whether this stands for all addresses of the machine, which others cannot connect to.
+    /// Whether this is the wildcard address, which others cannot connect to.
     package var isUnspecified: Bool { !isUnixSocket && isAnyHost }
 
     private var isAnyHost: Bool { host.isEmpty || host == "0.0.0.0" || host == "::" }
@@ -121,7 +121,7 @@ package struct InitialMember: Equatable, Sendable {
         self.peerURLs = peerURLs
     }
 
-    /// Reads `NAME=URL,NAME=URL,…`; a name may come several times, each time with one URL.
+    /// Reads `NAME=URL,NAME=URL,…`; a name may occur several times, each time with one URL.
     package static func list(_ text: String) throws(SettingText.Problem) -> [InitialMember] {
         var urls: [String: [EndpointURL]] = [:]
         for part in text.split(separator: ",") {

@@ -9,7 +9,7 @@ enum EtcdConfigurationFile {
     struct Entry: Equatable {
         /// Without dashes.
         let flag: String
-        /// The items of a list are joined by commas, as flags carry them.
+        /// The items of a list are joined by commas, as in flags.
         let text: String
         let location: TOMLLocation
     }
@@ -48,7 +48,7 @@ enum EtcdConfigurationFile {
     /// etcd ignores the case of keys.
     private static func name(_ key: Node) -> String { key.string?.lowercased() ?? "" }
 
-    /// The flag that a key of a section stands for.
+    /// The flag that a key of a section corresponds to.
     private static func flag(_ key: String, prefix: String) -> String {
         switch key {
         case "allowed-cn", "allowed-hostname": return (prefix.isEmpty ? "client-" : prefix) + "cert-" + key
@@ -89,7 +89,7 @@ enum EtcdConfigurationFile {
         }
     }
 
-    /// The words of YAML 1.1.
+    /// The Boolean literals of YAML 1.1.
     private static let booleans = [
         "true": true, "yes": true, "y": true, "on": true, "false": false, "no": false, "n": false, "off": false,
     ]

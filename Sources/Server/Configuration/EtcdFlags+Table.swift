@@ -1,4 +1,5 @@
-// What becomes of each flag of etcd that is no setting. docs/reference/configuration.md shows this table; a test compares the two.
+// How each etcd flag without a setting is handled. docs/reference/configuration.md shows this table; a test compares
+// the two.
 
 extension EtcdFlags {
     private static let withoutDiscovery: Verdict = .noted("without discovery it has no effect")
@@ -12,7 +13,7 @@ extension EtcdFlags {
     private static let version2: Verdict = .missing("the v2 API is not served; its paths answer 501 and say so")
 
     static let rules: [Rule] = [
-        // Finding the other members.
+        // Discovery.
         Rule(
             names: ["discovery", "discovery-token", "discovery-endpoints", "discovery-srv"],
             otherwise: .refused(
@@ -38,7 +39,7 @@ extension EtcdFlags {
             ],
             accepted: ["5000", "30000", "1000", "0"], otherwise: withoutProxy),
 
-        // What is served.
+        // Served APIs.
         Rule(names: ["enable-v2"], isBoolean: true, otherwise: version2),
         Rule(names: ["experimental-enable-v2v3"], otherwise: version2),
         Rule(names: ["v2-deprecation"], otherwise: .accepted),
@@ -55,7 +56,7 @@ extension EtcdFlags {
             ],
             otherwise: .accepted),
 
-        // Log.
+        // Logging.
         Rule(names: ["logger"], otherwise: .noted("records are always structured")),
         Rule(names: ["debug"], isBoolean: true, otherwise: .missing("it has no effect. Use --log-level=debug")),
         Rule(names: ["log-package-levels"], otherwise: .missing("one level holds for all records, see --log-level")),
@@ -119,7 +120,7 @@ extension EtcdFlags {
             otherwise: .missing("a port is never shared, since each server would get a part of the clients")),
         Rule(names: ["socket-reuse-address"], isBoolean: true, otherwise: .noted("it is always on")),
 
-        // What etcd itself ignores, or no longer needs.
+        // Flags that etcd itself ignores, or no longer needs.
         Rule(
             names: ["experimental-stop-grpc-service-on-defrag"], isBoolean: true,
             otherwise: .noted("defragmentation stops no requests")),

@@ -1,26 +1,25 @@
-/// The flags of etcd 3.4 to 3.7 that have no setting here, each evaluated by its value. The same holds for the `ETCD_`
-/// variable of a flag and for its key in etcd's configuration file.
+/// The flags of etcd 3.4 to 3.7 that have no setting here. Each is accepted or rejected by its value. The same applies
+/// to the `ETCD_` variable of a flag and to its key in etcd's configuration file.
 ///
-/// A start script may name any of them as long as it asks for nothing that would be missed: what is off, empty or the
-/// same here is accepted, and so is what Moonraft does in another way, with a line in the log. A value is refused when
-/// the node would be less safe than its operator believes.
+/// A value is accepted if it is off, empty, or matches Moonraft's behavior. A feature that Moonraft provides in another
+/// way is accepted with a log line. A value is rejected if the node would be less safe than its operator believes.
 package enum EtcdFlags {
-    /// What becomes of a value.
+    /// How a value is handled.
     enum Verdict: Equatable, Sendable {
         case accepted
         /// Accepted with a line in the log: Moonraft does this anyway, or it means nothing here.
         case noted(String)
-        /// Accepted with a warning: the operator asked for something that is not here.
+        /// Accepted with a warning: Moonraft lacks the requested feature.
         case missing(String)
         case refused(String)
     }
 
-    /// Flags that are evaluated alike.
+    /// Flags that are handled in the same way.
     struct Rule: Sendable {
         let names: [String]
         /// A boolean flag takes its value after an equals sign only; alone it means true.
         var isBoolean = false
-        /// Values that are accepted without a word, besides the empty one and, of a boolean, false.
+        /// Values that are accepted silently, besides the empty value and, for a Boolean, false.
         var accepted: [String] = []
         let otherwise: Verdict
     }
@@ -31,7 +30,7 @@ package enum EtcdFlags {
         package let text: String
     }
 
-    /// Flags that etcd has renamed, with their present names.
+    /// Flags that etcd has renamed, with their current names.
     static let renamed: [String: String] = [
         "experimental-compaction-batch-limit": "compaction-batch-limit",
         "experimental-compaction-sleep-interval": "compaction-sleep-interval",
@@ -44,7 +43,7 @@ package enum EtcdFlags {
         "log-output": "log-outputs",
     ]
 
-    /// Former names by present name, in byte order.
+    /// Former names by current name, in byte order.
     static let formerNames: [String: [String]] =
         Dictionary(grouping: renamed.keys.sorted()) { renamed[$0] ?? $0 }
 
@@ -70,14 +69,14 @@ package enum EtcdFlags {
         return flags
     }()
 
-    /// The known flag that a variable such as `ETCD_LOGGER` stands for.
+    /// The known flag that a variable such as `ETCD_LOGGER` corresponds to.
     static func flag(ofVariable name: String) -> String? { flagsByVariable[name] }
 
     /// Evaluates the value of a known flag.
     ///
-    /// - Parameter source: how the flag was given, which begins every text: `--logger` or `ETCD_LOGGER`.
-    /// - Returns: what to log.
-    /// - Throws: when the node must not start with this value, or it is malformed.
+    /// - Parameter source: how the flag was given, `--logger` or `ETCD_LOGGER`. Every message begins with it.
+    /// - Returns: the messages to log.
+    /// - Throws: if the value is malformed, or the node must not start with it.
     static func remarks(
         on name: String, _ text: String, givenAs source: String
     ) throws(ConfigurationError) -> [Remark] {
@@ -136,7 +135,8 @@ package enum EtcdFlags {
 // MARK: - Documentation
 
 extension EtcdFlags {
-    /// The table of docs/reference/configuration.md: which values are accepted in silence, and what becomes of all others.
+    /// The table of docs/reference/configuration.md: which values are accepted silently, and how all others are
+    /// handled.
     package static var page: String {
         var lines = ["| Flag of etcd | Accepted in silence | Any other value |", "|---|---|---|"]
         for rule in rules { lines.append(row(rule, rule.names.map { "`--\($0)`" })) }

@@ -1,5 +1,5 @@
-// What no setting can say alone: defaults that depend on other settings, and rules between settings.
-// Texts follow etcd's `server/embed/config.go` and `server/config/config.go` where etcd has the rule.
+// Defaults that depend on other settings, and rules between settings. Error messages follow etcd's
+// `server/embed/config.go` and `server/config/config.go` where etcd has the rule.
 
 #if canImport(Glibc)
     import Glibc
@@ -77,7 +77,7 @@ extension LoadedConfiguration {
             configuration.clients.advertise = configuration.clients.listen.sorted()
         }
         if configuration.peers.advertise.isEmpty {
-            // Enough for a member that stays alone, which is how many start etcd.
+            // Sufficient for a single-member cluster, which is a common way to start etcd.
             let urls = configuration.peers.listen.map {
                 EndpointURL(
                     $0.scheme, host: $0.isUnspecified ? "localhost" : $0.host, port: $0.port == 0 ? 2380 : $0.port)
@@ -121,7 +121,7 @@ extension LoadedConfiguration {
         guard let own = members.first(where: { $0.name == name }) else {
             throw failure(key, "couldn't find local name \"\(name)\" in the initial cluster configuration")
         }
-        // As in etcd, a member that has data already ignores its old URL here.
+        // As in etcd, a member that already has data ignores its old URL here.
         let hasData = access(configuration.member.dataDirectory + "/member", F_OK) == 0
         if configuration.cluster.initialState == .new && !hasData { try checkAdvertised(own, advertised) }
         var seen: Set<EndpointURL> = []
@@ -202,7 +202,7 @@ extension LoadedConfiguration {
         }
     }
 
-    /// Room that a log record takes beside the request in it.
+    /// The overhead of a log record beyond its request.
     private static let recordOverheadBytes = 64 << 10
 
     private mutating func checkSizes() throws(ConfigurationError) {

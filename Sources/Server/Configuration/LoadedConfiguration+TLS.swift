@@ -1,5 +1,5 @@
-// Rules between the settings of TLS and the URLs that use it. Texts follow etcd's `server/embed/etcd.go`, `config.go` and
-// `client/pkg/transport/listener.go` where etcd has the rule.
+// Rules between the settings of TLS and the URLs that use it. Error messages follow etcd's `server/embed/etcd.go`,
+// `config.go` and `client/pkg/transport/listener.go` where etcd has the rule.
 
 extension LoadedConfiguration {
     mutating func checkTLS() throws(ConfigurationError) {

@@ -23,24 +23,24 @@ package struct LoadedConfiguration: Sendable {
     package internal(set) var configuration = NodeConfiguration()
     /// The file that was read, as it was named.
     package private(set) var file: String?
-    /// Sentences to log: unknown variables, values that etcd warns about.
+    /// Warnings to log: unknown variables, and values that etcd warns about.
     package internal(set) var warnings: [String] = []
-    /// Sentences to log that need no action: flags of etcd that ask for what is done anyway.
+    /// Informational messages to log: etcd flags that request the default behavior.
     package private(set) var notes: [String] = []
     private var origins: [String: Origin] = [:]
-    /// What `[[cluster.member]]` lists, in file order.
+    /// The `[[cluster.member]]` tables, in file order.
     private var clusterMembers: [ClusterMember] = []
 
     /// Where the value of the setting with this key came from.
     package func origin(of key: String) -> Origin { origins[key] ?? .standard }
 
-    /// Reads all sources and checks the whole.
+    /// Reads all sources and validates the result.
     ///
     /// - Parameters:
-    ///   - arguments: what follows the program's name and subcommand.
-    ///   - environment: the process's variables.
+    ///   - arguments: the arguments after the program's name and subcommand.
+    ///   - environment: the process's environment variables.
     ///   - readFile: reads the text of a file; replaced by tests.
-    /// - Throws: the first problem, with file, line and column when it is in the file.
+    /// - Throws: the first error, with file, line and column if it is in the file.
     package init(
         flags: CommandLineFlags, environment: [String: String],
         readFile: (String) throws(ConfigurationError) -> String = ConfigurationFile.read
@@ -64,7 +64,7 @@ package struct LoadedConfiguration: Sendable {
         try resolve()
     }
 
-    /// Every member that the file lists, or the one picked, or the one there is.
+    /// The configurations of all members in the file, or of the selected member, or the only configuration.
     package static func all(
         flags: CommandLineFlags, environment: [String: String],
         readFile: (String) throws(ConfigurationError) -> String = ConfigurationFile.read
@@ -125,7 +125,8 @@ package struct LoadedConfiguration: Sendable {
         }
     }
 
-    /// With a file of its own etcd reads none of its other flags and variables. Flags and variables of Moonraft count.
+    /// With `--config-file`, etcd ignores its other flags and variables. Moonraft's own flags and variables still
+    /// apply.
     private mutating func leaveOutWhatEtcdIgnores(
         _ flags: inout CommandLineFlags, _ environment: inout [String: String]
     ) {
@@ -154,7 +155,7 @@ package struct LoadedConfiguration: Sendable {
     /// The names that a file lists by `[[cluster.member]]`, in its order; empty when it lists none.
     package var memberNames: [String] { clusterMembers.map(\.name) }
 
-    /// Takes what the file says of one member as if it stood in the sections for it.
+    /// Applies the selected member's table as if its keys were in their regular sections.
     private mutating func pickMember(
         _ name: String?, flags: CommandLineFlags, environment: [String: String]
     ) throws(ConfigurationError) {
@@ -260,7 +261,7 @@ package struct LoadedConfiguration: Sendable {
     }
 
     private static func unknownKey(_ key: String, _ location: TOMLLocation?) -> ConfigurationError {
-        // The name may be right and stand in the wrong section.
+        // The name may be correct but in the wrong section.
         let name = key.split(separator: ".").last ?? ""
         let moved = Setting.all.first { $0.name == name }?.key
         let known =
@@ -275,7 +276,7 @@ package struct LoadedConfiguration: Sendable {
     private mutating func apply(
         _ environment: [String: String], flags: CommandLineFlags
     ) throws(ConfigurationError) {
-        // Scripts set the last one for etcd on other processors than amd64.
+        // Scripts set the last one to run etcd on architectures other than amd64.
         var known: Set<String> = [Self.fileVariable, Self.memberVariable, "ETCD_UNSUPPORTED_ARCH"]
         let flagged = Set(flags.occurrences.map(\.setting.key))
         for setting in Setting.all {
@@ -283,7 +284,7 @@ package struct LoadedConfiguration: Sendable {
             // An empty variable counts as unset, as in etcd.
             let given = setting.environmentNames.filter { environment[$0]?.isEmpty == false }
             guard let name = given.first, let text = environment[name] else { continue }
-            // The former and the current name of a flag may both be set for the sake of several versions of etcd.
+            // The former and the current name of a flag may both be set, to support several etcd versions.
             if given.contains(where: { environment[$0] != text }) {
                 throw ConfigurationError(
                     message: "environment variables \(given.joined(separator: " and ")) set the same thing; unset one")
@@ -298,8 +299,8 @@ package struct LoadedConfiguration: Sendable {
         try checkUnknown(environment, known: known)
     }
 
-    /// Variables of etcd without a setting are evaluated like their flags; others that only look as if they were meant
-    /// for us (a container platform makes some) are warned about.
+    /// etcd variables without a setting are evaluated like their flags. Other unknown variables with a known prefix
+    /// only cause a warning, because container platforms create some.
     private mutating func checkUnknown(
         _ environment: [String: String], known: Set<String>
     ) throws(ConfigurationError) {
@@ -324,7 +325,7 @@ package struct LoadedConfiguration: Sendable {
 
     // MARK: - Errors of the whole
 
-    /// An error about a setting, at the place its value came from.
+    /// An error about a setting, with the location of its value.
     package func failure(_ key: String, _ message: String) -> ConfigurationError {
         switch origin(of: key) {
         case .standard: ConfigurationError(message: "\(key): \(message)")

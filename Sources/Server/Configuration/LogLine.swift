@@ -3,14 +3,13 @@ import Text
 
 /// One log record as it is being written.
 ///
-/// Text from outside (keys, user names, error messages) is escaped, so that it can neither end the line nor make a
-/// field.
+/// Untrusted text (keys, user names, error messages) is escaped, so it can neither end the line nor inject a field.
 struct LogLine {
     private let isJSON: Bool
     private let out = TextBuffer(capacity: 256)
     private var isFirst = true
 
-    /// How deep nested fields are followed; what lies deeper is written as text.
+    /// The maximum nesting depth of fields. Deeper values are written as strings.
     private static let maximumDepth = 4
 
     static var json: LogLine { LogLine(isJSON: true) }
@@ -31,8 +30,8 @@ struct LogLine {
         if isJSON { json(value, depth: 0) } else { text(Self.plain(value)) }
     }
 
-    /// The line with its end, cut to `limit` bytes. A JSON line that is too long stays valid JSON: what was
-    /// written of it becomes the text of one field.
+    /// The line with its newline, truncated to `limit` bytes. A JSON line that is too long stays valid JSON: its
+    /// beginning becomes the string value of one field.
     consuming func finish(limit: Int) -> [UInt8] {
         out.add(isJSON ? "}\n" : "\n")
         guard out.count > limit else { return out.copy }
@@ -64,7 +63,7 @@ struct LogLine {
         switch value {
         case .string(let value): out.add(json: value)
         case .stringConvertible(let value):
-            // Numbers and truth values stay what they are.
+            // Numbers and Booleans keep their type.
             switch value {
             case let number as any BinaryInteger: out.add(number.description)
             case let number as Double where number.isFinite: out.add(number.description)

@@ -5,31 +5,31 @@ import Synchronization
     import Glibc
 #endif
 
-/// Where log records go: one or more file descriptors, each record written whole with one call.
+/// The destination of log records: one or more file descriptors. Each record is written with one system call.
 ///
-/// A record is at most ``maximumRecordBytes``; a longer one is cut and says so. Nothing is queued: a record
-/// that the system does not take (a full disk, a closed pipe) is dropped and counted, so that logging can
-/// never grow memory. Safe to use from any thread; lines never mix.
+/// A record longer than ``maximumRecordBytes`` is truncated and marked. Nothing is queued: a record that cannot be
+/// written (a full disk, a closed pipe) is dropped and counted, so logging never grows memory. Thread-safe; lines never
+/// interleave.
 package final class LogOutput: Sendable {
-    /// The longest line that is written, in bytes, its end included.
+    /// The longest line that is written, in bytes, including its newline.
     package static let maximumRecordBytes = 16 << 10
 
-    /// Set once; Invariant: never empty.
+    /// Set once. Invariant: never empty.
     private let descriptors: [Int32]
-    /// Descriptors that were opened here and are closed with this.
+    /// Descriptors that this object opened and must close.
     private let owned: [Int32]
     private let lock = Mutex(())
     private let dropped = Atomic<Int>(0)
 
     /// Opens the outputs named in the configuration: "default" and "stderr", "stdout", or paths to append to.
     ///
-    /// - Throws: an error that names the file and what the system said.
+    /// - Throws: an error that names the file and the system error.
     package init(outputs: [String]) throws(ConfigurationError) {
         var descriptors: [Int32] = []
         var owned: [Int32] = []
         for output in outputs {
             switch output {
-            // systemd takes standard error to the journal.
+            // systemd forwards standard error to the journal.
             case "default", "stderr", "systemd/journal": descriptors.append(STDERR_FILENO)
             case "stdout": descriptors.append(STDOUT_FILENO)
             default:
@@ -148,7 +148,7 @@ package struct StructuredLogHandler: LogHandler {
 }
 
 extension NodeConfiguration.Log.Level {
-    /// The level of swift-log from which records are written.
+    /// The lowest swift-log level that is written.
     package var loggerLevel: Logger.Level {
         switch self {
         case .debug: .debug

@@ -1,10 +1,9 @@
 import Limits
 
-/// Everything a node can be told, typed and grouped as the sections of the TOML file.
+/// All settings of a node, typed and grouped like the sections of the TOML file.
 ///
-/// The initial values are the defaults. The purpose of each setting, its unit, its bounds and its flag stand in
-/// ``Setting/all``, which also generates `config/moonraft.toml`; a property here without an entry there
-/// could not be set, and a test compares the two.
+/// The initial values are the defaults. ``Setting/all`` defines the purpose, unit, bounds and flag of each setting, and
+/// generates `config/moonraft.toml`. A property without an entry there could not be set, so a test compares the two.
 package struct NodeConfiguration: Equatable, Sendable {
     package var member = Member()
     package var clients = Clients()
@@ -29,7 +28,7 @@ package struct NodeConfiguration: Equatable, Sendable {
 
     package init() {}
 
-    /// Who this member is and where its data lives.
+    /// This member's name and data directory.
     package struct Member: Equatable, Sendable {
         package var name = "default"
         /// Never empty after loading.
@@ -46,9 +45,9 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var adminSocket = ""
         package var hasGateway = true
         package var hasConsole = false
-        /// Origins of web pages; `*` stands for all.
+        /// Origins of web pages; `*` allows all.
         package var origins = ["*"]
-        /// Names of this server in HTTP requests without TLS; `*` stands for all.
+        /// Names of this server in HTTP requests without TLS; `*` allows all.
         package var hosts = ["*"]
     }
 
@@ -62,7 +61,7 @@ package struct NodeConfiguration: Equatable, Sendable {
             case warn, refuse
         }
 
-        /// Whether a member's certificate may name other addresses than the one it connects from.
+        /// Whether a member's certificate may name addresses other than the one it connects from.
         package var skipsAddressCheck = false
         package var pluginMismatch = PluginMismatch.warn
         package var dialTimeout = Duration.seconds(3)
@@ -71,11 +70,11 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var queueBytes = 64 << 20
         /// Longest time without progress.
         package var snapshotTimeout = Duration.seconds(30)
-        /// Of one transfer, in bytes a second.
+        /// The limit for one transfer, in bytes per second.
         package var snapshotRate = 16 << 20
     }
 
-    /// What the cluster is at its first start, and the rules of membership changes.
+    /// The bootstrap configuration of the cluster, and the rules for membership changes.
     package struct Cluster: Equatable, Sendable {
         package enum InitialState: String, CaseIterable, Sendable {
             case new, existing
@@ -89,11 +88,11 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var initialToken = "etcd-cluster"
         package var strictReconfigurationCheck = true
         package var maximumLearners = 1
-        /// Zero: until all have greeted.
+        /// Zero: wait until all initial members have connected.
         package var foundingWait = Duration.seconds(10)
     }
 
-    /// Timing and log keeping of consensus.
+    /// Raft timing and log retention.
     package struct Raft: Equatable, Sendable {
         package var heartbeatInterval = Duration.milliseconds(100)
         package var electionTimeout = Duration.milliseconds(1000)
@@ -120,10 +119,10 @@ package struct NodeConfiguration: Equatable, Sendable {
             case periodic, revision
         }
 
-        /// What `mode` and `retention` say together.
+        /// The combination of `mode` and `retention`.
         package enum Automatic: Equatable, Sendable {
             case off
-            /// Keep what was written within this time.
+            /// Keep the revisions of this period.
             case periodic(Duration)
             /// Keep this many revisions.
             case revision(Int)
@@ -134,38 +133,36 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var retention = "0"
         /// Filled by loading.
         package var automatic = Automatic.off
-        /// Revisions looked at in one step.
+        /// Revisions processed in one step.
         package var batchLimit = 1_000
         /// Pause between two steps.
         package var sleepInterval = Duration.milliseconds(10)
-        /// Share of the quota at which history is dropped; 0: never.
+        /// The percentage of the quota at which history is compacted; 0: never.
         package var quotaPercent = 0
-        /// Revisions kept then.
+        /// The number of revisions that this compaction keeps.
         package var quotaRetention = 10_000
     }
 
-    /// Backups on a schedule.
+    /// Scheduled backups.
     package struct Backup: Equatable, Sendable {
-        /// Empty: this member makes none.
+        /// Empty: this member makes no backups.
         package var folder = ""
         package var interval = Duration.seconds(3600)
         package var keep = 24
         package var everyMember = false
     }
 
-    /// Leases.
     package struct Lease: Equatable, Sendable {
         package var checkpointInterval = Duration.seconds(300)
     }
 
-    /// Watches.
     package struct Watch: Equatable, Sendable {
         package var progressNotifyInterval = Duration.seconds(600)
         /// Bytes of responses that wait for one stream's client.
         package var streamBufferBytes = MessageLimits.streamBufferBytes
     }
 
-    /// Logins of users.
+    /// User authentication.
     package struct Auth: Equatable, Sendable {
         /// `simple`, or `jwt` with its options, in etcd's form.
         package var token = "simple"
@@ -182,25 +179,25 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var replicaMailbox = 16_384
         package var pendingProposals = 50_000
         package var eventBusQueue = 8_192
-        /// Zero means the limit of open files less 150.
+        /// Zero means the limit of open files minus 150.
         package var connections = 0
     }
 
     /// HTTP/2 and sockets.
     package struct Transport: Equatable, Sendable {
-        /// Zero means one fewer than there are cores, at least one and at most four.
+        /// Zero means the number of cores minus one, at least one and at most four.
         package var eventLoops = 0
         package var connection = ConnectionLimits()
     }
 
-    /// What is logged, how, and where to.
+    /// The log's level, format and outputs.
     package struct Log: Equatable, Sendable {
         package enum Level: String, CaseIterable, Sendable {
             case debug, info, warn, error, panic, fatal
         }
 
         package enum Format: String, CaseIterable, Sendable {
-            /// One JSON object a line.
+            /// One JSON object per line.
             case json
             /// One `key=value` line.
             case console
@@ -209,13 +206,13 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var level = Level.info
         package var format = Format.json
         package var outputs = ["default"]
-        /// Zero means that no request is called slow.
+        /// Zero disables the slow-request log.
         package var slowRequest = Duration.milliseconds(300)
         package var slowApply = Duration.milliseconds(100)
         package var slowDisk = Duration.seconds(1)
     }
 
-    /// What metrics tell, and where they are served besides the client port.
+    /// The detail level of metrics, and where they are served besides the client port.
     package struct Metrics: Equatable, Sendable {
         package enum Level: String, CaseIterable, Sendable { case basic, extensive }
 
@@ -231,13 +228,13 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var folder = "plugins"
         package var auditRule = AuditRule.each
         package var auditTimeout = Duration.seconds(5)
-        /// Values below these prefixes stay out of all files but those of the database.
+        /// Values below these prefixes are written to no files except those of the database.
         package var secretPrefixes: [String] = []
         /// The `[[plugin]]` tables in file order; the plugin host reads and checks them.
         package var bindings: [TOMLTable] = []
     }
 
-    /// The quota that 0 stands for, as in etcd.
+    /// The quota for the value 0, as in etcd.
     package static let defaultQuotaBytes = 2 << 30
 
     /// The name that `[[plugin]]` tables have in the file.

@@ -1,4 +1,4 @@
-// The settings of TLS. A table of its own, because most stand there twice: for clients and for members.
+// The TLS settings. They have their own table, because most exist twice: for clients and for peers.
 
 extension Setting {
     static let clientTLS: [Setting] = [

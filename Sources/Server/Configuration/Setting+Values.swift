@@ -5,8 +5,7 @@ extension Setting {
 
     /// Reads a value of the file.
     ///
-    /// - Throws: the place and the reason when the type is wrong, the text is malformed or the value is out
-    ///   of bounds.
+    /// - Throws: an error with its location if the type is wrong, the text is malformed or the value is out of bounds.
     package func value(_ toml: TOMLValue) throws(ConfigurationError) -> Value {
         do {
             return try checked(try unchecked(toml))
@@ -113,7 +112,7 @@ extension Setting {
                 throw Problem(message: "expected \(expectation), found \"\(text)\"")
             }
         case (.urls, .urls(let urls)):
-            // A URL that stands twice counts once, as in etcd.
+            // A duplicate URL counts once, as in etcd.
             var unique: [EndpointURL] = []
             for url in urls where !unique.contains(url) { unique.append(url) }
             return .urls(unique)
@@ -140,7 +139,7 @@ extension Setting {
         }
     }
 
-    /// What the setting takes, in words, for error messages.
+    /// A description of the accepted values, for error messages.
     private var expectation: String {
         switch kind {
         case .string: "a string"
@@ -172,7 +171,7 @@ extension Setting {
         }
     }
 
-    /// The value as it stands in a TOML file.
+    /// The value in TOML syntax.
     package static func text(_ value: Value) -> String {
         switch value {
         case .string(let text): TOMLText.quoted(text)

@@ -1,7 +1,7 @@
-/// One setting: everything there is to know about it, in one place.
+/// The complete definition of one setting.
 ///
-/// Parsing of the file, of flags and of environment variables, the errors, the effective print and the
-/// reference page all work from ``all``.
+/// The parsers for the file, flags and environment variables, the error messages, the effective configuration and the
+/// reference page all derive from ``all``.
 package struct Setting: Sendable {
     /// What a setting may hold, and its bounds. Bounds are inclusive.
     package enum Kind: Equatable, Sendable {
@@ -11,7 +11,7 @@ package struct Setting: Sendable {
         case duration(ClosedRange<Duration>)
         /// Bytes.
         case size(ClosedRange<Int>)
-        /// Bytes; 0 stands for the default and a negative number or "off" for no quota.
+        /// Bytes; 0 means the default, and a negative number or "off" means no quota.
         case quota(ClosedRange<Int>)
         /// A duration, a plain number of hours or a number of revisions, depending on another setting.
         case retention
@@ -20,7 +20,7 @@ package struct Setting: Sendable {
         case choice([String])
     }
 
-    /// A value on its way between text and a typed property.
+    /// A parsed value before it is stored in its typed property.
     package enum Value: Equatable, Sendable {
         case string(String)
         case boolean(Bool)
@@ -38,7 +38,7 @@ package struct Setting: Sendable {
         package let name: String
         /// Whether a plain number after the flag means milliseconds, as in etcd.
         package let plainNumberIsMilliseconds: Bool
-        /// Whether 0 stands for the default, as in etcd.
+        /// Whether 0 means the default, as in etcd.
         package let zeroIsDefault: Bool
 
         package init(_ name: String, plainNumberIsMilliseconds: Bool = false, zeroIsDefault: Bool = false) {
@@ -53,15 +53,14 @@ package struct Setting: Sendable {
     /// Section and name in the file, joined by a dot.
     package let key: String
     package let kind: Kind
-    /// What a number counts, for kinds that do not say it themselves; empty otherwise.
+    /// The unit of a number, for kinds that do not imply one; otherwise empty.
     package let unit: String
     package let flag: Flag?
-    /// Why the setting exists and what its default is good for.
+    /// The purpose of the setting and the reason for its default.
     package let reason: String
     let read: @Sendable (NodeConfiguration) -> Value
     let write: @Sendable (inout NodeConfiguration, Value) -> Void
 
-    /// The value a node has when nothing is said.
     package var defaultValue: Value { read(NodeConfiguration()) }
 
     /// The part of the key before the dot: the table in the file.

@@ -2,9 +2,9 @@
     import Glibc
 #endif
 
-/// The text forms of durations, sizes, numbers and truth values: how settings are written and printed.
+/// The text forms of durations, sizes, numbers and Booleans: how settings are written and printed.
 package enum SettingText {
-    /// Why a text is not a value; the caller says which setting it was for.
+    /// Why a string is not a valid value. The caller adds the name of the setting.
     package struct Problem: Error, Equatable, Sendable {
         package let message: String
     }
@@ -16,8 +16,8 @@ package enum SettingText {
         ("ms", 1_000_000), ("us", 1_000), ("µs", 1_000), ("μs", 1_000), ("ns", 1),
     ]
 
-    /// Reads Go's form of a duration: one or more numbers, each with a unit, largest first by custom
-    /// ("1h30m", "1.5s", "100ms"); "0" needs no unit.
+    /// Reads Go's duration format: one or more numbers, each with a unit, largest first by convention ("1h30m", "1.5s",
+    /// "100ms"); "0" needs no unit.
     package static func duration(_ text: String) throws(Problem) -> Duration {
         let problem = Problem(
             message: "expected a duration such as \"100ms\", \"5s\" or \"1h30m\", found \"\(text)\"")
@@ -82,7 +82,7 @@ package enum SettingText {
         return "\(size)B"
     }
 
-    /// The text without white space at its ends, which folded lines of YAML leave behind.
+    /// The text without leading and trailing white space, which folded YAML lines leave behind.
     static func trimmed(_ text: String) -> String {
         var text = text.drop(while: \.isWhitespace)
         while text.last?.isWhitespace == true { text.removeLast() }
@@ -99,7 +99,7 @@ package enum SettingText {
         return value
     }
 
-    /// Reads a truth value in any of the forms that Go's flags take.
+    /// Reads a Boolean in any form that Go's flags accept.
     package static func boolean(_ text: String) throws(Problem) -> Bool {
         switch text {
         case "1", "t", "T", "true", "TRUE", "True": return true

@@ -14,7 +14,7 @@ private func closestName(to name: String, among known: [String]) -> String? {
     {
         return nearest
     }
-    // A name that is cut short or too long: `delete` for `delete_range`.
+    // A name that is truncated or too long: `delete` for `delete_range`.
     return candidates.filter { $0.hasPrefix(name) || ($0.utf8.count > 2 && name.hasPrefix($0)) }.max {
         $0.count < $1.count
     }

@@ -3,11 +3,11 @@ extension NodeConfiguration {
     package struct TLSFiles: Equatable, Sendable {
         package var certificate = ""
         package var key = ""
-        /// Verify the other side.
+        /// The CA certificates that verify the other side.
         package var authorities = ""
         package var revocations = ""
         package var requiresClientCertificate = false
-        /// Shown where this node connects to others.
+        /// Presented when this node connects to others.
         package var clientCertificate = ""
         package var clientKey = ""
         package var allowedNames: [String] = []
@@ -16,10 +16,10 @@ extension NodeConfiguration {
 
         package init() {}
 
-        /// Whether there is a certificate to serve with. As in etcd, half of one counts.
+        /// Whether a server certificate is configured. As in etcd, either the certificate or the key is enough.
         package var isGiven: Bool { !certificate.isEmpty || !key.isEmpty }
 
-        /// Whether those who connect must show a certificate. As in etcd, naming authorities is enough.
+        /// Whether clients must present a certificate. As in etcd, setting a trusted CA file is enough.
         package var asksForCertificates: Bool { requiresClientCertificate || !authorities.isEmpty }
     }
 

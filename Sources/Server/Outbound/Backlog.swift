@@ -4,19 +4,19 @@ import Synchronization
 
 /// Lines that wait for a receiver, in order. The plugin thread appends them, and the event loop takes them.
 protocol Backlog: Sendable {
-    /// Adds whole lines, each with its newline. When this returns, they are as safe as they will be.
+    /// Adds whole lines, each with its newline. When this returns, they are as durable as this backlog makes them.
     func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError)
     /// The first lines, which stay until they are dropped: at most `count`, and `bytes` unless a single line is larger.
     func first(_ count: Int, bytes: Int) throws(SinkError) -> Parcel?
     /// Drops the first lines. Returns false if they are gone already.
     func drop(_ parcel: Parcel) -> Bool
-    /// Drops everything, and returns how many lines that were.
+    /// Drops everything, and returns the number of dropped lines.
     func clear() -> Int
-    /// Bytes that wait.
+    /// The number of queued bytes.
     var size: Int { get }
     /// Whether new lines should wait.
     var isFull: Bool { get }
-    /// Makes a restart begin where the receiver is.
+    /// Saves the receiver's position, so a restart continues there.
     func save()
 }
 
@@ -59,7 +59,7 @@ final class MemoryBacklog: Backlog {
             for chunk in state.chunks {
                 let before = parcel.bytes.count
                 chunk.withUnsafeBytes { parcel.add($0[offset...], count, bytes) }
-                // A short line of a later chunk might still fit, but it must not overtake.
+                // A short line of a later chunk might still fit, but it must not overtake earlier lines.
                 if parcel.bytes.count - before < chunk.count - offset { break }
                 offset = 0
             }

@@ -2,9 +2,9 @@ import NIOCore
 import Plugins
 import Synchronization
 
-/// Sends the lines of one sink in order, one parcel after the other, and writes those that nobody wants to a file.
+/// Sends the lines of one sink in order, one batch at a time, and writes undeliverable lines to a dead-letter file.
 ///
-/// Unchecked: except for ``backlog`` and ``delivery``, which are safe on all threads, everything is used on `loop` only.
+/// Unchecked: except for ``backlog`` and ``delivery``, which are thread-safe, everything is used on `loop` only.
 final class Courier: @unchecked Sendable {
     typealias Log = @Sendable (PluginLogEntry.Level, String, [(name: String, value: String)]) -> Void
 
@@ -24,11 +24,11 @@ final class Courier: @unchecked Sendable {
     private var phase = Phase.idle
     private var carrier: (any Carrier)?
     private var pace = CourierPace(most: 1, patience: 0)
-    /// Tells the outcome of the current carrier's parcel from that of an earlier one.
+    /// Incremented when the transport changes, so late outcomes from an earlier transport are ignored.
     private var shift = 0
     private var lines = LogRateLimit()
 
-    /// Bytes in one parcel, unless a single line is larger.
+    /// The maximum bytes in one batch, unless a single line is larger.
     static let parcelBytes = 1 << 20
 
     init(
@@ -45,7 +45,7 @@ final class Courier: @unchecked Sendable {
 
     // MARK: - From the plugin thread
 
-    /// Begins to send with this carrier, in place of the one before.
+    /// Starts sending with a new transport, which replaces the previous one.
     func start(_ make: @escaping @Sendable () -> any Carrier, most: Int, patience: Double) {
         loop.execute { [self] in
             retire()
@@ -55,7 +55,7 @@ final class Courier: @unchecked Sendable {
         }
     }
 
-    /// Takes new lines.
+    /// Queues new lines.
     func accept(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError) {
         // Counted first, because the receiver may have them before this returns.
         delivery.update { $0.accepted += UInt64(count) }
@@ -69,7 +69,7 @@ final class Courier: @unchecked Sendable {
         wake()
     }
 
-    /// Reads the backlog under the lock of the state. So the last of two threads leaves what is true.
+    /// Reads the backlog under the state's lock. So if two threads race, the last one stores the current value.
     private func noteBacklog(_ change: (inout SinkDelivery.State) -> Void) {
         delivery.update {
             change(&$0)
@@ -101,7 +101,7 @@ final class Courier: @unchecked Sendable {
             $0.settled += UInt64(count)
             $0.problem = nil
         }
-        // What is underway may arrive or not.
+        // A batch in flight may or may not arrive.
         loop.execute { [self] in
             interrupt()
             pace.forgetFailures()
@@ -140,7 +140,7 @@ final class Courier: @unchecked Sendable {
         delivery.update { $0.requests += 1 }
         let shift = shift
         carrier.send(parcel) { [self] outcome in
-            // The carrier may answer before `send` returns.
+            // The transport may complete before `send` returns.
             loop.execute { [self] in if shift == self.shift { settle(parcel, outcome) } }
         }
     }
@@ -177,7 +177,7 @@ final class Courier: @unchecked Sendable {
         do throws(SinkError) {
             try deadLetters.write(parcel)
         } catch {
-            // The lines must not vanish, so they wait for the disk.
+            // The lines must not be lost, so they stay queued until the disk works again.
             delivery.update { $0.problem = error.message }
             log(.error, "cannot write dead letters", [("error", error.message)])
             return rest(CourierPace.longestWait)

@@ -1,27 +1,27 @@
-/// Decides what becomes of a parcel after its outcome, and how large the next one is. A pure value.
+/// Decides what to do with a batch after its outcome, and how large the next one is. A pure value.
 ///
-/// A receiver that refuses a parcel may dislike one line of it. So the parcel is halved until one line is left, which
-/// becomes a dead letter. If nothing gets through, half of the lines are sent again, after 0.2 s, then twice the time.
+/// A receiver may reject a batch because of a single line. So the batch is halved until one line is left, which becomes
+/// a dead letter. If delivery fails, half of the lines are retried with exponential backoff, starting at 0.2 s.
 struct CourierPace: Sendable, Equatable {
     static let firstWait = 0.2
     static let longestWait = 30.0
-    /// The longest time that a receiver can ask for.
+    /// The longest delay that a receiver can request, in seconds.
     static let longestRequest = 600.0
 
     enum Step: Equatable, Sendable {
-        /// The first lines were received. Go on.
+        /// The first lines were received. Continue with the next ones.
         case drop(Int)
-        /// Send fewer of the lines at once.
+        /// Retry with a smaller batch.
         case divide
         case wait(Double)
-        /// Nobody will receive these lines.
+        /// Write these lines to the dead-letter file.
         case bury(String)
     }
 
     private let most: Int
-    /// Seconds after which lines are given up; 0: never.
+    /// Seconds after which undelivered lines become dead letters; 0: never.
     private let patience: Double
-    /// Most lines in the next parcel.
+    /// The maximum number of lines in the next batch.
     private(set) var lines: Int
     private(set) var problem: String?
     private var wait = firstWait
@@ -33,12 +33,12 @@ struct CourierPace: Sendable, Equatable {
         lines = self.most
     }
 
-    /// No line waits any more. Later lines get the whole patience, and begin with short pauses.
+    /// Call it when the backlog is empty. It resets the retry deadline and the backoff for later lines.
     mutating func forgetFailures() { (failingSince, wait) = (nil, Self.firstWait) }
 
     /// - Parameters:
     ///   - now: monotonic seconds.
-    ///   - jitter: from 0 to 1, so that members do not retry at the same moment.
+    ///   - jitter: from 0 to 1, so members do not retry at the same moment.
     mutating func next(after outcome: ParcelOutcome, of count: Int, now: Double, jitter: Double) -> Step {
         switch outcome {
         case .received(let received):

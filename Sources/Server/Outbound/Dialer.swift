@@ -59,7 +59,7 @@ struct Dialer: Sendable {
             .connect(host: host, port: port)
     }
 
-    /// What went wrong, for a person.
+    /// A human-readable description of the error.
     static func reason(_ error: any Error) -> String {
         switch error {
         case let error as IOError: return String(cString: strerror(error.errnoCode))

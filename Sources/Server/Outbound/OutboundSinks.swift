@@ -6,7 +6,7 @@ import TLS
 
 /// Opens the sinks of all plugins: files, webhooks and syslog servers.
 ///
-/// Lines to other systems travel on an event loop of their own. Their queues outlive the sinks, so a reload of the
+/// Lines to other systems are sent on a dedicated event loop. Their queues outlive the sinks, so a reload of the
 /// plugins loses nothing.
 package final class OutboundSinks: Sendable {
     private struct Network: Sendable {
@@ -72,7 +72,7 @@ package final class OutboundSinks: Sendable {
         }
     }
 
-    /// The courier of a sink with this name, or a new one.
+    /// The exporter of a sink with this name, or a new one.
     private func courier(
         _ options: SinkOptions, _ kind: String, _ delivery: DeliveryOptions, _ network: Network
     ) throws(SinkError) -> Courier {

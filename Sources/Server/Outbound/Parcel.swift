@@ -1,8 +1,8 @@
-/// Lines on their way to a receiver. Each ends with a newline.
+/// A batch of lines for a receiver. Each ends with a newline.
 struct Parcel: Sendable, Equatable {
     var bytes: [UInt8] = []
     var count = 0
-    /// Tells the parcels of a backlog that was cleared in the meantime.
+    /// Identifies batches from before the backlog was last cleared.
     var epoch = 0
 
     /// Calls `body` with each line, without its newline.
@@ -17,29 +17,28 @@ struct Parcel: Sendable, Equatable {
     }
 }
 
-/// What became of a parcel.
+/// The outcome of sending a batch.
 enum ParcelOutcome: Sendable, Equatable {
     /// The receiver has the first lines.
     case received(Int)
-    /// The receiver can be reached, but does not want these lines.
+    /// The receiver is reachable, but rejects these lines.
     case refused(String)
-    /// Nothing was received, as far as one knows. The receiver may say how many seconds to wait.
+    /// The batch was probably not received. The receiver may say how many seconds to wait.
     case failed(String, after: Double?)
-    /// The receiver is slower than we are. Try again after some seconds.
+    /// The receiver cannot keep up. Retry after this many seconds.
     case busy(Double)
 }
 
-/// Brings parcels to a receiver. Confined to the event loop of its courier.
+/// Sends batches to a receiver. Confined to the event loop of its exporter.
 protocol Carrier: AnyObject {
-    /// Sends one parcel and calls `done` once, at the latest after the timeout. There is never a second parcel before
-    /// that.
+    /// Sends one batch and calls `done` once, at the latest after the timeout. Only one batch is in flight at a time.
     func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void)
-    /// Ends the connection, until the next parcel. A parcel that is underway gets no outcome.
+    /// Closes the connection until the next batch. A batch in flight gets no outcome.
     func close()
 }
 
 extension UnsafeRawBufferPointer {
-    /// The place of the next newline.
+    /// The offset of the next newline.
     func newline(from start: Int) -> Int? {
         guard let base = baseAddress, start < count,
             let found = memchr(base + start, 0x0A, count - start)

@@ -1,7 +1,7 @@
 import Plugins
 import Text
 
-/// A sink whose lines go to another system. Confined to the plugin thread, which it never lets wait for the network.
+/// A sink whose lines go to another system. Confined to the plugin thread, which it never blocks on the network.
 final class RemoteSink: PluginSink {
     private static let keptBatch = 1 << 20
     private let courier: Courier
@@ -27,7 +27,7 @@ final class RemoteSink: PluginSink {
         try courier.accept(batch.bytes(), count: count)
     }
 
-    /// What a crash would lose holds back the position of its feed instead (``SinkTicket``).
+    /// Lines that a crash would lose hold back the position of their feed instead (``SinkTicket``).
     func makeDurable() throws(SinkError) {}
     func tick(now: Double) throws(SinkError) {}
     func close() { courier.stop() }

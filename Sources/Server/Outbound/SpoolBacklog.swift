@@ -36,7 +36,7 @@ final class SpoolBacklog: Backlog {
     /// The size without the lock. ``Courier`` reads it under a lock that event loops take for `/metrics`.
     private let publishedSize = Atomic(0)
 
-    /// Opens the folder and cuts an incomplete last line, which was never acknowledged.
+    /// Opens the folder and truncates an incomplete last line, which was never acknowledged.
     init(directory: String, maximumBytes: Int) throws(SinkError) {
         self.directory = directory
         self.maximumBytes = maximumBytes
@@ -76,7 +76,7 @@ final class SpoolBacklog: Backlog {
 
     private static func size(_ state: State) -> Int { state.segments.reduce(0) { $0 + $1.size } - state.offset }
 
-    /// Lines that wait from before the start. They are counted once, for the metrics.
+    /// The number of lines left from an earlier run. They are counted once, for the metrics.
     func countLines() throws(SinkError) -> Int {
         let (segments, start) = state.withLock { ($0.segments, $0.offset) }
         var lines = 0
@@ -101,7 +101,7 @@ final class SpoolBacklog: Backlog {
             let last = state.segments.count - 1
             let size = state.segments[last].size
             if let problem = Self.write(lines, to: state.writer) {
-                // Nothing of a batch may stay if it was not acknowledged.
+                // No part of an unacknowledged batch may remain.
                 if ftruncate(state.writer, off_t(size)) != 0 {
                     close(state.writer)
                     state.writer = -1
@@ -189,7 +189,7 @@ final class SpoolBacklog: Backlog {
         }
     }
 
-    /// Lines in files belong to this member alone.
+    /// Spooled lines are specific to this member, so they are never cleared.
     func clear() -> Int { 0 }
 
     func save() { state.withLock { savePosition(&$0, force: true) } }
@@ -241,7 +241,7 @@ final class SpoolBacklog: Backlog {
         return numbers.sorted()
     }
 
-    /// Cuts an incomplete last line, and returns the size.
+    /// Truncates an incomplete last line, and returns the size.
     private static func wholeLines(_ path: String) throws(SinkError) -> Int {
         var size = 0
         var end = 0

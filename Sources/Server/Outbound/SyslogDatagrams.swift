@@ -6,10 +6,10 @@ import Plugins
     import Glibc
 #endif
 
-/// Sends each message as one datagram, over UDP (RFC 5426) or to a Unix socket such as `/dev/log`. Confined to its event
-/// loop.
+/// Sends each message as one datagram, over UDP (RFC 5426) or to a Unix socket such as `/dev/log`. Confined to its
+/// event loop.
 ///
-/// UDP confirms nothing, so what is lost on the way is lost.
+/// UDP has no acknowledgements, so lost datagrams are not resent.
 ///
 /// Unchecked: it is Sendable only so that closures can carry it to that loop.
 final class SyslogDatagrams: Carrier, @unchecked Sendable {
@@ -43,7 +43,7 @@ final class SyslogDatagrams: Carrier, @unchecked Sendable {
     func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void) {
         if socket >= 0 { return done(write(parcel)) }
         let number = closings
-        // To find the address of a host can take seconds, so no event loop may do it.
+        // Resolving a host name can take seconds, so it must not run on an event loop.
         let opened = NIOThreadPool.singleton.runIfActive(eventLoop: loop) { [transport] in Self.open(transport) }
         opened.assumeIsolated().whenComplete { [self] result in
             switch result {

@@ -5,14 +5,14 @@ import Plugins
     import Glibc
 #endif
 
-/// Sends messages to a syslog server over TCP, with octet counting (RFC 6587) and perhaps TLS (RFC 5425). Confined to
-/// its event loop.
+/// Sends messages to a syslog server over TCP, with octet counting (RFC 6587) and optionally TLS (RFC 5425). Confined
+/// to its event loop.
 ///
-/// The server confirms nothing. A message counts as received when the other side's system has acknowledged its bytes.
+/// Syslog has no acknowledgements. A message counts as received when the peer's TCP stack has acknowledged its bytes.
 ///
 /// Unchecked: it is Sendable only so that closures can carry it to that loop.
 final class SyslogStream: Carrier, @unchecked Sendable {
-    /// How often the system is asked whether the bytes have arrived.
+    /// How often the socket is polled for unacknowledged bytes.
     private static let checkInterval = TimeAmount.milliseconds(5)
 
     private let dialer: Dialer
@@ -65,7 +65,7 @@ final class SyslogStream: Carrier, @unchecked Sendable {
         connection.write(frames) { [self] in confirm(number) }
     }
 
-    /// Waits until the other side has acknowledged everything.
+    /// Waits until the peer has acknowledged everything.
     private func confirm(_ number: Int) {
         guard work?.number == number, let connection else { return }
         guard connection.isAcknowledged else {
@@ -107,7 +107,7 @@ final class SyslogConnection: ChannelInboundHandler, @unchecked Sendable {
         context.writeAndFlush(wrapOutboundOut(bytes)).assumeIsolated().whenSuccess(done)
     }
 
-    /// Whether the other side has acknowledged every byte that was written. False if the system does not say.
+    /// Whether the peer has acknowledged every byte that was written. False if the system does not report it.
     var isAcknowledged: Bool {
         // TIOCOUTQ is SIOCOUTQ of tcp(7). Unlike `tcpi_unacked`, it includes bytes that a closed window holds back.
         let isEmpty = try? context?.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: CInt.self) { socket in

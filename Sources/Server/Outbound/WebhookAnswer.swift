@@ -1,13 +1,13 @@
 import NIOHTTP1
 import Plugins
 
-/// What an answer means for the lines that were sent.
+/// What a response means for the lines that were sent.
 enum WebhookVerdict: Equatable {
     case final(ParcelOutcome)
     /// Send the request to this address of the same host.
     case redirect(SinkURL)
 
-    /// Answers that tell about the content. The same lines would be refused again.
+    /// Statuses that reject the content. The same lines would be rejected again.
     private static let refusals: Set<UInt> = [400, 413, 415, 422]
     /// Redirects that keep the method and the body.
     private static let redirects: Set<UInt> = [307, 308]

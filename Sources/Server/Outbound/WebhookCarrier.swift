@@ -4,7 +4,7 @@ import NIOHTTP1
 import Plugins
 import RPC
 
-/// Sends parcels to a webhook, over one connection that stays open. Confined to its event loop.
+/// Sends batches to a webhook, over one persistent connection. Confined to its event loop.
 ///
 /// Unchecked: it is Sendable only so that closures can carry it to that loop.
 final class WebhookCarrier: Carrier, @unchecked Sendable {
@@ -15,9 +15,9 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
     private let target: WebhookTarget
     private let key: HMACKey?
     private var connection: (exchange: HTTPClientConnection, url: SinkURL)?
-    /// Where the receiver wants its requests.
+    /// The URL for the next request; a redirect changes it.
     private var url: SinkURL
-    /// The request that is underway.
+    /// The request in flight.
     private var work: Work?
 
     private struct Work {
@@ -26,7 +26,7 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
         let timer: Scheduled<Void>
         let done: (ParcelOutcome) -> Void
         var redirects = 0
-        /// Tells late events of an earlier request.
+        /// Identifies the request, so late events of an earlier one are ignored.
         let number: Int
     }
     private var number = 0
@@ -93,7 +93,7 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
             case .success(let response): judge(response.head)
             case .failure(let error):
                 connection = nil
-                // The receiver may close an idle connection at any time. That is no failure of this request.
+                // The receiver may close an idle connection at any time. That is not a failure of this request.
                 if wasUsed, error as? HTTPClientConnection.Failure == .closed { return attempt() }
                 finish(.failed(Dialer.reason(error), after: nil))
             }

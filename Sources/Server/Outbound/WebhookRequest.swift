@@ -8,7 +8,7 @@ import Text
 struct WebhookRequest {
     let body: ByteBuffer
     private let target: WebhookTarget
-    /// The same for every attempt, so that the receiver can drop what it knows.
+    /// The same for every attempt, so the receiver can drop duplicates.
     private let id: String
     private let key: HMACKey?
 
@@ -64,7 +64,7 @@ struct WebhookRequest {
         return Base64.encode(key.code(signed).bytes)
     }
 
-    /// Secrets in the form `whsec_BASE64` are the bytes that the text stands for.
+    /// A secret in the form `whsec_BASE64` is decoded from Base64.
     static func key(_ secret: [UInt8]?) -> HMACKey? {
         guard let secret else { return nil }
         let prefix = Array("whsec_".utf8)

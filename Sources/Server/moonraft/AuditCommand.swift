@@ -1,4 +1,4 @@
-// `moonraft audit`: works on the files of audit sinks, also those of a running member.
+// `moonraft audit`: works on the files of audit sinks, including those of a running member.
 
 import ArgumentParser
 import Configuration

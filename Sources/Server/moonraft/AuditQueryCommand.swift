@@ -122,7 +122,7 @@ struct AuditQueryCommand: ParsableCommand {
 
     private func makeQuery() throws -> AuditQuery {
         var query = AuditQuery()
-        // People copy the whole end of an error message.
+        // Users often paste the whole end of an error message.
         query.id = id.map { text in
             let start = text.hasPrefix("[id ") ? text.dropFirst(4) : text[...]
             return String(start.hasSuffix("]") ? start.dropLast() : start)
@@ -176,7 +176,7 @@ private final class Output {
         while start < bytes.count {
             let count = bytes[start...].withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
             if count < 0 && errno == EINTR { continue }
-            // Nobody reads any more.
+            // The reader has closed the pipe.
             guard count > 0 else { exit(1) }
             start += count
         }

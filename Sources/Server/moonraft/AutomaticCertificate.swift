@@ -6,14 +6,14 @@ import TLS
     import Glibc
 #endif
 
-/// The certificate that a node makes for itself (`auto-tls`), in the files that etcd uses: `DATA/fixtures/client/cert.pem`.
+/// The self-signed certificate of a node (`auto-tls`), in the files that etcd uses: `DATA/fixtures/client/cert.pem`.
 struct AutomaticCertificate {
     let certificate: String
     let key: String
 
     private static let secondsPerYear: Int64 = 365 * 86_400
 
-    /// Takes the files of an earlier start, or makes new ones.
+    /// Uses the files of an earlier start, or generates new ones.
     init(_ use: TLSUse, _ loaded: LoadedConfiguration) throws(ConfigurationError) {
         let settings = loaded.configuration
         let folder = "\(settings.member.dataDirectory)/fixtures/\(use.rawValue)"
@@ -33,7 +33,7 @@ struct AutomaticCertificate {
                 atPath: folder, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
             let made = try SelfSignedCertificate(
                 hosts: hosts, validFor: Int64(settings.tls.selfSignedValidity) * Self.secondsPerYear)
-            // The folder is closed to others before the key is in it.
+            // Restrict the directory's permissions before the key is written.
             guard chmod(folder, 0o700) == 0 else { throw CocoaError(.fileWriteNoPermission) }
             try Data(made.key).write(to: URL(filePath: key), options: .atomic)
             guard chmod(key, 0o600) == 0 else { throw CocoaError(.fileWriteNoPermission) }
@@ -43,7 +43,7 @@ struct AutomaticCertificate {
         }
     }
 
-    /// Whether both files are there, belong together, and have not expired.
+    /// Whether both files exist, match, and have not expired.
     private static func isUsable(_ certificate: String, _ key: String) -> Bool {
         var files = TLSFiles()
         files.certificate = certificate

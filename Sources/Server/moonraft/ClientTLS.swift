@@ -6,18 +6,18 @@ import RPC
 import Synchronization
 import TLS
 
-/// TLS on the client port: certificates, the threads of the handshakes, and their counts.
+/// TLS on the client port: certificates, handshake threads and handshake counters.
 final class ClientTLS: Sendable {
     let credentials: TLSCredentials
     private let threads: HandshakeThreads
-    /// As in etcd, the name in a certificate counts only with `client-cert-auth`.
+    /// As in etcd, a certificate's common name identifies a user only with `client-cert-auth`.
     private let namesClients: Bool
     private let fullHandshakes = Atomic<UInt64>(0)
     private let resumedHandshakes = Atomic<UInt64>(0)
 
     /// Nil if no client URL needs it.
     ///
-    /// - Throws: what is wrong with a file, with the setting that names it.
+    /// - Throws: the error in a file, with the setting that names it.
     init?(_ loaded: LoadedConfiguration, threadCount: Int, logger: Logger) throws(ConfigurationError) {
         guard let credentials = try Self.credentials(loaded, logger) else { return nil }
         self.credentials = credentials
@@ -36,14 +36,14 @@ final class ClientTLS: Sendable {
         let settings = loaded.configuration
         let urls = settings.clients.listen + settings.clients.listenHTTP + settings.metrics.listen
         guard urls.contains(where: \.isSecure) else { return nil }
-        // As in etcd, these files must be good, though nothing shows them.
+        // As in etcd, these files must be valid, although they are never presented.
         if !settings.clientTLS.clientCertificate.isEmpty {
             _ = try TLSCredentials(.client, .client, protocols: [], of: loaded, logger: nil)
         }
         return try TLSCredentials(.client, .server, protocols: ["h2", "http/1.1"], of: loaded, logger: logger)
     }
 
-    /// Makes the handlers of a connection.
+    /// Creates the handlers of a connection.
     var transport: ServerTransport {
         let credentials = credentials
         let base = TLSTransport(.server, on: threads) { credentials.newest() }
@@ -62,7 +62,7 @@ final class ClientTLS: Sendable {
         }
     }
 
-    /// Looks for changed files from time to time, so that an error is reported before the next client comes.
+    /// Polls for changed files, so an error is reported before the next client connects.
     func watchFiles(on eventLoop: any EventLoop) { threads.watchFiles(of: [credentials], on: eventLoop) }
 
     func stop() { threads.stop() }
@@ -79,7 +79,7 @@ final class ClientTLS: Sendable {
 }
 
 extension HandshakeThreads {
-    /// How often changed files are looked for while nobody connects.
+    /// How often the files are polled for changes while no client connects.
     private static let fileInterval = TimeAmount.seconds(10)
 
     func watchFiles(of credentials: [TLSCredentials], on eventLoop: any EventLoop) {

@@ -16,7 +16,7 @@ struct ConfigurationOptions: ParsableArguments {
     var member: String?
 
     /// - Parameter takesOperands: whether `settings` may also contain positional arguments. Only the table of settings
-    ///   can tell these from the values of flags.
+    ///   can distinguish these from the values of flags.
     func flags(_ settings: [String], takesOperands: Bool = false) throws -> CommandLineFlags {
         let options = [config.map { "--config=\($0)" }, member.map { "--member=\($0)" }].compactMap { $0 }
         return try CommandLineFlags(options + settings, takesOperands: takesOperands)

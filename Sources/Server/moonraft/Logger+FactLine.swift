@@ -3,7 +3,7 @@ import Node
 import Replica
 
 extension Logger {
-    /// Writes a fact's log line.
+    /// Writes the log line of an event.
     ///
     /// - Parameter member: this member's id; 0 omits it.
     func log(_ line: FactLine, member: UInt64) {

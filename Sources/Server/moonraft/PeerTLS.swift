@@ -4,18 +4,18 @@ import NIOCore
 import Peering
 import TLS
 
-/// TLS between members: certificates, the rules for them, and the thread of the handshakes.
+/// TLS between members: certificates, their verification rules, and the handshake thread.
 final class PeerTLS: Sendable {
-    /// Those shown to members that connect to this one; nil if it listens without TLS.
+    /// The credentials presented to members that connect to this one; nil if it listens without TLS.
     private let server: TLSCredentials?
-    /// Those shown to members that this one connects to; nil if the settings name none. The others may use TLS before this
-    /// member does, while a cluster changes over.
+    /// The credentials presented to members that this one connects to; nil if the settings name none. While a cluster
+    /// migrates to TLS, the others may use it before this member does.
     private let client: TLSCredentials?
     private let checksHosts: Bool
     /// Members connect rarely, and clients must not delay their handshakes. Nil if there is nothing to encrypt.
     private let threads: HandshakeThreads?
 
-    /// - Throws: what is wrong with a file, with the setting that names it.
+    /// - Throws: the error in a file, with the setting that names it.
     init(_ loaded: LoadedConfiguration, logger: Logger?) throws(ConfigurationError) {
         let settings = loaded.configuration
         let files = settings.peerTLS
@@ -34,7 +34,7 @@ final class PeerTLS: Sendable {
     /// For metrics.
     var credentials: [TLSCredentials] { [server, client].compactMap { $0 } }
 
-    /// Looks for changed files from time to time, because members may stay connected for months.
+    /// Polls for changed files, because members may stay connected for months.
     func watchFiles(on eventLoop: any EventLoop) { threads?.watchFiles(of: credentials, on: eventLoop) }
 
     func stop() { threads?.stop() }
@@ -51,12 +51,12 @@ final class PeerTLS: Sendable {
         let handler = transport.makeHandler()
         guard checksHosts, side == .accepting else { return PeerSecurity(handlers: [handler]) }
         return PeerSecurity(handlers: [handler]) { host in
-            // As in etcd, a certificate that names no host is good for all.
+            // As in etcd, a certificate that names no host is valid for all hosts.
             handler.withPeerCertificate { !$0.hasHosts || $0.isValid(for: host) } ?? false
         }
     }
 
-    /// OpenSSL puts `tlsv1 alert` or the like in front of what the other side said.
+    /// OpenSSL prefixes the peer's alert with `tlsv1 alert` or similar.
     private static func text(_ refusal: TLSRefusal) -> String {
         let text = refusal.description
         guard let alert = text.firstRange(of: " alert ") else { return text }

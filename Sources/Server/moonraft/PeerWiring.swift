@@ -26,13 +26,13 @@ final class PeerWiring: PeerLinks, PeerInbox {
     private let removedHere: @Sendable (String) -> Void
     /// Whether the peers run the same plugins as this member.
     let agreement: PluginAgreement
-    /// How far the leader has delivered events.
+    /// The leader's feed positions.
     let feeds = SharedFeeds()
-    /// What plugins let pass in each second.
+    /// The per-second counts of `limit.take`.
     private let rates: PluginRates
     /// The newest backups of all members.
     let backups = SharedBackups()
-    /// How this member introduces itself.
+    /// The information that this member sends in its Hello message.
     private let standing: Mutex<Standing>
 
     /// - Parameter removed: called when a peer says that this member has been removed from the cluster.

@@ -1,4 +1,4 @@
-// `moonraft plugin replay|scan`: asks a policy about past requests, or about the keys as they are, without a node.
+// `moonraft plugin replay|scan`: evaluates past requests, or the current keys, against a policy without a node.
 
 import API
 import ArgumentParser
@@ -105,7 +105,7 @@ struct PolicyTrialRun {
         return trial
     }
 
-    /// Asks about the requests of audit files, in the order of time.
+    /// Evaluates the requests of audit files in chronological order.
     private func replay(_ package: String, _ paths: [String], _ history: StoredHistory?) throws {
         let view = try history?.view()
         let store = view ?? .empty()
@@ -121,7 +121,7 @@ struct PolicyTrialRun {
         try end(trial)
     }
 
-    /// Asks about the writes of the stored history, or about the keys as they are.
+    /// Evaluates the writes of the stored history, or the current keys.
     private func judge(_ package: String, _ history: StoredHistory, isScan: Bool) throws {
         let view = try history.view()
         let trial = try trial(package, asksAuthz: options.asUser != nil, view)

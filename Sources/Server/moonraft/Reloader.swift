@@ -19,7 +19,7 @@ final class Reloader: Sendable {
     private let logger: Logger
     private let bus: EventBus
     private let reloaded: @Sendable (PluginSet) -> Void
-    /// Lets one reload run at a time.
+    /// Serializes reloads.
     private let turn = Mutex(())
 
     /// - Parameter reloaded: called with each new set that is in use.

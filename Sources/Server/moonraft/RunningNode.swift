@@ -44,7 +44,8 @@ final class RunningNode {
         let settings = loaded.configuration
         plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
         let cores = settings.transport.eventLoops
-        // One core is left for the log, the database and the peers. They delay every write if they have to wait for it.
+        // One core is left for the log, the database and the peers. They delay every write if they have to wait for a
+        // core.
         let loops = cores > 0 ? cores : min(4, max(1, ProcessInfo.processInfo.activeProcessorCount - 1))
         // The other half of the processors is for the clients that are connected.
         tls = try ClientTLS(loaded, threadCount: max(1, loops / 2), logger: logger)
@@ -95,7 +96,7 @@ final class RunningNode {
         if !node.waitUntilPublished(seconds: 5, unless: { expelled.reason != nil }), expelled.reason == nil {
             logger.warning("this member is not published yet; without a quorum it only serves serializable reads")
         }
-        // A member that was away learns first which plugins the cluster has now.
+        // A member that was down first learns the cluster's current plugins.
         if !node.isSoleVoter, !server.waitUntilCaughtUp(seconds: 3), expelled.reason == nil {
             logger.warning("no leader yet; serializable reads are judged by the plugins that this member knows")
         }
@@ -117,7 +118,7 @@ final class RunningNode {
     /// Why this member no longer belongs to its cluster; nil when it does.
     var expulsion: String? { expelled.reason }
 
-    /// Logs one line that sums up the start.
+    /// Logs one line that summarizes the start.
     func announce() {
         let settings = loaded.configuration
         facts.started(as: node.memberID)

@@ -78,7 +78,7 @@ struct ServeCommand: ParsableCommand {
         if flags.forcesNewCluster { try forceNewCluster(settings, logger) }
         let running = try RunningNode(loaded, logger: logger, output: output, facts: facts, fatal: fatal)
         warnOfReaders(settings.member.dataDirectory, logger)
-        // A member that its cluster has refused is about to stop. Start scripts must not take it for ready.
+        // A member that its cluster has refused is about to stop. Start scripts must not treat it as ready.
         if running.expulsion == nil {
             running.announce()
             manager.tell(.ready)
@@ -87,7 +87,7 @@ struct ServeCommand: ParsableCommand {
             switch signals.wait() {
             case SIGHUP: running.reload()
             case let number:
-                // An expelled member sends itself the signal, and has just logged why.
+                // An evicted member sends itself the signal, and has just logged why.
                 logger.info("stopping", metadata: running.expulsion == nil ? ["signal": "\(number)"] : nil)
                 manager.tell(.stopping)
                 try running.stop()
@@ -125,8 +125,8 @@ struct ServeCommand: ParsableCommand {
     }
 }
 
-/// Raises the soft limit of open files to the hard limit. The soft limit is usually 1024, and each client
-/// connection needs one file. Go does the same, so etcd has the same room.
+/// Raises the soft limit of open files to the hard limit. The soft limit is usually 1024, and each client connection
+/// needs one file. Go does the same, so etcd has the same limit.
 private func raiseDescriptorLimit() {
     let files = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
     var limit = rlimit()

@@ -9,7 +9,7 @@ import Node
 extension SignedTokens {
     /// Nil if the setting asks for simple tokens.
     ///
-    /// - Throws: what is wrong with the setting or one of its key files.
+    /// - Throws: the error in the setting or one of its key files.
     init?(_ loaded: LoadedConfiguration) throws {
         let signer: TokenSigner
         do throws(JWTError) {

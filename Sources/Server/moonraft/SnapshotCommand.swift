@@ -1,4 +1,4 @@
-// `moonraft snapshot status|verify|restore|save`: works on backups without a running node. Names, flags and texts
+// `moonraft snapshot status|verify|restore|save`: works on backups without a running node. Names, flags and messages
 // are those of etcdutl.
 
 import ArgumentParser

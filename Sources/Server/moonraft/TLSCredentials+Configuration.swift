@@ -1,4 +1,4 @@
-// Makes certificates and rules of TLS out of the settings. Errors name the setting and the file.
+// Builds TLS credentials and options from the settings. Errors name the setting and the file.
 
 import Configuration
 import Logging
@@ -31,7 +31,7 @@ enum TLSUse: String, Sendable {
 extension TLSCredentials {
     /// The credentials for one side of the connections of clients or of members.
     ///
-    /// - Parameter protocols: what ALPN may agree on.
+    /// - Parameter protocols: the protocols for ALPN.
     convenience init(
         _ use: TLSUse, _ side: TLSContext.Side, protocols: [String], of loaded: LoadedConfiguration, logger: Logger?
     ) throws(ConfigurationError) {
@@ -48,7 +48,7 @@ extension TLSCredentials {
         options.allowedHosts = given.allowedHosts
         switch side {
         case .server: options.verifiesPeer = given.asksForCertificates
-        // The others have made certificates for themselves, too. No authority has signed those.
+        // The peers' certificates are self-signed too, so no CA can verify them.
         case .client: options.verifiesPeer = !signsItself
         }
         var files = TLSFiles()

@@ -1,9 +1,9 @@
 import Metrics
 import TLS
 
-/// What an operator wants to be woken for: certificates that expire, and new files that cannot be used.
+/// Metrics for alerts: expiring certificates, and new files that cannot be used.
 enum TLSMetrics {
-    /// - Parameter all: whose connections each of the credentials is for.
+    /// - Parameter all: the credentials, grouped by the connections that use them.
     static func write(_ all: [(use: TLSUse, credentials: [TLSCredentials])], to out: inout Exposition) {
         let all = all.filter { !$0.credentials.isEmpty }
         if all.isEmpty { return }
@@ -21,7 +21,8 @@ enum TLSMetrics {
         }
     }
 
-    /// While an authority is renewed, a file holds its old and its new certificate under one name. The later one counts.
+    /// During a CA rotation, a file holds the old and the new certificate with the same name. The later one is
+    /// reported.
     private static func latest(
         _ certificates: [TLSCertificateFacts]
     ) -> [(file: String, name: String, expires: Int64)] {

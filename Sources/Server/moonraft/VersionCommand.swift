@@ -13,7 +13,7 @@ struct VersionCommand: ParsableCommand {
 
     func run() { print(Self.text) }
 
-    /// etcd's clients decide by the second version. Scripts read this line too.
+    /// etcd's clients use the second version for compatibility checks. Scripts read this line too.
     static var line: String { "moonraft \(ProductVersion.moonraft), etcd API \(ProductVersion.server)" }
 
     private static var text: String {

@@ -1,4 +1,4 @@
--- What is written of a request, at which level, and what never is.
+-- Which fields of a request are written at each level, and which never are.
 local function log_of(t, config, more)
   local options = { config = config or {} }
   for name, value in pairs(more or {}) do options[name] = value end
@@ -20,7 +20,7 @@ local function put(key, more)
   return rec
 end
 
--- The level of the last record of a request, told by what it holds.
+-- The level of a request's last record, inferred from its fields.
 local function level(p, rec)
   local before = #p:sink("audit/audit.jsonl")
   p:audit(rec)

@@ -1,5 +1,5 @@
--- Turns a credential into a user with roles. For a credential that it does not know, this plugin returns nil:
--- the next binding with an authn hook is asked.
+-- Turns a credential into a user with roles. For an unknown credential this plugin returns nil, and the next binding
+-- with an authn hook runs.
 local tokens = {} -- by their hash
 local accounts, issuers
 local decoy -- a hash to check for unknown users, so that their refusal takes as long
@@ -30,7 +30,7 @@ local function claim(claims, path)
   return claims
 end
 
--- Roles are an array of texts, or one text with spaces between, as in scope.
+-- Roles are an array of strings, or one space-separated string, as in the scope claim.
 local function roles_of(value, prefix)
   local roles = {}
   local function add(role) roles[#roles + 1] = type(role) == "string" and prefix .. role or nil end

@@ -1,4 +1,4 @@
--- Credentials become users with roles; whatever is wrong with one is refused or passed on, never accepted.
+-- Credentials become users with roles. An invalid credential is rejected or passed on, never accepted.
 local ALICE = "$2b$04$abcdefghijklmnopqrstuujydOTSfIH/d5oUHpsygqV5X9xJLQc6e" -- "correct horse"
 
 local function auth(t, config, now)

@@ -1,5 +1,5 @@
--- Which operations rules let through: every key of an operation must be granted and none denied, wherever in a
--- transaction the operation stands and however its range is written.
+-- Which operations the rules allow: every key of an operation must be granted and none denied, regardless of its
+-- position in a transaction and the form of its range.
 local DEV = { user = "dev", roles = { "app" }, source = "plugin" }
 
 local function app(t, more)

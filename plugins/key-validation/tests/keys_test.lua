@@ -1,4 +1,4 @@
--- Keys and protections: every rule a write touches applies, wherever in a request the write stands.
+-- Keys and protections: every rule a write touches applies, regardless of the write's position in the request.
 local function bind(t, ...) return t.plugin{ config = { rules = { ... } } } end
 
 local function put(key, value) return { rpc = "put", key = key, value = value or "x" } end

@@ -16,7 +16,7 @@ extension TOMLCursor {
         return try text(until: UInt8(ascii: "'"), isLong: false, start)
     }
 
-    /// The text after the opening quotes, which stand at `start`.
+    /// The text after the opening quotes, which are at `start`.
     private mutating func text(
         until quote: UInt8, isLong: Bool, _ start: TOMLLocation
     ) throws(ConfigurationError) -> String {
@@ -33,7 +33,7 @@ extension TOMLCursor {
             } else if byte == UInt8(ascii: "\\"), quote == UInt8(ascii: "\"") {
                 if !(isLong && takeJoinedLines()) { text += try escape().utf8 }
             } else if takeNewline() {
-                // The text is the same, whichever line ends the editor writes.
+                // Normalize line endings.
                 text.append(UInt8(ascii: "\n"))
             } else {
                 guard !Self.isControl(byte) else { throw unexpected(insteadOf: "text") }
@@ -53,7 +53,7 @@ extension TOMLCursor {
         return count
     }
 
-    /// Moves from a backslash at the end of a line to the next text, if it stands there.
+    /// Skips a line-ending backslash and the white space after it, if the cursor is at one.
     private mutating func takeJoinedLines() -> Bool {
         var ahead = self
         ahead.advance()

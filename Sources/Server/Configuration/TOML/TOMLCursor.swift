@@ -1,4 +1,4 @@
-/// A position in the text of a TOML document. It knows its line and column, and what may stand between two values.
+/// A position in a TOML document, with its line and column. It also skips white space and comments.
 struct TOMLCursor {
     private let bytes: [UInt8]
     private let file: String
@@ -22,7 +22,7 @@ struct TOMLCursor {
         index + distance < bytes.count ? bytes[index + distance] : nil
     }
 
-    /// Moves over one byte. The continuation bytes of a character are not columns of their own.
+    /// Advances by one byte. UTF-8 continuation bytes do not count as columns.
     mutating func advance() {
         guard let byte = next else { return }
         index += 1
@@ -34,14 +34,14 @@ struct TOMLCursor {
         }
     }
 
-    /// Moves over `text` if it is next; says whether it was.
+    /// Consumes `text` if it is next, and returns whether it was.
     mutating func take(_ text: String) -> Bool {
         for (offset, byte) in text.utf8.enumerated() where self.byte(after: offset) != byte { return false }
         for _ in text.utf8 { advance() }
         return true
     }
 
-    /// The bytes up to the first that does not fit.
+    /// Consumes bytes while they satisfy the predicate.
     mutating func take(while fits: (UInt8) -> Bool) -> ArraySlice<UInt8> {
         let start = index
         while let byte = next, fits(byte) { advance() }
@@ -84,7 +84,7 @@ struct TOMLCursor {
         next == UInt8(ascii: "\n") || next == UInt8(ascii: "\r") && byte(after: 1) == UInt8(ascii: "\n")
     }
 
-    /// Control characters may stand neither in strings nor in comments. A tab may.
+    /// Control characters other than tab are not allowed in strings or comments.
     static func isControl(_ byte: UInt8) -> Bool { byte < 0x20 && byte != UInt8(ascii: "\t") || byte == 0x7F }
 
     // MARK: - Errors
@@ -97,13 +97,13 @@ struct TOMLCursor {
         error("expected \(expected), found \(found)")
     }
 
-    /// What stands at the cursor, in words.
+    /// A description of the input at the cursor, for error messages.
     private var found: String {
         guard let next else { return "the end of the file" }
         if isNewline { return "the end of the line" }
         let character = bytes[index...].prefix(4)
         guard let scalar = String(decoding: character, as: UTF8.self).unicodeScalars.first else { return "nothing" }
-        // Characters that cannot be seen, and those that only look like a space or a quote, are named by their number.
+        // Invisible characters, and those that resemble a space or a quote, are named by their code point.
         if next >= 0x20, next < 0x7F { return "'\(scalar)'" }
         let digits = String(scalar.value, radix: 16, uppercase: true)
         return "the character U+" + String(repeating: "0", count: max(0, 4 - digits.count)) + digits

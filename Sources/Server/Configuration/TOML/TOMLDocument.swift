@@ -4,12 +4,12 @@ package enum TOMLDocument {
     /// keeps a wrong file name (a database, a log) from being read whole.
     package static let maximumBytes = 1 << 20
 
-    /// How many tables and arrays may contain each other. The parser and the code that walks its result recurse.
+    /// The maximum nesting depth of tables and arrays. The parser and the code that walks its result recurse.
     package static let maximumDepth = 64
 
     /// Parses `text`; `file` is the name that locations carry.
     ///
-    /// - Throws: ``ConfigurationError`` with the place of the first error.
+    /// - Throws: ``ConfigurationError`` with the location of the first error.
     package static func parse(text: String, file: String) throws(ConfigurationError) -> TOMLTable {
         guard text.utf8.count <= maximumBytes else {
             throw ConfigurationError(

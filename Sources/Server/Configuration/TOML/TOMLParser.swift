@@ -32,7 +32,7 @@ struct TOMLParser {
         }
     }
 
-    /// `[a.b]` or `[[a.b]]`: the table that the following lines belong to, and how deep it lies.
+    /// `[a.b]` or `[[a.b]]`: the table that the following lines belong to, and its depth.
     private mutating func header(in root: TOMLTableBuilder) throws(ConfigurationError) -> (TOMLTableBuilder, Int) {
         let isElement = cursor.take("[[")
         if !isElement { _ = cursor.take("[") }
@@ -107,7 +107,7 @@ struct TOMLParser {
         }
     }
 
-    /// Stands on one line, apart from line ends inside its values, and has no comma after the last pair.
+    /// An inline table is on one line, except for newlines inside its values, and has no trailing comma.
     private mutating func inlineTable(depth: Int) throws(ConfigurationError) -> TOMLTable {
         let table = TOMLTableBuilder(at: cursor.location)
         _ = cursor.take("{")
@@ -121,12 +121,12 @@ struct TOMLParser {
         return table.finished()
     }
 
-    /// A number, a truth value, a date or a time.
+    /// A number, a Boolean, a date or a time.
     private mutating func scalar() throws(ConfigurationError) -> TOMLValue.Content {
         let start = cursor.location
         var text = cursor.take(while: TOMLScalar.isPart)
         guard !text.isEmpty else { throw cursor.unexpected(insteadOf: "a value") }
-        // A space may stand between a date and a time.
+        // A space may separate a date and a time.
         if TOMLScalar.isDate(text), cursor.next == UInt8(ascii: " "),
             let digit = cursor.byte(after: 1), TOMLScalar.isDigit(digit)
         {

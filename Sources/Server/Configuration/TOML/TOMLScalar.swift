@@ -1,9 +1,9 @@
-/// Values without quotes or brackets: truth values, numbers, dates and times.
+/// Values without quotes or brackets: Booleans, numbers, dates and times.
 enum TOMLScalar {
     typealias Text = ArraySlice<UInt8>
     typealias Problem = SettingText.Problem
 
-    /// Whether a byte may stand in such a value.
+    /// Whether a byte may occur in such a value.
     static func isPart(_ byte: UInt8) -> Bool {
         TOMLText.isBareKey(byte) || [UInt8(ascii: "+"), UInt8(ascii: "."), UInt8(ascii: ":")].contains(byte)
     }
@@ -22,7 +22,7 @@ enum TOMLScalar {
         }
         if isDateOrTime(text) { return .datetime(word) }
         if let content = try integer(text) ?? float(text) { return content }
-        // The message leaves the word out, because it may be a password or a token.
+        // The message omits the value, because it may be a password or a token.
         throw Problem(message: "the value is not a number, a date, true or false; text must stand in quotes")
     }
 
@@ -91,7 +91,7 @@ enum TOMLScalar {
         return takeDate(&rest) && rest.isEmpty
     }
 
-    /// RFC 3339: a date, a time, or both, and then perhaps an offset. The separator may be a space.
+    /// RFC 3339: a date, a time, or both, with an optional offset. The separator may be a space.
     private static func isDateOrTime(_ text: Text) -> Bool {
         var rest = text
         guard takeDate(&rest) else { return takeTime(&rest) && rest.isEmpty }

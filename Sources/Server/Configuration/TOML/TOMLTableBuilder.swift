@@ -3,12 +3,12 @@
 /// Inline tables and arrays are finished when their bracket closes, so they are plain values here and nothing can
 /// add to them.
 final class TOMLTableBuilder {
-    /// What has named the table so far.
+    /// How the table has been defined so far.
     private enum Origin {
         /// Only headers of tables inside it. It may still get a header of its own.
         case path
-        /// Dotted keys. More of them may follow. They all stand below the same header: a table gets its header once,
-        /// and `set` does not enter a table that has one.
+        /// Dotted keys. More of them may follow. They all are below the same header: a table gets its header once, and
+        /// `set` does not enter a table that has one.
         case dottedKey
         /// Its own header.
         case header
@@ -20,7 +20,7 @@ final class TOMLTableBuilder {
         case elements(Elements)
     }
 
-    /// The tables of `[[name]]`, never none. A class, so that each header adds one in place.
+    /// The tables of `[[name]]`, at least one. It is a class, so each header adds one in place.
     private final class Elements {
         var tables: [TOMLTableBuilder]
         var last: TOMLTableBuilder { tables[tables.count - 1] }
@@ -67,7 +67,7 @@ final class TOMLTableBuilder {
         return element
     }
 
-    /// Carries out `path = value` below this table's header.
+    /// Applies `path = value` below this table's header.
     func set(_ path: TOMLParser.Path, _ value: TOMLValue) throws(ConfigurationError) {
         var table = self
         for name in path.tables {
@@ -105,7 +105,7 @@ final class TOMLTableBuilder {
 
     // MARK: - Steps
 
-    /// The table that the header `path` names something in.
+    /// The parent table of the header `path`.
     private func parent(of path: TOMLParser.Path) throws(ConfigurationError) -> TOMLTableBuilder {
         var table = self
         for name in path.tables {

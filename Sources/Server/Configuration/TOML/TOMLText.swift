@@ -24,7 +24,7 @@ package enum TOMLText {
         !key.isEmpty && key.utf8.allSatisfy(isBareKey) ? key : quoted(key)
     }
 
-    /// Whether a byte may stand in a key without quotes.
+    /// Whether a byte may occur in a bare key.
     static func isBareKey(_ byte: UInt8) -> Bool {
         switch byte {
         case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),

@@ -1,4 +1,4 @@
-/// A value of a TOML document together with the place it was written at.
+/// A value of a TOML document, with its location.
 package struct TOMLValue: Equatable, Sendable {
     /// The value itself, one case for each TOML type.
     package indirect enum Content: Equatable, Sendable {
@@ -6,14 +6,14 @@ package struct TOMLValue: Equatable, Sendable {
         case integer(Int)
         case float(Double)
         case boolean(Bool)
-        /// A date, a time or both, as the text that stands in the document.
+        /// A date, a time or both, as written in the document.
         case datetime(String)
         case array([TOMLValue])
         case table(TOMLTable)
     }
 
     package let content: Content
-    /// Where the value starts; for a table made by a header, where its name stands in the header.
+    /// Where the value starts; for a table defined by a header, where its name is in the header.
     package let location: TOMLLocation
 
     package init(_ content: Content, location: TOMLLocation) {
@@ -39,7 +39,7 @@ package struct TOMLValue: Equatable, Sendable {
         return nil
     }
 
-    /// The truth value, when this is a boolean.
+    /// The Boolean, when this is a boolean.
     package var boolean: Bool? {
         if case .boolean(let value) = content { return value }
         return nil
@@ -77,7 +77,7 @@ package struct TOMLValue: Equatable, Sendable {
     }
 }
 
-/// A table of a TOML document: its keys in document order, their values, and where each stands.
+/// A table of a TOML document: its keys in document order, their values, and their locations.
 package struct TOMLTable: Equatable, Sendable {
     /// The keys in the order in which the document first names them.
     package private(set) var keys: [String] = []
@@ -99,7 +99,7 @@ package struct TOMLTable: Equatable, Sendable {
     /// The value of a key of this table itself; a dotted name is not a path.
     package subscript(key: String) -> TOMLValue? { entries[key]?.value }
 
-    /// Where a key is first written: the place to point at when the key itself is wrong.
+    /// The first location of a key, for errors about the key itself.
     package func keyLocation(_ key: String) -> TOMLLocation? { entries[key]?.keyLocation }
 
     package var isEmpty: Bool { keys.isEmpty }

@@ -1,8 +1,8 @@
 // The positions of the feeds, stored next to the sink files.
 //
-//     moonraft feeds 1 CLUSTER
-//     ID REVISION
-//     …
+//   moonraft feeds 1 CLUSTER
+//   ID REVISION
+//   …
 //
 // CLUSTER is the cluster's id in hexadecimal, ID the id of a binding, and REVISION the first revision that the binding
 // has not completely received. The file is replaced atomically.

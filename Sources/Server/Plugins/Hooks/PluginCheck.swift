@@ -3,7 +3,7 @@ import CLua
 
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
 enum PluginCheck {
-    /// Lines that one plugin's errors may take in the log.
+    /// The maximum number of log lines for the lint errors of one plugin.
     private static let maximumMistakes = 10
 
     /// The log message about an `init` that has failed after it read a placeholder.

@@ -6,7 +6,7 @@
 // change, and too few to test guesses. A later version may add aspects; only aspects that both sides know are compared.
 //
 // A member with secret prefixes adds the line `plugins.secret-prefixes prefixes=…`. No plugin can have this id, so
-// members that do not know the line pass over it.
+// members that do not know the line ignore it.
 
 import CLua
 import Text
@@ -25,10 +25,10 @@ extension PluginSet {
             })
     }
 
-    /// The lines for the other members. The plugins that all share need none, and shadows decide nothing.
+    /// The lines for the other members. Shared plugins need none, and shadows decide nothing.
     package var fingerprints: [String] {
         let lines = own.filter { $0.shadowOf == nil }.map(\.fingerprint).sorted()
-        // Without prefixes there is no line, so this member agrees with those of versions that have none.
+        // Without prefixes there is no line, so this member agrees with members of versions that lack this setting.
         if environment.secrets.isEmpty { return lines }
         let prefixes = Set(environment.secrets.prefixes.map { Hex.encode($0) }).sorted().joined(separator: ",")
         return lines + ["\(PluginComparison.secretPrefixes) prefixes=\(ConfigurationDigest.short(prefixes))"]
@@ -64,8 +64,8 @@ extension LoadedPlugin {
 package enum PluginComparison {
     fileprivate static let secretPrefixes = "plugins.secret-prefixes"
 
-    /// The differences, one text for each plugin: `freeze: files, mode (enforce here, audit there)`. The other side is
-    /// not trusted, so only its names and numbers are shown.
+    /// The differences, one string for each plugin: `freeze: files, mode (enforce here, audit there)`. The other side
+    /// is not trusted, so only its names and numbers are shown.
     package static func differences(here: [String], there: [String]) -> [String] {
         let here = parse(here)
         let there = parse(there)

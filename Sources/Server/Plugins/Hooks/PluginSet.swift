@@ -34,7 +34,7 @@ package final class PluginSet: Sendable {
     private struct Matcher: Sendable {
         var always = HookSet()
         var prefixes: [(prefix: [UInt8], hooks: HookSet)] = []
-        /// The same prefixes in one piece of memory, because every put is compared with them.
+        /// The same prefixes in contiguous memory, because every put is compared with them.
         var text: [UInt8] = []
         var parts: [(start: Int, count: Int, hooks: HookSet)] = []
 
@@ -49,7 +49,7 @@ package final class PluginSet: Sendable {
             var found = always
             text.withUnsafeBytes { text in
                 for part in parts where part.count <= key.count {
-                    // The last byte tells most prefixes apart without a call.
+                    // The last byte distinguishes most prefixes without a function call.
                     let last = part.count - 1
                     guard key[last] == text[part.start + last], let start = key.baseAddress,
                         let prefix = text.baseAddress
@@ -76,8 +76,9 @@ package final class PluginSet: Sendable {
     /// Loads and checks every binding: package, manifest, digest, configuration, syntax, declared hooks, `init`.
     ///
     /// - Parameters:
-    ///   - folder: the folder of packages without a path of their own.
-    ///   - shared: the plugins of the cluster, with their packages. They follow the others, but the order decides.
+    ///   - folder: the folder of packages without an explicit path.
+    ///   - shared: the plugins of the cluster, with their packages. They are listed after the others, but `order`
+    ///     determines when they run.
     ///   - previous: the set to be replaced. Bindings with the same id keep their store and metrics.
     /// - Throws: the first error. Nothing outside the new set has changed then.
     package convenience init(
@@ -190,7 +191,7 @@ package final class PluginSet: Sendable {
             message: "plugin.order: \(clash.text); give one of them another order")
     }
 
-    /// A shadow needs decisions to compare with. It must not bring `authn` to a node that does not check credentials,
+    /// A shadow needs decisions to compare with. It must not add `authn` to a node that does not check credentials,
     /// because that would refuse clients.
     private static func checkShadows(_ plugins: [LoadedPlugin]) throws(PluginError) {
         for plugin in plugins {
@@ -212,7 +213,7 @@ package final class PluginSet: Sendable {
     package var authnReadsStore: Bool { chain(.authn).contains { plugins[$0].readsStore } }
 
     /// Indices into ``plugins`` of the bindings with this hook, in the order in which they run. A binding without it is
-    /// there if one of its shadows has it.
+    /// included if one of its shadows has it.
     package func chain(_ hook: PluginHook) -> [Int] { chains[Int(hook.rawValue) - 1] }
 
     /// The hooks that any plugin has for this call, for any key. This is a single array read.
@@ -291,7 +292,7 @@ package final class PluginSet: Sendable {
 
     // MARK: - State
 
-    /// Writes the values that plugins keep over restarts, if they have changed.
+    /// Writes the values that plugins keep across restarts, if they have changed.
     package func saveState() {
         for plugin in plugins {
             do throws(SinkError) {

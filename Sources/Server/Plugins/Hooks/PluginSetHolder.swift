@@ -13,7 +13,7 @@ import Synchronization
     package var current: PluginSet { held.withLock { $0 } }
     @inlinable package var generation: UInt64 { swaps.load(ordering: .acquiring) }
 
-    /// Replaces the set, unless another one has come since `generation`. The new one must be loaded.
+    /// Replaces the set, unless another one was published since `generation`. The new one must be loaded.
     ///
     /// - Parameter first: runs before other threads see the new set.
     /// - Returns: whether the new set is in use.

@@ -3,13 +3,13 @@ import CLua
 /// One Lua VM of one binding. Confined to its owner's thread.
 ///
 /// A call that exceeds a budget can leave the VM in an inconsistent state. The VM is then destroyed, and the next call
-/// creates a new one. If that fails because `init` raises an error, calls fail at once, and creation is tried again
-/// every second.
+/// creates a new one. If that fails because `init` raises an error, calls fail at once, and creation is retried every
+/// second.
 final class PluginVM {
     struct Failure: Error {
         let kind: HookFailure
         let text: String
-        /// The hook refused, but in an invalid form. No failure policy turns that into consent.
+        /// The hook rejected the request, but in an invalid form. No failure policy turns that into an allow.
         var isRefusal = false
         /// The VM could not be created, so the hook did not run. The request or event is not at fault.
         var isBuild = false
@@ -17,13 +17,13 @@ final class PluginVM {
         var refusesConfiguration = false
     }
 
-    /// What a hook has returned.
+    /// The return value of a hook.
     enum Return {
         case accepted
         case refused
         case table(LuaValue)
-        /// The hook was stopped before it read the store, which may not have all acknowledged writes yet. Only its own
-        /// variables have changed.
+        /// The hook was suspended before it read the store, which may not have all acknowledged writes yet. Only its
+        /// own variables have changed.
         case stopped
     }
 
@@ -33,7 +33,7 @@ final class PluginVM {
     let functions: HostFunctions
 
     /// Whether a request hook can run a second time for the same request, because this plugin or one that runs together
-    /// with it reads the store. It is then also stopped before it does anything that must happen once.
+    /// with it reads the store. It is then also suspended before its first side effect.
     var mayRunAgain: Bool
 
     private let scope: HookScope
@@ -45,7 +45,7 @@ final class PluginVM {
     /// Statistics of the last call.
     private(set) var lastInstructions: UInt64 = 0
     private(set) var lastNanoseconds: UInt64 = 0
-    /// Text and code of the last refusal.
+    /// The message and code of the last rejection.
     private(set) var refusalText = ""
     private(set) var refusalCode: [UInt8] = []
 
@@ -188,7 +188,7 @@ final class PluginVM {
 
     // MARK: - Calls
 
-    /// Runs a hook. After a refusal, ``refusalText`` and ``refusalCode`` have its text and code.
+    /// Runs a hook. After a refusal, ``refusalText`` and ``refusalCode`` have its message and code.
     ///
     /// - Throws: why the call failed. The failure is counted, and a VM that exceeded a budget is destroyed.
     func call(
@@ -259,7 +259,7 @@ final class PluginVM {
     /// Whether ``recall(_:)`` has ever succeeded.
     private(set) var hasRecalled = false
 
-    /// Whether a pure hook is known to accept the request that the scope shows. If so, this counts as a call.
+    /// Whether a pure hook has a cached allow for the request in the scope. If so, this counts as a call.
     func recall(_ hook: PluginHook) -> Bool {
         guard let handle, moonraft_vm_recall(handle, hook.rawValue, scope.view) != 0 else { return false }
         hasRecalled = true
@@ -277,7 +277,7 @@ final class PluginVM {
     /// Records since the last ``countRecords()``.
     private var taken: UInt64 = 0
 
-    /// Does with an audit record what the script described in `init`. The scope must have the record.
+    /// Processes an audit record as the script declared in `init`. The scope must have the record.
     ///
     /// - Throws: why it was not written. The failure is counted.
     func take(_ record: AuditRecord) throws(Failure) -> String? {
@@ -291,7 +291,7 @@ final class PluginVM {
         }
     }
 
-    /// Sends events as the script described in `init`. Returns why that failed, or nil.
+    /// Sends events as the script declared in `init`. Returns why that failed, or nil.
     func take(_ events: [HookEvent]) throws(Failure) -> String? {
         do throws(HostError) {
             return try functions.changes.take(events)
@@ -301,13 +301,13 @@ final class PluginVM {
         }
     }
 
-    /// Writes lines that an event loop has made. Returns why that failed, or nil.
+    /// Writes lines that an event loop has encoded. Returns why that failed, or nil.
     func write(_ lines: AuditLines.Part) throws(Failure) -> String? {
         if handle == nil { try build() }
         return functions.sinks.append(lines.bytes, to: lines.sink)
     }
 
-    /// Counts the records as calls of the hook. Nobody measures their time, which would cost more than some of them.
+    /// Counts the records as calls of the hook. They are not timed, because that would cost more than some records do.
     func countRecords() {
         if taken > 0 { counters.called(.audit, times: taken) }
         taken = 0
@@ -342,7 +342,7 @@ final class PluginVM {
         return Failure(kind: kind, text: text, isRefusal: outcome.verdict == MOONRAFT_VERDICT_BAD_REFUSAL.int32)
     }
 
-    /// Updates the memory gauge. Call it now and then, not for each request.
+    /// Updates the memory gauge. Call it periodically, not for each request.
     func reportMemory() {
         if let handle { plugin.shared.memory(moonraft_vm_memory(handle), of: counters) }
     }

@@ -1,10 +1,10 @@
 import RPC
 import StateMachine
 
-/// What the plugins require for one request. The log entry has the conditions, and this object who set them and what the
-/// client is told. Confined to the request's event loop.
+/// The plugins' requirements for one request. The log entry holds the conditions. This object holds the plugin that set
+/// each one, and the client's error. Confined to the request's event loop.
 package final class RequestRequirements {
-    /// A requirement and who set it.
+    /// A requirement and the plugin that set it.
     package struct Item {
         let requirement: HookRequirement
         let plugin: LoadedPlugin
@@ -12,7 +12,7 @@ package final class RequestRequirements {
         let counters: HookCounters
     }
 
-    /// The requirements as a log entry has them.
+    /// The requirements in their log entry encoding.
     package let encoded: [UInt8]
     private let items: [Item]
 
@@ -22,7 +22,7 @@ package final class RequestRequirements {
             items.map { Requirement($0.requirement.alternatives, isAdvisory: $0.plugin.mode != .enforce) })
     }
 
-    /// Like ``encoded``, but no lease is short enough. A trial learns from it whether the length of a lease matters.
+    /// Like ``encoded``, but no lease is short enough. A trial uses it to check whether the TTL of a lease matters.
     var encodedAgainstLeases: [UInt8] {
         Requirement.encode(
             items.map { item in
@@ -32,7 +32,7 @@ package final class RequestRequirements {
             })
     }
 
-    /// What follows from requirements that were not met.
+    /// The consequences of unmet requirements.
     package struct Outcome {
         /// Why the request was refused; nil if all of them were only advisory.
         package var denial: RPCStatus?
@@ -90,7 +90,7 @@ package final class RequestRequirements {
         }
     }
 
-    /// Why the request is refused if a member does not know requirements.
+    /// Why the request is refused if a member does not support requirements.
     package var unknownToMembers: String {
         "plugin \(items[0].plugin.id): a member has not said yet that it can check requirements; start and upgrade all "
             + "members"

@@ -1,5 +1,5 @@
-/// Identities that plugins returned for tokens, so that not every request checks a signature. The key includes the
-/// client's address, because a plugin may have looked at it.
+/// Identities that plugins returned for tokens, so not every request verifies a signature. The key includes the
+/// client's address, because a plugin may have read it.
 struct TokenCache {
     private struct Entry {
         let identity: PluginIdentity
@@ -12,7 +12,7 @@ struct TokenCache {
         token + [0] + request.peer.utf8
     }
 
-    /// The identity, and the time until which it holds, in seconds since 1970.
+    /// The identity and its expiry time, in seconds since 1970.
     func find(_ key: [UInt8], now: Double) -> (identity: PluginIdentity, until: Double)? {
         guard let entry = entries[key], entry.until > now else { return nil }
         return (entry.identity, entry.until)
@@ -21,7 +21,7 @@ struct TokenCache {
     mutating func keep(_ key: [UInt8], _ identity: PluginIdentity, until: Double, now: Double, maximum: Int) {
         if entries.count >= maximum {
             entries = entries.filter { $0.value.until > now }
-            // Still full: start again, because searching for the oldest entry would be slow.
+            // Still full: clear the cache, because searching for the oldest entry would be slow.
             if entries.count >= maximum { entries.removeAll(keepingCapacity: true) }
         }
         entries[key] = Entry(identity: identity, until: until)

@@ -1,7 +1,7 @@
 /// What is known about the arguments of the functions that a file keeps in local variables.
 ///
-/// A function that only this file calls, and always in the same way, is read with these arguments. So errors are found
-/// in the helpers of a hook, too.
+/// A function that only this file calls, and always in the same way, is analyzed with these arguments. So errors are
+/// found in the helpers of a hook, too.
 struct LuaHelpers {
     private struct Helper {
         var arguments: [LuaShape]?

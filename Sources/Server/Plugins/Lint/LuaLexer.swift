@@ -1,14 +1,14 @@
-/// A word of Lua code.
+/// A token of Lua code.
 struct LuaToken: Equatable {
     enum Kind { case name, keyword, symbol, number, text, end }
 
     let kind: Kind
-    /// The word itself. For a string its content, or nothing if it has escapes.
+    /// The token's text. For a string, its content; empty if it has escapes.
     let text: String
     let line: Int
 }
 
-/// Splits Lua code into words. The code has been compiled before, so it only needs to be right for valid code.
+/// Splits Lua code into tokens. The code has been compiled before, so it only needs to be correct for valid code.
 struct LuaLexer {
     private static let keywords: Set<String> = [
         "and", "break", "do", "else", "elseif", "end", "false", "for", "function", "goto", "if", "in", "local", "nil",

@@ -1,6 +1,6 @@
 import Configuration
 
-/// The table of `req:require`. It is wrong for every request or for none, so its names can be checked here.
+/// The table of `req:require`. It is invalid for every request or for none, so its names can be checked here.
 extension LuaReader {
     var isAtRequirement: Bool { isAt("{") || isAt("(") && isAt("{", ahead: 1) }
 
@@ -55,7 +55,7 @@ extension LuaReader {
 }
 
 extension LuaVocabulary {
-    /// What is wrong with the name of a field.
+    /// The error in a field name, if any.
     static func requirementField(_ name: String, isWhole: Bool) -> String? {
         let known =
             RequirementFunctions.rangeFields + RequirementFunctions.testFields
@@ -63,7 +63,7 @@ extension LuaVocabulary {
         return known.contains(name) ? nil : "req:require has no field \"\(name)\"" + suggestion(name, known)
     }
 
-    /// What is missing among the fields of a requirement or of one of its alternatives.
+    /// The error for a missing field of a requirement or of one of its alternatives, if any.
     static func requirement(_ names: [String], isWhole: Bool) -> String? {
         if isWhole && !names.contains("text") { return RequirementFunctions.noText }
         let tests = names.filter(RequirementFunctions.testFields.contains).count

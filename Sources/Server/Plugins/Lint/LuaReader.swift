@@ -1,7 +1,7 @@
-/// Reads a file of Lua code, follows what its variables hold, and collects the errors.
+/// Parses a Lua file, tracks the values of its variables, and collects errors.
 ///
-/// It only says what is certain. A value of unknown origin has no errors, and code that it does not understand ends the
-/// search.
+/// It reports only definite errors. A value of unknown origin causes none, and code that it does not understand ends
+/// the analysis.
 struct LuaReader {
     let vocabulary: LuaVocabulary
     let source: LuaSource
@@ -20,13 +20,13 @@ struct LuaReader {
     var hookFunctions: [(name: String, line: Int)] = []
 
     static let maximumDepth = 200
-    /// The search ends after so many.
+    /// The analysis stops after this many errors.
     static let maximumMistakes = 100
     struct Lost: Error {}
 
     static func mistakes(in source: LuaSource, _ vocabulary: LuaVocabulary) -> [LuaMistake] {
         var helpers = LuaHelpers()
-        // The first rounds only learn what helpers get, and what these pass on.
+        // The first passes only infer the arguments of helper functions, including those that other helpers pass on.
         for _ in 0..<2 {
             var reader = LuaReader(vocabulary, source, helpers)
             _ = reader.read()
@@ -44,7 +44,7 @@ struct LuaReader {
             ? reader.mistakes : reader.mistakes.map { LuaMistake(file: $0.file, line: $0.line, text: $0.text) }
     }
 
-    /// Returns false if there is code that this reader does not understand. What it has found still holds.
+    /// Returns false if there is code that this reader does not understand. The errors found so far remain valid.
     private mutating func read() -> Bool {
         do {
             while token.kind != .end { try statement() }
@@ -93,7 +93,7 @@ struct LuaReader {
         mistakes.append(LuaMistake(file: source.path, line: line, text: problem, unavailable: unavailable))
     }
 
-    /// A global or a library's field that the sandbox does not have. Code may ask which Lua it runs on.
+    /// A global or a library's field that the sandbox does not have. Code may test which Lua version it runs on.
     mutating func note(_ line: Int, missing name: String, _ problem: String?) {
         let (isStandard, isTested) = (LuaDialects.have(name), source.tested.contains(name))
         if isStandard && isTested { return }
@@ -109,7 +109,7 @@ struct LuaReader {
         return nil
     }
 
-    /// A variable that gets a second value is followed no further, unless its first one was nil.
+    /// A reassigned variable is no longer tracked, unless its first value was nil.
     mutating func assign(_ name: String, _ shape: LuaShape) {
         for i in scopes.indices.reversed() {
             guard let old = scopes[i][name] else { continue }

@@ -1,4 +1,4 @@
-/// The words of a file, and what they tell without following the code.
+/// The tokens of a file, and what they show without flow analysis.
 struct LuaSource {
     let path: String
     let isEntry: Bool
@@ -7,7 +7,7 @@ struct LuaSource {
     let hookTable: String?
     /// Fields that the code adds to tables.
     let written: Set<String>
-    /// How often each name stands alone, and not after a dot.
+    /// How often each name occurs alone, and not after a dot.
     let uses: [String: Int]
     /// Names such as `jit` and `math.pow` that the code tests somewhere, so it expects that they can be nil.
     let tested: Set<String>

@@ -28,7 +28,7 @@ struct LuaVocabulary {
         "print", "rawequal", "rawget", "rawlen", "rawset", "require", "select", "setmetatable", "tonumber", "tostring",
         "type",
     ]
-    /// Lua's libraries as far as scripts have them.
+    /// The parts of Lua's standard libraries that scripts can use.
     static let libraries: [String: [String]] = [
         "string": [
             "byte", "char", "find", "format", "gmatch", "gsub", "len", "lower", "match", "pack", "packsize", "rep",
@@ -73,7 +73,7 @@ struct LuaVocabulary {
         "key", "range_end", "value", "path", "user", "peer", "message", "address",
     ]
 
-    /// The fields of an object that C knows.
+    /// The fields of an object that are implemented in C.
     private static func fields(_ kind: String) -> [String] {
         var names: [String] = []
         while let name = moonraft_object_field(kind, Int32(names.count)) { names.append(String(cString: name)) }
@@ -273,7 +273,7 @@ struct LuaVocabulary {
         }
         guard case .literal(let text) = right, !values.contains(text) else { return nil }
         let near = suggestion(text, values) { "\"\($0)\"" }
-        // Only the known types of events have a name for the code that makes them.
+        // Only the known types of events have a name in the code that emits them.
         if name == "event.type" && near.isEmpty { return nil }
         return "\(name) is never \"\(text)\"" + near
     }

@@ -62,7 +62,7 @@ final class HookCounters: Sendable {
         if let failure { cells.add(start + Self.errors + failure.rawValue) }
     }
 
-    /// Counts calls whose time is not known.
+    /// Counts calls whose duration is not known.
     func called(_ hook: PluginHook, times: UInt64) { cells.add(Self.start(hook), times) }
 
     func denied(_ hook: PluginHook) { cells.add(Self.start(hook) + 1) }

@@ -31,7 +31,7 @@ package struct MetricFamily: Sendable, Equatable {
     package var name: String
     package var kind: MetricDeclaration.Kind
     package var help: String
-    /// Histogram: upper bounds of the buckets but the last.
+    /// Histogram: upper bounds of the buckets except the last.
     package var bounds: [Double] = []
     package var samples: [MetricSample]
 }
@@ -94,7 +94,7 @@ package final class MetricRegistry: Sendable {
 
     enum Update: Sendable { case add, set, observe }
 
-    /// One change of a series at a place from ``place(_:key:)``.
+    /// One change of a series at an index from ``place(_:key:)``.
     struct Change: Sendable {
         let metric: Int
         let place: Int
@@ -113,7 +113,7 @@ package final class MetricRegistry: Sendable {
         state.withLock { state in change(&state, metric, slot(metric, key, &state), update, value) }
     }
 
-    /// The place of a series, which never changes. Nil if the metric has too many series; an update by key then counts
+    /// The index of a series, which never changes. Nil if the metric has too many series; an update by key then counts
     /// in the overflow series.
     func place(_ metric: Int, key: [UInt8]) -> Int? {
         state.withLock { state in

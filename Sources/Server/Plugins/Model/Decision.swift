@@ -11,7 +11,7 @@ package enum Decision: Sendable, Equatable {
 
     /// What a check can wait for.
     package enum Dependency: Sendable {
-        /// This member has loaded the plugins that are in force in the cluster.
+        /// This member has loaded the cluster's active plugin set.
         case plugins
         /// This member has applied everything that was acknowledged before the request arrived.
         case readIndex

@@ -28,7 +28,7 @@ package struct DecisionRecord: Sendable {
         }
     }
 
-    /// Texts, which most records do not have.
+    /// Messages, which most records do not have.
     package final class Detail: Sendable {
         /// The plugin's reason, or the failure.
         package let text: String

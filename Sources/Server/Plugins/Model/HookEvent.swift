@@ -25,7 +25,7 @@ package struct HookEvent: Sendable {
         self.source = source
     }
 
-    /// - Parameter hidesValue: whether the value must not get into a file.
+    /// - Parameter hidesValue: whether the value must not be written to a file.
     func luaValue(hidesValue: Bool) -> LuaValue {
         var pairs: [(String, LuaValue)] = [
             ("type", .text(type)), ("id", .text(id)), ("revision", .integer(revision)), ("sub", .integer(sub)),

@@ -85,7 +85,7 @@ package indirect enum LuaValue: Sendable, Equatable {
         }
     }
 
-    /// A short text for log fields.
+    /// A short description for log fields.
     var described: String {
         switch self {
         case .null, .jsonNull: "nil"

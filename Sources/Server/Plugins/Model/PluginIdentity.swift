@@ -19,7 +19,7 @@ package final class PluginIdentity: Sendable {
     /// The common name of a verified client certificate, for the audit records of a caller without a user.
     package let certificate: String
     package let source: Source
-    /// Seconds since 1970 after which the identity must not be used; nil for no end.
+    /// Seconds since 1970 after which the identity must not be used; nil if it never expires.
     package let expires: Double?
 
     package init(
@@ -50,15 +50,15 @@ package struct AuthnRequest: Sendable {
     package init(_ credential: Credential) { self.credential = credential }
 }
 
-/// The answer of the `authn` hooks about a credential.
+/// The result of the `authn` hooks for a credential.
 package enum AuthnOutcome: Sendable {
     case identity(PluginIdentity)
     /// No plugin knows the credential.
     case pass
-    /// A plugin refused it or failed. The text is for log and audit, not for the client.
+    /// A plugin refused it or failed. The message is for the log and audit records, not for the client.
     case deny(text: String)
-    /// A password on an event loop: give it to the worker's ``HookChain``.
+    /// A password on an event loop: pass it to the worker's ``HookChain``.
     case needsWorker
-    /// A hook reads the store, which may not have all acknowledged writes yet. Ask again after a read index.
+    /// A hook reads the store, which may not have all acknowledged writes yet. Retry after a read index.
     case needsReadPoint
 }

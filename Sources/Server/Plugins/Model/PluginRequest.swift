@@ -51,7 +51,7 @@ package struct PluginOp: Sendable, Equatable {
     }
 
     package var kind: Kind
-    /// The operation's place in a transaction (`success.0`). Empty outside a transaction.
+    /// The operation's path in a transaction (`success.0`). Empty outside a transaction.
     package var path = ""
     package var key: [UInt8]
     /// Empty for a single key; one zero byte for every key from `key` on.
@@ -101,8 +101,8 @@ package struct PluginRequest: Sendable, Equatable {
     package static let maximumLeaseKeys = 1_000
     /// Compact: the revision.
     package var revision: Int64 = 0
-    /// authenticate: the user; member_add, member_update: the peer URLs; member_remove, member_promote,
-    /// move_leader: the member's id in hexadecimal; user and role calls: the user or role, and what it gets or loses.
+    /// authenticate: the user; member_add, member_update: the peer URLs; member_remove, member_promote, move_leader:
+    /// the member's id in hexadecimal; user and role calls: the user or role, and what it is granted or loses.
     package var name = ""
 
     package init(rpc: RPCKind, ops: [PluginOp] = []) {

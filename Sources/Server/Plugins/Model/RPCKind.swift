@@ -11,7 +11,7 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     // Only `audit` sees the others.
     case importData
     case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
-    /// No calls: the node makes these records itself.
+    /// Not calls: the node creates these records itself.
     case pluginReload, pluginSwitch, summary
 
     /// The name in manifests, bindings, scripts and audit records.

@@ -1,7 +1,7 @@
-/// Prefixes of keys whose values must not get into files (`plugins.secret-prefixes`).
+/// Prefixes of keys whose values must not be written to files (`plugins.secret-prefixes`).
 ///
-/// Hooks that can write files never get these values. Hooks that decide about requests do, but all texts that they pass
-/// to clients, logs and records lose every piece of them.
+/// Hooks that can write files never get these values. Request hooks do, but every substring of them is redacted from
+/// the messages that these hooks pass to clients, logs and records.
 package struct SecretPrefixes: Sendable, Equatable {
     let prefixes: [[UInt8]]
 

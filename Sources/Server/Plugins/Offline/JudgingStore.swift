@@ -31,7 +31,7 @@ package class JudgingStore: PolicyStoreView {
             && !unmet(encoded: requirements.encodedAgainstLeases, by: request).isEmpty
     }
 
-    /// Stands for the lease of a key that this store lacks.
+    /// A placeholder for the lease of a key that this store lacks.
     private static let someLease = Int64.max
 
     /// The request with the leases that its puts keep (`ignore_lease`).
@@ -60,7 +60,8 @@ package class JudgingStore: PolicyStoreView {
         }
     }
 
-    /// Makes a lease known to the state machine. History does not say how long leases were, so they count as short there.
+    /// Makes a lease known to the state machine. History does not record the TTLs of leases, so they count as short
+    /// there.
     private func grant(_ id: Int64) {
         let seconds: Int64
         switch lease(id) {
@@ -113,7 +114,7 @@ package class JudgingStore: PolicyStoreView {
     }
 }
 
-/// For a store that keeps all its records in memory, so that there are none to read.
+/// For a store that keeps all its records in memory, so there are none to read.
 final class NoRecords: RecordReader {
     func begin() {}
     func end() {}

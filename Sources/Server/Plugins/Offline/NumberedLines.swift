@@ -1,4 +1,4 @@
-/// The lines of a file with their numbers. A last line without an end is still being written, so it is left out.
+/// The lines of a file with their numbers. A last line without a newline is still being written, so it is skipped.
 final class NumberedLines {
     let path: String
     /// The number of the last line.

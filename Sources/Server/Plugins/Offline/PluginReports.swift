@@ -5,7 +5,7 @@ package enum PluginReports {
     /// Checks a package without a binding: files, manifest, schema, syntax, names, declared hooks. `init` runs only if
     /// no configuration key is required.
     ///
-    /// - Throws: the first error, or all errors that the code shows without running.
+    /// - Throws: the first error, or all errors that static analysis finds.
     package static func check(path: String) throws(PluginError) -> String {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
@@ -35,7 +35,7 @@ package enum PluginReports {
                 // Some plugins need one of several keys.
                 refusal = error.refusal
             } catch let error as PluginError {
-                // The binding was created here, so its place would only confuse the user.
+                // The binding was created here, so its location would only confuse the user.
                 throw PluginError(
                     location: error.location?.file == "plugin check" ? nil : error.location, orFile: error)
             } catch {
@@ -77,7 +77,7 @@ package enum PluginReports {
 
     /// Verifies the hash chain of files, oldest first, and the signatures of its checkpoints.
     ///
-    /// - Throws: the first wrong line.
+    /// - Throws: the first invalid line.
     package static func verifyChain(
         _ paths: [String], key: [UInt8]?, signers: [CheckpointKey] = []
     ) throws(HashChain.Defect) -> String {

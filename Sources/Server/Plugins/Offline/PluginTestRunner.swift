@@ -18,9 +18,9 @@ package enum PluginTestRunner {
     }
 
     /// Runs the tests of a package that is only in memory. Tests can read files of their package, so it is written to a
-    /// folder for this time.
+    /// temporary folder.
     ///
-    /// - Parameter folder: is made for this and removed afterwards.
+    /// - Parameter folder: is created and removed afterwards.
     package static func run(_ package: PluginPackage, in folder: String) throws(PluginError) -> PluginTestReport {
         let files = FileManager.default
         try? files.removeItem(atPath: folder)

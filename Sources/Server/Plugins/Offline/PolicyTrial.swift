@@ -1,7 +1,8 @@
 import Configuration
 import Synchronization
 
-/// Asks a policy about requests of the past, without a node and without effect (`plugin replay` and `plugin scan`).
+/// Evaluates past requests against a policy, without a node and without side effects (`plugin replay` and
+/// `plugin scan`).
 package final class PolicyTrial {
     /// What the policy would do to one request.
     package struct Finding: Sendable, Equatable {
@@ -19,11 +20,11 @@ package final class PolicyTrial {
     private let asksAuthz: Bool
     private let store: JudgingStore
     package private(set) var totals = TrialTotals()
-    /// The ids and places of the bindings in use. Empty if the configuration has none, so that the defaults apply.
+    /// The ids and locations of the bindings in use. Empty if the configuration has none, so the defaults apply.
     package let usedBindings: [String]
     /// The ids under which the policy appears in audit records.
     private let ids: Set<String>
-    /// Whether the verdict depends on a lease. Nothing tells what leases of the past were like.
+    /// Whether the verdict depends on a lease. The properties of past leases are unknown.
     private var waitsForLease = false
     private var hasSetConditions = false
 
@@ -40,7 +41,7 @@ package final class PolicyTrial {
     ///     their own. Without one, the package is bound to everything.
     ///   - folder: the folder of files that the bindings name.
     ///   - asksAuthz: whether callers are known.
-    ///   - store: what the policy reads, and what its requirements are checked against.
+    ///   - store: the store that the policy reads, and that its requirements are checked against.
     package init(
         path: String, bindings: [TOMLTable], folder: String, asksAuthz: Bool, store: JudgingStore
     ) throws(PluginError) {
@@ -174,7 +175,7 @@ package final class PolicyTrial {
 }
 
 extension PluginBinding {
-    /// The binding with another package, and with decisions that count: a trial wants to know about each of them.
+    /// The binding with another package and in mode `enforce`, because a trial must see each of its decisions.
     fileprivate func enforced(with path: String) -> PluginBinding {
         var binding = self
         binding.path = path

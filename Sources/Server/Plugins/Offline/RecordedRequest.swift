@@ -1,12 +1,12 @@
 import Text
 
-/// A request of the past, or one that could be made.
+/// A past or hypothetical request.
 package struct RecordedRequest: Sendable {
     package var request: PluginRequest
     package var identity = PluginIdentity()
     /// Seconds since 1970; nil if unknown.
     package var time: Double?
-    /// Where it comes from, for messages.
+    /// Its source location, for messages.
     package var place: String
     /// Where the write was applied; 0 if unknown.
     package var revision: Int64 = 0
@@ -15,7 +15,7 @@ package struct RecordedRequest: Sendable {
     package var refusers: Set<String> = []
     /// The values are zeros, because only their sizes are known.
     package var hidesValues = false
-    /// Keys are unknown, so no policy can be asked.
+    /// Keys are unknown, so no policy can evaluate it.
     package var hidesKeys = false
 
     package init(_ request: PluginRequest, identity: PluginIdentity = PluginIdentity(), place: String) {
@@ -26,7 +26,7 @@ package struct RecordedRequest: Sendable {
 }
 
 extension RecordedRequest {
-    /// Reads a line of an audit file. Returns nil for records that no policy decides about.
+    /// Reads a line of an audit file. Returns nil for records that no policy evaluates.
     init?(audit record: JSONValue, place: String) {
         guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), RPCSet.authorizable.contains(rpc)
         else { return nil }
@@ -54,7 +54,7 @@ extension RecordedRequest {
         }
     }
 
-    /// The place of an operation in its transaction, as numbers that sort in the order of the request.
+    /// The position of an operation in its transaction, as numbers that sort in the order of the request.
     private static func position(_ path: String) -> [Int] {
         path.split(separator: ".").map { Int($0) ?? ["compare", "success", "failure"].firstIndex(of: $0) ?? 0 }
     }
@@ -63,7 +63,7 @@ extension RecordedRequest {
         let decisions = record["plugins"]?.items ?? []
         let denials = decisions.filter { $0["verdict"]?.string == "deny" }.compactMap { $0["id"]?.string }
         if !denials.isEmpty { return Set(denials) }
-        // A failure that refuses ends the chain. Earlier ones were let through.
+        // A failure that rejects the request ends the chain. Earlier failures were ignored.
         guard let last = decisions.last, last["verdict"]?.string == "error", let id = last["id"]?.string else {
             return []
         }
@@ -99,14 +99,14 @@ extension RecordedRequest {
         if let value = record.bytes("value", "value_b64") {
             op.value = value
         } else if let size = record["value_size"]?.integer, size > 0 {
-            // The size stays right, so a policy that only looks at sizes can be asked.
+            // The size is preserved, so a policy that only checks sizes can evaluate it.
             op.value = [UInt8](repeating: 0, count: Int(clamping: min(size, Int64(Self.largestValue))))
             hidesValues = true
         }
         request.ops.append(op)
     }
 
-    /// More than any request can carry. A damaged record could claim any size.
+    /// More than any request can carry. A corrupt record could claim any size.
     private static let largestValue = 16 << 20
 }
 

@@ -21,7 +21,7 @@ package struct RecordedRequests {
         }
     }
 
-    /// Whether a file has records of the last stage, which also tells revisions.
+    /// Whether a file has records of the last stage, which also contains revisions.
     private static func hasCompleted(_ path: String) throws(PluginError) -> Bool {
         let lines = try NumberedLines(path)
         while let line = try lines.next() {

@@ -38,7 +38,7 @@ package enum SetCheck {
         return warnings.withLock { $0 }
     }
 
-    /// The operator has never seen the merged text of the set, so this names the binding instead of a line.
+    /// The operator never sees the merged text of the set, so this names the binding instead of a line.
     private static func problem(_ error: PluginError, in bindings: [PluginBinding]) -> Problem {
         guard let place = error.location, place.file == SharedBindings.fileName(set: 0),
             let binding = bindings.last(where: { $0.location.line <= place.line })
@@ -47,7 +47,7 @@ package enum SetCheck {
             message: "the binding \"\(binding.id)\": \(error.message)", advice: "Correct it in the file of --bindings.")
     }
 
-    /// A set has one package of each name. So a new version under the old name would also run in the binding that decides.
+    /// A set has one package of each name. So a new version under the old name would also run in the enforcing binding.
     private static func check(shadow: PluginBinding, of original: PluginBinding) throws(Problem) {
         guard shadow.name == original.name, shadow.match == original.match, shadow.budget == original.budget,
             isSame(shadow.config, original.config)
@@ -59,7 +59,7 @@ package enum SetCheck {
                 + "with shadow_of. With --replace, put both bindings into the file.")
     }
 
-    // Equality of TOML values includes their places in the file.
+    // Equality of TOML values includes their locations in the file.
     private static func isSame(_ one: TOMLTable?, _ other: TOMLTable?) -> Bool {
         let keys = Set(one?.keys ?? []).union(other?.keys ?? [])
         return keys.allSatisfy { key in

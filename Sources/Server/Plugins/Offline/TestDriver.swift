@@ -109,7 +109,7 @@ final class TestDriver {
                 }
                 a.push(time)
             case .timeRFC3339, .timeDate:
-                // Each plugin of a test has a clock of its own, and the real one would make tests unrepeatable.
+                // Each plugin of a test has its own clock, and the real one would make tests unrepeatable.
                 guard !a.isNil(function == .timeDate ? 1 : 0) else {
                     throw HostError("a test file has no clock; use time.parse, or name the time")
                 }

@@ -8,7 +8,7 @@ final class TestKeys {
 
     private(set) var keys: [(id: String, algorithm: JWTAlgorithm, key: JWTSigningKey)] = []
 
-    /// Making an RSA key takes a tenth of a second, so all tests of a process share one.
+    /// Generating an RSA key takes a tenth of a second, so all tests of a process share one.
     private static let sharedRSA = PrivateKey(generating: .rsa)
 
     static func make(_ algorithm: JWTAlgorithm) throws(Failure) -> JWTSigningKey {
@@ -48,8 +48,8 @@ final class TestKeys {
         }
     }
 
-    /// A compact token. The key signs with `algorithm` if it can, and otherwise in its own way, so that a test can make
-    /// tokens whose header names another algorithm.
+    /// A compact token. The key signs with `algorithm` if it can, and otherwise with its own algorithm, so a test can
+    /// create tokens whose header names another algorithm.
     static func token(
         header: String, claims: String, key: JWTSigningKey, algorithm: JWTAlgorithm
     ) throws(Failure) -> String {

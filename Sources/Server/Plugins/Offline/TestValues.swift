@@ -144,7 +144,7 @@ enum TestValues {
         "branch", "deleted",
         "id", "stage", "time", "code", "message", "allowed", "result_revision", "term", "index", "hooks_us", "raft_us",
         "total_us",
-        // Accepted but ignored, like in the node. Tests use them to show that they never appear in a record.
+        // Accepted but ignored, as in the node. Tests use them to show that they never appear in a record.
         "token", "password",
     ]
 
@@ -173,7 +173,7 @@ enum TestValues {
         return record
     }
 
-    /// A lease for `lease.get`, or nil if the value is none. It was granted just now unless `remaining` is there.
+    /// A lease for `lease.get`, or nil if the value is not a lease. It was granted just now unless `remaining` is set.
     static func lease(_ value: LuaValue) -> PluginLease? {
         guard let ttl = value["ttl"]?.integer else { return nil }
         let keys = (value["keys"]?.items ?? []).compactMap(\.bytes)

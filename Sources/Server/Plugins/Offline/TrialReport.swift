@@ -10,7 +10,7 @@ package struct TrialTotals: Sendable {
     private var verdicts: [PolicyTrial.Finding.Kind: Int] = [:]
     private var reasons: [String: Int] = [:]
 
-    /// Texts can contain keys, so there can be as many as requests.
+    /// Messages can contain keys, so there can be as many as requests.
     private static let maximumReasons = 1000
     private static let shownReasons = 20
 
@@ -30,7 +30,7 @@ package struct TrialTotals: Sendable {
 
     package var findings: Int { verdicts.values.reduce(0, +) }
 
-    /// The last lines of a report.
+    /// The summary at the end of a report.
     package var text: String {
         func count(_ verdict: PolicyTrial.Finding.Kind) -> Int { verdicts[verdict] ?? 0 }
         var lines = [
@@ -87,7 +87,7 @@ package enum TrialText {
 
     private static func quoted(_ key: [UInt8]) -> String { LuaText.quoted(HookScope.shown(key)) }
 
-    /// What a plugin changes. Values stay out, because the report may go to a ticket.
+    /// The changes that a plugin makes. Values are omitted, because the report may be pasted into a ticket.
     static func changes(from old: [PluginOp], to new: [PluginOp]) -> String {
         var texts: [String] = []
         for (old, new) in zip(old, new) where old != new {

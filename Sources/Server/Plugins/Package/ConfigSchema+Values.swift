@@ -150,7 +150,7 @@ extension ConfigSchema {
             }
         }
         if found == 1 { return }
-        // A long text may be a token that was pasted in place of its hash, and this message reaches logs.
+        // A long string may be a token that was pasted in place of its hash, and this message reaches logs.
         let shown = text.utf8.count > 24 ? "a text of \(text.utf8.count) bytes" : "\"\(text)\""
         throw fail("\(shown) does not match the pattern \(pattern)")
     }

@@ -51,7 +51,7 @@ package struct ConfigSchema: Sendable {
 
     /// Reads a schema.
     ///
-    /// - Throws: the place of the first error. A default that breaks its own schema is an error too.
+    /// - Throws: the first error with its location. A default that violates its own schema is an error too.
     static func parse(_ reader: TOMLReader, depth: Int = 0) throws(ConfigurationError) -> ConfigSchema {
         try reader.allow(keys)
         guard depth < maximumDepth else {

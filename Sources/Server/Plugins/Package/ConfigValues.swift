@@ -36,7 +36,7 @@ struct ConfigValues: Sendable {
         return addSecret(Self.placeholder(secrets.count + 1))
     }
 
-    /// It is valid as a URL, as a header and as a key of HMAC, so `init` can go on to the rest of its configuration.
+    /// It is valid as a URL, as a header and as an HMAC key, so `init` can check the rest of its configuration.
     static func placeholder(_ number: Int) -> [UInt8] {
         Array("https://placeholder.invalid/for-a-secret-that-only-the-members-can-read/\(number)".utf8)
     }

@@ -3,7 +3,7 @@ import Configuration
 /// Why a plugin or a set of plugins cannot be loaded.
 package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible {
     package let location: TOMLLocation?
-    /// The file or folder, if the error has no place in a TOML file.
+    /// The file or folder, if the error has no location in a TOML file.
     package let file: String?
     package let message: String
     /// Why `init` refuses the configuration; nil for any other error.

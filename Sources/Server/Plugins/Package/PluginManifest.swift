@@ -15,7 +15,7 @@ package enum PluginCapability: String, CaseIterable, Sendable {
 extension Set<PluginCapability> {
     /// Whether a plugin with these capabilities gets a function that needs `capability`.
     ///
-    /// Sinks to files and to other systems share their functions. `sink.open` tells them apart.
+    /// Sinks to files and to other systems share their functions. `sink.open` distinguishes them.
     func permits(_ capability: PluginCapability?) -> Bool {
         guard let capability else { return true }
         return contains(capability) || (capability == .fileAppend && contains(.network))
@@ -46,7 +46,7 @@ package struct PluginManifest: Sendable {
 
     /// Reads the manifest of a package.
     ///
-    /// - Throws: the place of the first error.
+    /// - Throws: the first error with its location.
     package init(_ package: PluginPackage) throws(PluginError) {
         let path = "\(package.directory)/\(Self.fileName)"
         guard let file = package.file(Self.fileName) else { throw PluginError(file: path, message: "no such file") }

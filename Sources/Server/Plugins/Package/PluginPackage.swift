@@ -36,7 +36,7 @@ package final class PluginPackage: Sendable {
         var trimmed = directory
         while trimmed.count > 1 && trimmed.hasSuffix("/") { trimmed.removeLast() }
         self.directory = trimmed
-        // The folder's own name, also if the path ends in "." or the like.
+        // The folder's own name, even if the path ends in "." or the like.
         var resolved = trimmed
         if let real = realpath(trimmed, nil) {
             resolved = String(cString: real)
@@ -54,7 +54,7 @@ package final class PluginPackage: Sendable {
         digest = Self.digest(files)
     }
 
-    /// Takes a package from memory, under the same rules as a folder.
+    /// Creates a package in memory, under the same rules as a folder.
     ///
     /// - Throws: the first file that cannot be part of a package.
     package init(name: String, files: [(path: String, bytes: [UInt8])]) throws(PluginError) {

@@ -1,6 +1,7 @@
 import Configuration
 
-/// Reads one table of a manifest or binding. Unknown keys and wrong types are errors, and every error names its place.
+/// Reads one table of a manifest or binding. Unknown keys and wrong types are errors, and every error names its
+/// location.
 struct TOMLReader {
     let table: TOMLTable
     /// The dotted name of the table in messages; empty for a document.

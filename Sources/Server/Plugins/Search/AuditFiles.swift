@@ -58,7 +58,7 @@ package enum AuditFiles {
         var start = [UInt8](repeating: 0, count: 256)
         let count = read(descriptor, &start, start.count)
         guard count > 0, start.starts(with: mark) else { return false }
-        // Lines of feeds begin alike.
+        // Feed lines have a similar beginning.
         return String(decoding: start.prefix(count), as: UTF8.self).contains("\"stage\":")
     }
 }

@@ -1,10 +1,10 @@
 import Text
 
-/// Which records of audit files are wanted. All conditions must hold.
+/// A filter for audit records. All conditions must hold.
 package struct AuditQuery: Sendable {
     /// The id of a request, with or without its member.
     package var id: String?
-    /// "" is a caller without a name.
+    /// "" is an anonymous caller.
     package var user: String?
     /// Requests with an operation on a key below it.
     package var prefix: String?
@@ -18,17 +18,17 @@ package struct AuditQuery: Sendable {
 
     package init() {}
 
-    /// Whether it asks for more than a period of time.
+    /// Whether it filters by more than a time range.
     var hasFieldConditions: Bool { isRefused || [id, user, prefix, rpc, plugin].contains { $0 != nil } }
 }
 
-/// Finds the lines that fit a query. A search reads millions of records and shows a few, so it looks at the bytes of a
+/// Finds the lines that match a query. A search reads millions of records and shows a few, so it scans the bytes of a
 /// line before it parses it.
 struct AuditMatcher {
     private let query: AuditQuery
     private let hasFieldConditions: Bool
     private let timeField = BytePattern(AuditMatcher.timeKey)
-    /// Every wanted line has at least one of these texts. Empty if there is no such text.
+    /// Every matching line contains at least one of these byte strings. Empty if there is no such string.
     let marks: [[UInt8]]
 
     private static let timeKey = Array("\"time\":\"".utf8)
@@ -64,13 +64,13 @@ struct AuditMatcher {
         return Array(out.copy.dropFirst().dropLast())
     }
 
-    /// Whether the line is a record that the query asks for.
+    /// Whether the line is a record that matches the query.
     func fits(_ line: UnsafeRawBufferPointer) -> Bool {
         guard !CheckpointSigner.isCheckpoint(line), isInTime(line) else { return false }
         if !hasFieldConditions { return true }
         guard let record = try? JSONValue.parse(Array(line), .lenient) else { return false }
         if let id = query.id, !Self.hasID(record, id) { return false }
-        // Names are compared as bytes, because Swift's strings equate the forms of Unicode.
+        // Names are compared as bytes, because Swift's strings compare by Unicode canonical equivalence.
         if let user = query.user, !(record["user"]?.string ?? "").utf8.elementsEqual(user.utf8) { return false }
         if let rpc = query.rpc, record["rpc"]?.string != rpc { return false }
         if let plugin = query.plugin, !Self.isDenied(record, by: plugin) { return false }
@@ -78,11 +78,11 @@ struct AuditMatcher {
             guard case .boolean(false)? = record["allowed"] else { return false }
         }
         guard let prefix = query.prefix.map({ Array($0.utf8) }) else { return true }
-        // With the skipped operations, both stages of a transaction fit. Its decision alone would look like a write.
+        // With the skipped operations, both stages of a transaction match. Its decision alone would look like a write.
         return ["ops", "skipped"].contains { record[$0]?.items?.contains { Self.touches($0, prefix) } ?? false }
     }
 
-    /// The record's own time is the first in its line. Times have the same form, so their texts have the same order.
+    /// The record's own time is the first in its line. Times have a fixed format, so they can be compared as strings.
     private func isInTime(_ line: UnsafeRawBufferPointer) -> Bool {
         guard let start = timeField.first(in: line, from: 0) else { return false }
         let time = line[(start + Self.timeKey.count)...].prefix { $0 != UInt8(ascii: "\"") }
@@ -105,7 +105,7 @@ struct AuditMatcher {
     private static func touches(_ op: JSONValue, _ prefix: [UInt8]) -> Bool {
         guard let key = bytes(op, "key") ?? bytes(op, "key_prefix") else { return false }
         var end = bytes(op, "range_end") ?? bytes(op, "range_end_prefix") ?? []
-        // The real end lies behind its prefix.
+        // The real range end sorts after its recorded prefix.
         if op["range_end_size"] != nil { end.append(0xFF) }
         return KeyMatch.touches(key, end, prefix) || (op["key_size"] != nil && prefix.starts(with: key))
     }

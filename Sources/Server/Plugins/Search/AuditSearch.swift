@@ -17,9 +17,10 @@ package struct AuditSearch {
         patterns = matcher.marks.map { BytePattern($0) }
     }
 
-    /// Passes every wanted line of a sink's files to `take`, without its newline. The bytes are valid during the call.
+    /// Passes every matching line of a sink's files to `take`, without its newline. The bytes are valid during the
+    /// call.
     ///
-    /// - Parameter paths: oldest first. The current file stands for its rotated ones, too.
+    /// - Parameter paths: oldest first. The current file implies its rotated files.
     /// - Throws: the first file that cannot be read.
     package func search(_ paths: [String], _ take: (UnsafeRawBufferPointer) -> Void) throws(SearchError) {
         var files = SinkFiles(paths, isWanted: mayFit)
@@ -30,7 +31,7 @@ package struct AuditSearch {
         }
     }
 
-    /// The name of a rotated file tells when its last record was written.
+    /// The name of a rotated file shows when its last record was written.
     private func mayFit(_ path: String) -> Bool {
         guard let since = query.since, let stamp = RotatedFiles.stamp(of: path) else { return true }
         return stamp >= since.prefix(19).filter { $0 != "-" && $0 != ":" }

@@ -15,7 +15,7 @@ package struct AuditTail {
 
     /// The maximum number of bytes of one file that are read at once.
     private static let maximumBytes = 64 << 10
-    /// Longer lines are left out. They have whole values in them.
+    /// Longer lines are skipped. They contain whole values.
     private static let maximumLineBytes = 16 << 10
     /// How many calls of ``read()`` use the same list of files.
     private static let readsPerListing = 15

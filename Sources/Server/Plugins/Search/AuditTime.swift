@@ -1,9 +1,9 @@
 import Text
 
-/// The times that an audit query takes: `1h30m` ago, `10:30` today, `2026-01-31`, `2026-01-31 10:30`, or RFC 3339.
+/// The times that an audit query accepts: `1h30m` ago, `10:30` today, `2026-01-31`, `2026-01-31 10:30`, or RFC 3339.
 /// Without an offset they are in UTC.
 package enum AuditTime {
-    /// The time as audit records have it; nil if the text is none.
+    /// The time in the format of audit records; nil if the string is not a time.
     package static func parse(_ text: String, now: Double) -> String? {
         if let age = age(text) { return Timestamp.rfc3339(now - age) }
         let today = String((Timestamp.rfc3339(now) ?? "").prefix(10))
@@ -11,7 +11,7 @@ package enum AuditTime {
         return forms.lazy.compactMap(Timestamp.parse).first.flatMap { Timestamp.rfc3339($0) }
     }
 
-    /// Seconds in a text such as `90s`, `1h30m` or `2d`.
+    /// Seconds in a string such as `90s`, `1h30m` or `2d`.
     private static func age(_ text: String) -> Double? {
         let units: [Character: Double] = ["s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800]
         var seconds = 0.0

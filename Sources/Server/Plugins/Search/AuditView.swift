@@ -1,6 +1,6 @@
 import Text
 
-/// Shows audit records to people: a line for each request, or everything about one.
+/// Formats audit records for people: one line for each request, or all details of one request.
 package struct AuditView {
     /// The record of one request: that of its result, or that of the decision if there is no other.
     package struct Row {
@@ -41,7 +41,7 @@ package struct AuditView {
         return parts.joined(separator: "  ") + "  [id \(shown(row.id))]"
     }
 
-    /// Refusals that did not count. The result does not show them, but `--plugin` finds the request by them.
+    /// Rejections that were not enforced. The result does not show them, but `--plugin` matches them.
     private static func objections(_ record: JSONValue) -> [String] {
         (record["plugins"]?.items ?? []).filter { $0["verdict"]?.string == "would_deny" }.map { decision in
             let reason = decision["text"]?.string.map { ": " + shown($0) } ?? ""
@@ -51,7 +51,7 @@ package struct AuditView {
 
     private static func outcome(_ record: JSONValue) -> String {
         if case .boolean(false)? = record["allowed"] { return "refused" }
-        // The node stopped before it could write how the request ended, or nobody wants that record.
+        // The node stopped before it could write how the request ended, or no plugin wants that record.
         if record["stage"]?.string == "decided" { return "allowed" }
         if record["outcome"]?.string == "unknown" { return "unknown" }
         return integer(record["code"]) == 0 ? "done" : "failed"
@@ -94,7 +94,7 @@ package struct AuditView {
         return effects
     }
 
-    /// The call with what it names besides keys.
+    /// The call and its arguments other than keys.
     private static func subject(_ record: JSONValue) -> String {
         var text = record["rpc"]?.string ?? ""
         if let name = record["name"]?.string { text += " " + shown(name) }
@@ -121,7 +121,7 @@ package struct AuditView {
         return parts.joined(separator: " ")
     }
 
-    /// A text from a client. Control characters could change what the terminal shows, so it is quoted then.
+    /// A string from a client. It is quoted if it has control characters, which could change what the terminal shows.
     private static func shown(_ text: String) -> String {
         let isPlain = text.unicodeScalars.allSatisfy { scalar in
             switch scalar.properties.generalCategory {

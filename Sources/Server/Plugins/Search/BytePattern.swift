@@ -1,7 +1,7 @@
-/// Looks for a sequence of bytes (Horspool's algorithm). It skips most bytes of a text without reading them.
+/// Searches for a sequence of bytes (Horspool's algorithm). It skips most bytes of a text without reading them.
 struct BytePattern {
     private let bytes: [UInt8]
-    /// By the last byte of a place that does not match: how far the next possible place is.
+    /// The shift after a mismatch, by the last byte of the window.
     private let steps: [Int]
 
     /// - Parameter bytes: not empty.
@@ -13,7 +13,7 @@ struct BytePattern {
         self.steps = steps
     }
 
-    /// The first place from `start` on, or nil.
+    /// The offset of the first match from `start` on, or nil.
     func first(in text: UnsafeRawBufferPointer, from start: Int) -> Int? {
         let count = bytes.count
         return bytes.withUnsafeBufferPointer { bytes in
