@@ -10,10 +10,10 @@ extension Setting {
         .string(
             "member.data-dir", \.member.dataDirectory, flag: "data-dir",
             """
-            Folder of the write-ahead log and the database, created with mode 0700 and locked while the node runs. One \
-            that others can read is warned about, one that they can write to is refused. Relative paths start at the \
-            working directory. Empty means NAME.moonraft if the node has a configuration file. Otherwise it means \
-            NAME.etcd, as in etcd.
+            Directory of the write-ahead log and the database. It is created with mode 0700 and locked while the node \
+            runs. The node warns if others can read it, and does not start if they can write to it. Relative paths \
+            start at the working directory. Empty means NAME.moonraft if the node has a configuration file. Otherwise \
+            it means NAME.etcd, as in etcd.
             """),
     ]
 
@@ -21,8 +21,8 @@ extension Setting {
         .urls(
             "clients.listen", \.clients.listen, flag: "listen-client-urls",
             """
-            Addresses to accept clients on. An IP address or localhost, never a name, so that it is plain which \
-            interface is open; 0.0.0.0 opens all of them, IPv6 included.
+            Addresses to accept clients on. An IP address or localhost, never a name, so it is clear which interface \
+            is open; 0.0.0.0 opens all of them, IPv6 included.
             """),
         .urls(
             "clients.listen-http", \.clients.listenHTTP, flag: "listen-client-http-urls",
@@ -33,8 +33,8 @@ extension Setting {
         .urls(
             "clients.advertise", \.clients.advertise, flag: "advertise-client-urls",
             """
-            Addresses that member lists tell clients to use. Empty means those of clients.listen; must be given when \
-            clients.listen opens all interfaces, since clients cannot connect to 0.0.0.0.
+            Client URLs that the member list advertises. Empty means those of clients.listen. Required if \
+            clients.listen opens all interfaces, because clients cannot connect to 0.0.0.0.
             """),
         .boolean(
             "clients.json-gateway", \.clients.hasGateway, flag: "enable-grpc-gateway",
@@ -44,8 +44,9 @@ extension Setting {
         .string(
             "clients.admin-socket", \.clients.adminSocket,
             """
-            Path of a Unix socket that only the server's own system user can open. Its clients may manage plugins without \
-            a login, and are root while users are on. Never let a proxy forward to it. Empty opens none.
+            Path of a Unix socket that only the server's own system user can open. Its clients may manage plugins \
+            without a login, and are root while authentication is enabled. Never let a proxy forward to it. Empty \
+            opens none.
             """),
         .boolean(
             "clients.console", \.clients.hasConsole,
@@ -55,14 +56,14 @@ extension Setting {
         .strings(
             "clients.cors", \.clients.origins, flag: "cors",
             """
-            Web sites whose pages may use the JSON gateway, such as https://admin.example.org. An asterisk or an empty \
+            Origins whose pages may use the JSON gateway, such as https://admin.example.org. An asterisk or an empty \
             list allows all.
             """),
         .strings(
             "clients.hosts", \.clients.hosts, flag: "host-whitelist",
             """
-            Host names that HTTP requests without TLS may ask for; others get status 421. This protects browsers on this \
-            machine against web pages that let their own name point here. An asterisk or an empty list allows all.
+            Host names that HTTP requests without TLS may use; others get status 421. This protects browsers on this \
+            machine against DNS rebinding. An asterisk or an empty list allows all.
             """),
     ]
 
@@ -81,40 +82,40 @@ extension Setting {
         .boolean(
             "peers.skip-client-san-verification", \.peers.skipsAddressCheck, flag: "peer-skip-client-san-verification",
             """
-            Lets a member connect from an address that its certificate does not name, as behind address translation.
+            Lets a member connect from an address that its certificate does not name, for example behind NAT.
             """),
         .choice(
             "peers.plugin-mismatch", \.peers.pluginMismatch,
             """
-            Members with other plugins go on voting and replicating, and the difference is told in the log, by /readyz \
-            and by a metric. "refuse" is still read, for files written before 0.3.0, and means the same.
+            Members with different plugins continue to vote and replicate. The log, /readyz and a metric report the \
+            difference. "refuse" is still accepted, for files written before 0.3.0, and means the same.
             """),
         .duration(
             "peers.dial-timeout", \.peers.dialTimeout, in: .milliseconds(100)...(.seconds(60)),
             """
-            Time in which a connection to another member must come about before it is tried again.
+            Timeout for connecting to another member. The connection is then retried.
             """),
         .integer(
             "peers.queue-messages", \.peers.queueMessages, in: 64...1_000_000, unit: "messages",
             """
-            Messages that may wait for one member. Beyond it the newest are dropped, which consensus makes good.
+            Messages that may be queued for one member. Beyond this limit the newest messages are dropped; Raft \
+            resends them.
             """),
         .size(
             "peers.queue-bytes", \.peers.queueBytes, in: (1 << 20)...(4 << 30),
             """
-            The same in bytes: the memory that one slow member may cost.
+            The same limit in bytes. It bounds the memory for one slow member.
             """),
         .duration(
             "peers.snapshot-timeout", \.peers.snapshotTimeout, in: .seconds(1)...(.seconds(3600)),
             """
-            Time without progress after which a snapshot on its way to a member is broken off; the leader then sends \
-            another.
+            Time without progress after which a snapshot transfer is aborted. The leader then sends another snapshot.
             """),
         .size(
             "peers.snapshot-rate", \.peers.snapshotRate, in: (1 << 20)...(1 << 40),
             """
-            Bytes of a snapshot sent to one member in a second. A member that is behind is caught up in the background; \
-            faster, and the clients of a busy machine or disk wait for it.
+            Bytes per second of a snapshot transfer to one member. A lagging member catches up in the background; a \
+            higher rate delays clients on a busy machine or disk.
             """),
     ]
 
@@ -123,35 +124,37 @@ extension Setting {
             "cluster.initial", \.cluster.initial, flag: "initial-cluster",
             """
             Members at the first start, as NAME=URL pairs joined by commas; must name this member with the URLs of \
-            peers.advertise. Empty means this member alone. Ignored once the data folder exists.
+            peers.advertise. Empty means this member alone. Ignored once the data directory exists.
             """),
         .choice(
             "cluster.initial-state", \.cluster.initialState, flag: "initial-cluster-state",
             """
-            Whether the first start makes a new cluster or joins an existing one. Ignored once the data folder exists.
+            Whether the first start bootstraps a new cluster or joins an existing one. Ignored once the data directory \
+            exists.
             """),
         .string(
             "cluster.initial-token", \.cluster.initialToken, flag: "initial-cluster-token",
             """
-            Goes into the cluster id at the first start, so that two clusters made from the same addresses never mix.
+            Used to derive the cluster id at the first start, so two clusters with the same addresses never mix.
             """),
         .boolean(
             "cluster.strict-reconfig-check", \.cluster.strictReconfigurationCheck, flag: "strict-reconfig-check",
             """
-            Refuse changes of the membership that would leave too few started and connected members to commit \
-            anything. Off only to repair a cluster by hand.
+            Rejects membership changes that would leave too few started and connected members for a quorum. Disable it \
+            only to repair a cluster by hand.
             """),
         .integer(
             "cluster.max-learners", \.cluster.maximumLearners, in: 1...64, unit: "members", flag: "max-learners",
             """
-            Members without a vote at one time. Each costs the leader another copy of everything. The leader's setting \
-            counts.
+            Maximum number of learners (non-voting members). The leader replicates all data to each of them. The \
+            leader's setting applies.
             """),
         .duration(
             "cluster.founding-wait", \.cluster.foundingWait, in: .zero...(.seconds(86_400)),
             """
-            How long a founding member with an empty data folder waits for the greetings of all others before it votes. \
-            They tell it whether it lost its data; who is not up cannot. 0s waits until all have greeted it.
+            How long an initial member with an empty data directory waits to hear from all other members before it \
+            votes. They report whether it has lost its data, which a member that is down cannot do. 0s waits until all \
+            have connected.
             """),
     ]
 
@@ -167,26 +170,26 @@ extension Setting {
             "raft.election-timeout", \.raft.electionTimeout, in: .milliseconds(5)...(.seconds(50)),
             flag: Flag("election-timeout", plainNumberIsMilliseconds: true),
             """
-            Time without a heartbeat after which a member stands for election; at least five heartbeat intervals. \
-            Also bounds the shortest lease. The flag takes plain milliseconds too.
+            Time without a heartbeat after which a member starts an election; at least five heartbeat intervals. Also \
+            bounds the shortest lease. The flag takes plain milliseconds too.
             """),
         .boolean(
             "raft.pre-vote", \.raft.preVote, flag: "pre-vote",
             """
-            Ask for votes before raising the term, so that a member that was cut off does not disturb the leader.
+            Asks for votes before incrementing the term, so a partitioned member does not disrupt the leader.
             """),
         .integer(
             "raft.snapshot-count", \.raft.snapshotCount, in: 1...100_000_000, unit: "entries",
             flag: Flag("snapshot-count", zeroIsDefault: true),
             """
-            Applied entries between two snapshots, after which older parts of the log are given up. Lower restarts \
-            faster, higher writes less.
+            Applied entries between two snapshots. Older log entries are then discarded. A lower value restarts \
+            faster; a higher one writes less.
             """),
         .integer(
             "raft.snapshot-catchup-entries", \.raft.snapshotCatchUpEntries, in: 1...100_000_000, unit: "entries",
             flag: Flag("snapshot-catchup-entries", zeroIsDefault: true),
             """
-            Entries kept behind a snapshot, so that a member that is a little late needs no snapshot.
+            Log entries kept behind a snapshot, so a member that lags slightly needs no snapshot.
             """),
     ]
 }

@@ -5,22 +5,22 @@ extension Setting {
         .size(
             "storage.wal-segment-size", \.storage.walSegmentBytes, in: (1 << 20)...(1 << 30),
             """
-            Size of a file of the write-ahead log, allocated in advance so that a write does not change metadata. \
-            Must hold the largest request.
+            Size of a write-ahead log segment. It is preallocated, so a write does not change metadata. Must hold the \
+            largest request.
             """),
         .duration(
             "storage.backend-batch-interval", \.storage.backendBatchInterval, in: .milliseconds(1)...(.seconds(60)),
             flag: Flag("backend-batch-interval", zeroIsDefault: true),
             """
-            Longest time before applied writes are committed to the database. They are durable in the log before that; \
-            longer saves disk writes and lengthens the replay after a crash.
+            Longest time before applied writes are committed to the database. They are durable in the log before that. \
+            A longer interval saves disk writes and lengthens the replay after a crash.
             """),
         .integer(
             "storage.backend-batch-limit", \.storage.backendBatchLimit, in: 1...10_000_000, unit: "records",
             flag: Flag("backend-batch-limit", zeroIsDefault: true),
             """
-            Applied records after which the database commits without waiting for the interval. Bounds the memory of \
-            what is not yet committed.
+            Applied records after which the database commits without waiting for the interval. Bounds the memory for \
+            uncommitted records.
             """),
         .size(
             "storage.map-size", \.storage.mapBytes, in: (16 << 20)...(16 << 40),
@@ -31,8 +31,8 @@ extension Setting {
         .quota(
             "storage.quota", \.storage.quotaBytes, in: (1 << 20)...(16 << 40), flag: "quota-backend-bytes",
             """
-            Size of the database at which writes are refused and the NOSPACE alarm is raised. 0 means 2GiB, "off" or a \
-            negative number none. Keep it well below the free disk.
+            Size of the database at which writes are rejected and the NOSPACE alarm is raised. 0 means 2GiB; "off" or \
+            a negative number disables the quota. Keep it well below the free disk space.
             """),
     ]
 
@@ -52,7 +52,7 @@ extension Setting {
             "compaction.batch-limit", \.compaction.batchLimit, in: 1...1_000_000, unit: "revisions",
             flag: "compaction-batch-limit",
             """
-            Revisions looked at in one step of a compaction. Requests wait for at most one step.
+            Revisions processed in one step of a compaction. Requests wait for at most one step.
             """),
         .duration(
             "compaction.sleep-interval", \.compaction.sleepInterval, in: .zero...(.seconds(10)),
@@ -63,8 +63,8 @@ extension Setting {
         .integer(
             "compaction.quota-percent", \.compaction.quotaPercent, in: 0...99, unit: "percent",
             """
-            Share of storage.quota at which history is compacted, so that it never fills the database. 0 never does: \
-            when a program overwrites keys by mistake, the history holds the only good values.
+            Percentage of storage.quota at which history is compacted, so it never fills the database. 0 disables \
+            this: if a program accidentally overwrites keys, the history holds the only good values.
             """),
         .integer(
             "compaction.quota-retention", \.compaction.quotaRetention, in: 0...1_000_000_000, unit: "revisions",
@@ -77,8 +77,9 @@ extension Setting {
         .string(
             "backup.folder", \.backup.folder,
             """
-            Where backups go. Empty makes none. One member makes them for all, and another takes over when it is away or \
-            fails, so set this on every member. A folder that all members share, on another machine, is best.
+            Directory for backups. Empty disables them. One member makes backups for the cluster, and another takes \
+            over if it is down or fails, so set this on every member. Prefer a directory on another machine that all \
+            members share.
             """),
         .duration(
             "backup.interval", \.backup.interval, in: .seconds(1)...(.seconds(31_536_000)),
@@ -88,13 +89,13 @@ extension Setting {
         .integer(
             "backup.keep", \.backup.keep, in: 1...100_000, unit: "backups",
             """
-            Backups to keep in the folder. The oldest are deleted once a new one is written and checked. Backups of other \
-            data, such as those from before a restore, always stay.
+            Backups to keep in the directory. The oldest are deleted once a new one is written and checked. Backups of \
+            other data, such as those from before a restore, always stay.
             """),
         .boolean(
             "backup.every-member", \.backup.everyMember,
             """
-            Lets every member make backups of its own.
+            Lets every member make its own backups.
             """),
     ]
 
@@ -102,8 +103,8 @@ extension Setting {
         .duration(
             "lease.checkpoint-interval", \.lease.checkpointInterval, in: .seconds(1)...(.seconds(86_400)),
             """
-            Longest time between two records of how much time leases have left; those that end soon are recorded more \
-            often. After a restart a lease has at most this much more time than it had.
+            Longest time between two checkpoints of the leases' remaining TTLs. Leases that expire soon are \
+            checkpointed more often. A restart extends a lease by at most this time.
             """)
     ]
 
@@ -113,13 +114,13 @@ extension Setting {
             in: .milliseconds(100)...(.seconds(86_400)),
             flag: "watch-progress-notify-interval",
             """
-            Time without events after which a watcher that asked for progress is told the current revision.
+            Time without events after which a watcher that asked for progress notifications gets the current revision.
             """),
         .size(
             "watch.stream-buffer", \.watch.streamBufferBytes, in: (16 << 10)...(1 << 30),
             """
-            Responses kept for one stream whose client does not read. Beyond it its watchers fall behind and catch up \
-            from history, which costs no memory.
+            Response bytes buffered for one stream whose client does not read. Beyond this limit its watchers fall \
+            behind and catch up from history, which costs no memory.
             """),
     ]
 }

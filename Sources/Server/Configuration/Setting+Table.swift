@@ -48,19 +48,19 @@ extension Setting {
         .string(
             "auth.token", \.auth.token, flag: "auth-token",
             """
-            What a user gets at login. "simple" is a random text that all members learn. "jwt,sign-method=ES256,\
-            priv-key=FILE,pub-key=FILE,ttl=10m" is a signed token: it survives a restart, and ends with any change of \
-            users or roles. Must be the same on all members.
+            Type of token that a user gets at login. "simple" is a random string that is replicated to all members. \
+            "jwt,sign-method=ES256,priv-key=FILE,pub-key=FILE,ttl=10m" is a signed token: it survives a restart, and \
+            any change of users or roles invalidates it. Must be the same on all members.
             """),
         .integer(
             "auth.token-ttl", \.auth.tokenSeconds, in: 1...31_536_000, unit: "seconds", flag: "auth-token-ttl",
             """
-            How long a simple token lives after its last use.
+            How long a simple token stays valid after its last use.
             """),
         .integer(
             "auth.bcrypt-cost", \.auth.bcryptCost, in: 4...31, unit: "doublings", flag: "bcrypt-cost",
             """
-            How expensive the hash of a new password is. One more doubles the time of each login; 10 takes about 60 ms.
+            bcrypt cost of new password hashes. Each increment doubles the time of a login; 10 takes about 60 ms.
             """),
     ]
 
@@ -68,13 +68,13 @@ extension Setting {
         .choice(
             "log.level", \.log.level, flag: "log-level",
             """
-            Least important records that are written. panic and fatal are taken for etcd's sake and show only records \
-            about a stop.
+            Lowest level that is logged. panic and fatal are accepted for compatibility with etcd, and log only fatal \
+            errors.
             """),
         .choice(
             "log.format", \.log.format, flag: "log-format",
             """
-            json writes one object a line, console writes key=value pairs.
+            json writes one object per line, console writes key=value pairs.
             """),
         .strings(
             "log.outputs", \.log.outputs, flag: "log-outputs",
@@ -89,13 +89,12 @@ extension Setting {
         .duration(
             "log.slow-apply", \.log.slowApply, in: .zero...(.seconds(3600)), flag: "warning-apply-duration",
             """
-            Batches that take longer to apply are logged and become an event. 0s logs none.
+            Batches that take longer to apply are logged and emit an event. 0s logs none.
             """),
         .duration(
             "log.slow-disk", \.log.slowDisk, in: .zero...(.seconds(3600)),
             """
-            Syncs of the log and commits of the database that take longer are logged and become an event. 0s logs
-            none.
+            Log syncs and database commits that take longer are logged and emit an event. 0s logs none.
             """),
     ]
 
@@ -116,14 +115,14 @@ extension Setting {
         .string(
             "plugins.folder", \.plugins.folder,
             """
-            Folder with one subfolder for each plugin. A relative path is looked for beside this file, then in the folder \
-            above it, then in the working directory.
+            Directory with one subdirectory for each plugin. A relative path is resolved next to this file, then in \
+            the directory above it, then in the working directory.
             """),
         .choice(
             "plugins.audit-rule", \.plugins.auditRule,
             """
             each: a request waits for the record of every required audit plugin (failure.audit = "closed"). any: one \
-            of them is enough, but a write that none of them records is refused.
+            of them is enough, but a write that none of them records is rejected.
             """),
         .duration(
             "plugins.audit-timeout", \.plugins.auditTimeout, in: .milliseconds(100)...(.seconds(600)),
@@ -134,8 +133,8 @@ extension Setting {
         .strings(
             "plugins.secret-prefixes", \.plugins.secretPrefixes,
             """
-            Values of keys below these prefixes get into no file that a plugin writes, nor into the log. Plugins that \
-            decide about requests still see them.
+            Values of keys below these prefixes are never written to a plugin's files or to the log. Plugins that \
+            evaluate requests still see them.
             """),
     ]
 }
