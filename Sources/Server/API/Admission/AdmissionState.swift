@@ -3,7 +3,7 @@ import RPC
 
 /// One step in the admission of a request. `Admission+Checks.swift` implements them.
 enum AdmissionCheck {
-    /// A request that is costly to decode comes from a caller with a login.
+    /// A request that is costly to decode comes from an authenticated caller.
     case login
     /// This member has loaded the active plugin set.
     case plugins

@@ -87,7 +87,7 @@ final class GatewayCall: CallCarrier {
         }
     }
 
-    /// All messages of a body are served in one turn, so a stranger may send only a few.
+    /// All messages of a body are served in one turn, so an unauthenticated client may send only a few.
     private static let maxStrangerMessages = 32
 
     private func read(_ body: UnsafeRawBufferPointer, isWhole: Bool) throws(RPCStatus) {

@@ -209,7 +209,8 @@ struct Request {
     private func end(
         _ status: @autoclosure () -> RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest
     ) {
-        // The policy lets this client write without a login, so it gets ordinary limits. A public read is not enough.
+        // The policy lets this client write without authentication, so it gets ordinary limits. A public read is not
+        // enough.
         if call.isFromStranger, position.index != 0, status().code == .ok, Method(call)?.writesKeys == true {
             call.trustConnection()
         }

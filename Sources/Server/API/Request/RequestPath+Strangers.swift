@@ -1,4 +1,4 @@
-// Authenticates the sender of a costly request before that request is decoded (ARCHITECTURE.md, "Strangers").
+// Authenticates the sender of a costly request before that request is decoded.
 
 import Plugins
 import RPC
@@ -20,7 +20,7 @@ extension RequestPath: ClientIdentifier {
         return gate.resolve(gate.identity(call), hasReadPoint: isCurrent)?.map { !$0.user.isEmpty }
     }
 
-    /// Denies a request that is costly to decode if its caller has no login.
+    /// Denies a request that is costly to decode if its caller is unauthenticated.
     ///
     /// - Parameter canWait: false for a message of a stream. Later messages must not overtake it.
     func screen(_ call: ServerCall, _ cost: DecodingCost, isCurrent: Bool, canWait: Bool = true) -> Decision {

@@ -1,6 +1,6 @@
 import RPC
 
-/// Screens each message of a stream that a stranger has opened, and forwards everything else.
+/// Screens each message of a stream that an unauthenticated client has opened, and forwards everything else.
 final class ScreenedStream: CallHandler {
     /// The requests of streams have nested and packed fields, which `DecodingCost` does not count.
     private static let maxUnscreenedBytes = 8 << 10

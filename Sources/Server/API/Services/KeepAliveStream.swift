@@ -34,7 +34,7 @@ final class KeepAliveStream: CallHandler {
         guard path.needsAdmission(.leaseKeepAlive) else { return renew(id, call, nil) }
         let place = order.enter()
         func refuse(_ status: RPCStatus, _ trail: AuditTrail?) {
-            // Earlier renewals are answered first.
+            // The responses to earlier renewals are sent first.
             order.judged(place) { [self] in answers.next { [self] in end(call, status, trail) } }
         }
         path.admit(call, .leaseKeepAlive, message) { [self] request, rejection, _ in

@@ -1,10 +1,10 @@
-// A connection is a stranger while the server asks clients for a login and no call on the connection has proved an
-// identity. Strangers get a small share of memory (here) and of time (`TurnBudget`).
+// A connection is unauthenticated while the server requires a login and no call on the connection has proved an
+// identity. Such connections get a small share of memory (here) and of time (`TurnBudget`).
 
 import NIOConcurrencyHelpers
 import NIOCore
 
-/// Whether one connection is a stranger, and how much memory it holds as one.
+/// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
     // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the other
     // properties.
@@ -27,7 +27,8 @@ package final class ClientShare: @unchecked Sendable {
         loop.strangerMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerStranger
     }
 
-    /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts for the strangers.
+    /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts towards the limit
+    /// for unauthenticated clients.
     func trust() {
         isTrusted = true
         release(.max)
@@ -35,8 +36,8 @@ package final class ClientShare: @unchecked Sendable {
 
     func closed() { loop.strangerMemory.lock.withLock { hasClosed = true } }
 
-    /// Strangers that have used up their memory must not keep a new client from logging in. So each connection has a
-    /// small guaranteed minimum, and may exceed that by one item, such as a page.
+    /// Unauthenticated clients that have used up their memory must not keep a new client from logging in. So each
+    /// connection has a small guaranteed minimum, and may exceed that by one item, such as a page.
     fileprivate func take(_ count: Int) -> Bool {
         let (memory, limits) = (loop.strangerMemory, loop.configuration)
         return memory.lock.withLock {
@@ -58,7 +59,7 @@ package final class ClientShare: @unchecked Sendable {
     }
 }
 
-/// The memory that one request of a stranger holds. It only grows, and is released with the last reference to it.
+/// The memory that one unauthenticated request holds. It only grows, and is released with the last reference to it.
 ///
 /// A request may outlive its stream, for example in the queue for passwords. Every such queue holds the call, and the
 /// call holds its reservation. So a client gains nothing if it cancels its calls.
@@ -72,7 +73,7 @@ final class Reservation {
 
     deinit { share.release(bytes) }
 
-    /// Returns false if the connection is a stranger and has no room for `count` more bytes.
+    /// Returns false if the connection is unauthenticated and has no room for `count` more bytes.
     func add(_ count: Int) -> Bool {
         guard share.isStranger else { return true }
         guard share.take(count) else { return false }

@@ -1,5 +1,5 @@
 /// Tells the server whether its clients must log in. It is a `ClientIdentifier` too, unless no client can log in.
 package protocol LoginPolicy: AnyObject {
-    /// Whether any authentication is enabled. If not, there are no strangers.
+    /// Whether any authentication is enabled. If not, all clients get the ordinary limits.
     var requiresLogin: Bool { get }
 }

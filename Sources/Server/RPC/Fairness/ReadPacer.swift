@@ -127,7 +127,8 @@ final class ReadPacer: ChannelDuplexHandler {
     }
 
     private func endRead(_ context: ChannelHandlerContext) {
-        // A stranger's time adds up over its reads. For others, each round of the loop is a new turn.
+        // An unauthenticated client's time accumulates over its reads. For other clients, each round of the loop is a
+        // new turn.
         guard !meter.share.isStranger else { return meter.measure { context.fireChannelReadComplete() } }
         context.fireChannelReadComplete()
         if meter.depth == 0 { meter.budget.beginTurn(now: loop.now) }
@@ -162,7 +163,8 @@ final class ReadPacer: ChannelDuplexHandler {
         let isStranger = meter.share.isStranger
         if isAtSocket {
             guard context.channel.isWritable else { return }
-            // Many short responses take far more memory than their bytes, so a stranger must have read all of them.
+            // Many short responses take far more memory than their bytes, so an unauthenticated client must have read
+            // all of them.
             if isStranger, let unsent = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes), unsent > 0
             {
                 return waitUntilSent(context)

@@ -1,4 +1,4 @@
-// Charges the calls of strangers to the share of their connection.
+// Charges unauthenticated calls to the share of their connection.
 
 import NIOCore
 
@@ -9,18 +9,18 @@ package protocol ClientIdentifier: LoginPolicy {
 }
 
 extension ServerCall {
-    /// Whether the call began on the connection of a stranger, and no call has proved an identity there since.
+    /// Whether the call began on an unauthenticated connection, and no call has proved an identity there since.
     @inline(__always)
     package var isFromStranger: Bool { reservation?.share.isStranger == true }
 
-    /// The share of the connection, if the call began while that was a stranger.
+    /// The share of the connection, if the call began while the connection was unauthenticated.
     package var strangerShare: ClientShare? { reservation?.share }
 
     /// Gives the call's connection the limits of an ordinary client.
     @inline(__always)
     package func trustConnection() { reservation?.share.trust() }
 
-    /// Checks the credentials of a stranger's call. Returns false if its connection is still a stranger.
+    /// Checks the credentials of an unauthenticated call. Returns false if its connection is still unauthenticated.
     package func proveIdentity() -> Bool {
         guard isFromStranger else { return true }
         guard (loop.loginPolicy as? any ClientIdentifier)?.identifies(self) == true else { return false }
@@ -28,7 +28,8 @@ extension ServerCall {
         return true
     }
 
-    /// Charges memory to a stranger until nothing refers to the call any more. Returns false if there is no room.
+    /// Charges memory to an unauthenticated client until nothing refers to the call any more. Returns false if there is
+    /// no room.
     ///
     /// The first call of a client may be large, or one of thousands. So the server checks the credentials as soon as
     /// the connection needs more than its guaranteed minimum, and again before it rejects the call.
@@ -44,7 +45,7 @@ extension ServerCall {
         return reservation.add(bytes) || proveIdentity()
     }
 
-    /// Continues a request after a wait. For a stranger, that time counts like the time of its input.
+    /// Continues a request after a wait. For an unauthenticated client, that time counts like the time of its input.
     package func chargingTime(_ work: () -> Void) {
         guard let share = strangerShare, share.isStranger else { return work() }
         let start = NIODeadline.now()
@@ -52,7 +53,7 @@ extension ServerCall {
         share.owedTime = share.owedTime + (.now() - start)
     }
 
-    /// Charges a new call with its metadata, if its connection is a stranger. Returns false if there is no room.
+    /// Charges a new call with its metadata, if its connection is unauthenticated. Returns false if there is no room.
     @inline(__always)
     func join(_ share: ClientShare) -> Bool {
         guard share.isStranger else { return true }
@@ -60,8 +61,8 @@ extension ServerCall {
         return reserve(loop.configuration.strangerCallBytes + metadata.byteCount)
     }
 
-    /// A placeholder for an HTTP/1 request of a stranger while its body arrives. It has credentials and a reservation,
-    /// but no method. Nil if the connection is authenticated.
+    /// A placeholder for an unauthenticated HTTP/1 request while its body arrives. It has credentials and a
+    /// reservation, but no method. Nil if the connection is authenticated.
     static func placeholder(_ share: ClientShare, _ peer: PeerAddress, authorization: String?) -> ServerCall? {
         guard share.isStranger else { return nil }
         let call = ServerCall(loop: share.loop)

@@ -1,6 +1,6 @@
 import NIOConcurrencyHelpers
 
-/// The memory that all strangers of a server hold together. Any thread may use it.
+/// The memory that all unauthenticated clients of a server hold together. Any thread may use it.
 final class StrangerMemory: @unchecked Sendable {
     // Unchecked: `lock` guards `bytes`, and the counters of every `ClientShare`.
     let lock = NIOLock()

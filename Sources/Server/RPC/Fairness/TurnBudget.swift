@@ -2,8 +2,9 @@ import NIOCore
 
 /// Decides how long the input of one connection may occupy its event loop. It reads no clock.
 ///
-/// A connection is served in turns. After a turn, an ordinary client only yields to the others. A stranger pauses, and
-/// the pause grows with the number of waiting strangers, so together they get a fixed fraction of the loop's time.
+/// A connection is served in turns. After a turn, an ordinary client only yields to the others. An unauthenticated
+/// client pauses, and the pause grows with the number of such clients that are waiting, so together they get a fixed
+/// fraction of the loop's time.
 struct TurnBudget {
     private let clientTurn: TimeAmount
     private let strangerTurn: TimeAmount
@@ -26,10 +27,10 @@ struct TurnBudget {
 
     func isUsedUp(isStranger: Bool) -> Bool { used >= (isStranger ? strangerTurn : clientTurn) }
 
-    /// When the next turn of a stranger may begin. That is in the past for a client that sends little.
+    /// When the next turn of an unauthenticated client may begin. That is in the past for a client that sends little.
     ///
-    /// - Parameter rivals: the other strangers that are pausing. They count only gradually, so a client that has one long
-    ///   turn while it logs in does not wait for them.
+    /// - Parameter rivals: the other unauthenticated clients that are pausing. They count only gradually, so a client
+    ///   that has one long turn while it logs in does not wait for them.
     func nextStrangerTurn(rivals: Int) -> NIODeadline {
         let period = TimeAmount.nanoseconds(used.nanoseconds * strangerTimeDivisor * Int64(min(rivals, pauses) + 1))
         return beganAt + min(period, used + maxStrangerPause)

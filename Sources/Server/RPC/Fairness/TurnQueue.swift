@@ -6,7 +6,7 @@ final class TurnQueue {
     /// SwiftNIO polls its sockets only when no task is due. This gap between two turns lets it do so.
     private static let gap = TimeAmount.microseconds(100)
 
-    /// Strangers that wait for the end of their pause.
+    /// Unauthenticated clients that wait for the end of their pause.
     private(set) var pausing = 0
     private let eventLoop: any EventLoop
     private var waiting = CircularBuffer<() -> Void>()

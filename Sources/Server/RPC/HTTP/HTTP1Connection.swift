@@ -28,7 +28,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     private var context: ChannelHandlerContext?
     private var phase: Phase
     private var body: [UInt8] = []
-    /// Set while a stranger's request is being read or served.
+    /// Set while an unauthenticated request is being read or served.
     private var strangerCall: ServerCall?
     private var responder: HTTPResponder?
     /// The request of `responder`, while the channel is not writable.
@@ -223,7 +223,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
 
     var isWritable: Bool { context?.channel.isWritable ?? false }
 
-    /// The connection has one response at a time, and reads no further request of a stranger before that has been sent.
+    /// The connection has one response at a time, and reads no further unauthenticated request until that response has
+    /// been sent.
     func reserve(_ bytes: Int) -> Bool { true }
 
     /// Closes this side once everything has been sent.

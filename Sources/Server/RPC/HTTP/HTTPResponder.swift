@@ -4,7 +4,7 @@ import NIOHTTP1
 /// The destination of a response: an HTTP/1 connection or an HTTP/2 stream.
 protocol HTTPAnswer: AnyObject {
     var isWritable: Bool { get }
-    /// Charges a body to the client. Returns false if a stranger has no room for it.
+    /// Charges a body to the client. Returns false if an unauthenticated client has no room for it.
     func reserve(_ bytes: Int) -> Bool
     func send(_ head: HTTPResponseHead)
     func send(_ bytes: ByteBuffer)

@@ -23,7 +23,7 @@ package final class WebSocket: ChannelInboundHandler {
     private let loop: ServerLoop
     private let maxMessageBytes: Int
     private var context: ChannelHandlerContext?
-    /// Holds the memory of the stranger that has opened the WebSocket.
+    /// Holds the memory of the unauthenticated client that has opened the WebSocket.
     private var strangerCall: ServerCall?
     /// The fragments of a message so far; nil between messages.
     private var message: (opcode: WebSocketOpcode, bytes: [UInt8])?

@@ -45,7 +45,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     var trailers: [(String, String)] = []
     /// The client's address, kept for handlers that need it after the client has disconnected.
     var formerPeer: PeerAddress?
-    /// Set if the call began on the connection of a stranger. It stays after the call has closed.
+    /// Set if the call began on an unauthenticated connection. It stays after the call has closed.
     var reservation: Reservation?
 
     init(loop: ServerLoop) {
