@@ -45,7 +45,8 @@ import Wire
         }
         let (password, hash) = ("U*U", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW")
         for wrong in [password, String(hash.dropLast()), "$5" + hash.dropFirst(2)] {
-            #expect(add(hash: wrong) == RPCStatus(.invalidArgument, "moonraft: the hashed password is no bcrypt hash"))
+            #expect(
+                add(hash: wrong) == RPCStatus(.invalidArgument, "moonraft: the hashed password is not a bcrypt hash"))
         }
         #expect(add(hash: hash) == .ok)
         served.switchAuthenticationOn()

@@ -115,7 +115,7 @@ import Testing
                 good + "[[cluster.member]]\nname = \"b\"\npeer-urls = []",
                 "m.toml:7:13: cluster.member.peer-urls: needs at least one URL"
             ),
-            (good + good, "m.toml:6:8: cluster.member.name: \"a\" stands twice"),
+            (good + good, "m.toml:6:8: cluster.member.name: \"a\" is listed twice"),
             (
                 good + good.replacing("\"a\"", with: "\"b\""),
                 "m.toml:7:13: cluster.member.peer-urls: http://a:1 is also that of \"a\""

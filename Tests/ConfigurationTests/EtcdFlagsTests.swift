@@ -153,7 +153,7 @@ import Testing
         #expect(try load(nil, ["--logger", "zap"]).notes == ["--logger: records are always structured"])
         #expect(
             try load(nil, [], environment: ["ETCD_ENABLE_V2": "true"]).warnings == [
-                "ETCD_ENABLE_V2: the v2 API is not served; its paths answer 501 and say so"
+                "ETCD_ENABLE_V2: the v2 API is not served; its paths return status 501"
             ])
         #expect(
             try load(nil, ["--feature-gates=InitialCorruptCheck=true"]).notes == [

@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func aSecretWithoutQuotesIsNotRepeatedInTheError() {
-        #expect(value("tiger-4711").hasSuffix("text must stand in quotes") && !value("tiger-4711").contains("tiger"))
+        #expect(value("tiger-4711").hasSuffix("a string must be in quotes") && !value("tiger-4711").contains("tiger"))
     }
 
     @Test func anIntegerHas64Bits() {
@@ -59,7 +59,7 @@ import Testing
         "1979-05-27T07:32:00+0700", "07:32:00Z",
     ])
     func datesThatNoCalendarHas(_ text: String) {
-        #expect(value(text) == "1:5: the value is not a number, a date, true or false; text must stand in quotes")
+        #expect(value(text) == "1:5: the value is not a number, a date, true or false; a string must be in quotes")
     }
 
     @Test func stringsOfFourKinds() {

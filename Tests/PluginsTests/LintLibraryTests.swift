@@ -39,8 +39,8 @@ import Testing
         let report = try check(module: function)
         #expect(report.hasPrefix("p 1.0.0: ok"))
         #expect(report.contains("warning       lua/lib.lua uses \(names), which plugins do not have"))
-        #expect(try check(entry: function).contains("p has mistakes"))
-        #expect(try check(module: function + " log.info('a module of the plugin')").contains("p has mistakes"))
+        #expect(try check(entry: function).contains("p has errors"))
+        #expect(try check(module: function + " log.info('a module of the plugin')").contains("p has errors"))
     }
 
     @Test(arguments: [
@@ -52,6 +52,6 @@ import Testing
     ])
     func mistakesInAModuleAreStillFound(_ code: String, _ text: String) throws {
         let report = try check(module: "local function f() \(code) end")
-        #expect(report.contains("p has mistakes") && report.contains(text), "\(report)")
+        #expect(report.contains("p has errors") && report.contains(text), "\(report)")
     }
 }

@@ -164,7 +164,7 @@ import Testing
         ("map = { a = 1 }", "4:13: plugin.config.map.a: expected true or false, found an integer"),
         (
             "key = 1",
-            "4:7: plugin.config.key: expected a secret (text, { file = \"…\" } or { env = \"…\" }), found an integer"
+            "4:7: plugin.config.key: expected a secret (string, { file = \"…\" } or { env = \"…\" }), found an integer"
         ),
         (
             "key = { env = \"MOONRAFT_NO_SUCH\" }",

@@ -300,7 +300,7 @@ def test_a_set_takes_several_receivers_of_one_kind(shared):
 def test_push_does_not_print_a_token_in_place_of_its_hash(shared):
     bindings = '[[plugin]]\nname = "auth"\nconfig = { tokens = [{ user = "robot", sha256 = "%s" }] }\n' % ("t" * 64)
     said = shared.refusal("push", str(ROOT / "plugins/auth"), shared.bindings(bindings))
-    assert "a text of 64 bytes does not match" in said and "tttt" not in said
+    assert "a string of 64 bytes does not match" in said and "tttt" not in said
 
 
 def test_push_warns_of_a_folder_that_has_lost_its_table(shared):

@@ -27,7 +27,7 @@ local EVERYTHING = {
 
 local rules
 local open_calls = {}
-local base -- what is allowed where no rule speaks, to named and to anonymous callers
+local base -- what is allowed if no rule matches, to named and to anonymous callers
 
 -- Why the rules deny "read" or "write" access to the keys of an operation; nil if they allow it.
 local function objection(op, access, mine, granted)

@@ -68,7 +68,7 @@ local function check_put(rule, op, req, hit)
   if not problem and rule.has_value and not op.ignore_value then problem = check_value(rule, op) end
   if problem then return problem, INVALID end
   if rule.protected == "write" then return ("key %s is protected"):format(show(op.key)), CONFLICT end
-  if rule.protected == "delete" and op.lease ~= 0 then -- the lease's end would delete it
+  if rule.protected == "delete" and op.lease ~= 0 then -- the lease's expiry would delete it
     return ("key %s is protected from deletion and cannot have a lease"):format(show(op.key)), CONFLICT
   end
   if rule.write_once == "checked" and kv.count{ key = op.key } > 0 then

@@ -23,7 +23,7 @@ function M.init(conf)
     if known[prefix] then return false, ("the prefix %q is given twice"):format(prefix) end
     known[prefix] = true
     for _, operation in ipairs{ "put", "range", "delete_range" } do
-      operations:inc(0, prefix, operation, "ok") -- so that a rate starts at zero
+      operations:inc(0, prefix, operation, "ok") -- so a rate starts at zero
     end
     written_bytes:inc(0, prefix)
   end

@@ -16,7 +16,7 @@ extension Setting {
             setting: .string(
                 "cluster.member.name", \.member.name,
                 """
-                Name of the member, which --member picks it by. Required.
+                Name of the member, by which --member selects it. Required.
                 """),
             standsFor: "member.name", isRequired: true),
         MemberKey(
@@ -30,7 +30,7 @@ extension Setting {
             setting: .urls(
                 "cluster.member.client-urls", \.clients.advertise,
                 """
-                Addresses that member lists tell clients to use, as in clients.advertise. Required.
+                Client URLs that the member list advertises, as in clients.advertise. Required.
                 """),
             standsFor: "clients.advertise", isRequired: true),
         MemberKey(
@@ -94,7 +94,7 @@ struct ClusterMember {
             if members.contains(where: { $0.name == member.name }) {
                 throw ConfigurationError(
                     location: table["name"]?.location ?? table.location,
-                    message: "cluster.member.name: \"\(member.name)\" stands twice")
+                    message: "cluster.member.name: \"\(member.name)\" is listed twice")
             }
             for url in member.peerURLs {
                 if let other = owners.updateValue(member.name, forKey: url) {

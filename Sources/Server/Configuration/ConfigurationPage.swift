@@ -63,12 +63,12 @@ package enum ConfigurationPage {
     package static var reference: String {
         var lines = TextWrap.lines(
             """
-            Every setting of a Moonraft node, with its default. A line can be left out where the default is right. \
+            Every setting of a Moonraft node, with its default. A line can be left out to keep the default. \
             Durations are strings such as "100ms", "5s" or "1h30m", sizes strings such as "64MiB" or plain numbers of \
             bytes. Environment variables override this file and flags override both: each setting has a flag of its key \
             (--raft.pre-vote=false), the flag of etcd named with it, the variable MOONRAFT_ and its key in capitals \
             (MOONRAFT_RAFT_PRE_VOTE), and etcd's ETCD_ variable where there is a flag of etcd. "moonraft check --config \
-            FILE" checks a file, "moonraft config --effective" prints what is in force and why.
+            FILE" checks a file, "moonraft config --effective" prints the effective settings and their origins.
             """, width: width - 2
         ).map { "# " + $0 }
         lines.append("#")

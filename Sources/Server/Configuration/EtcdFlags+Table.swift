@@ -10,14 +10,14 @@ extension EtcdFlags {
         "lease checkpoints are always written, see lease.checkpoint-interval")
     private static let startCheck: Verdict = .noted("log and database are checked at every start in any case")
     private static let localAddress: Verdict = .missing("the system chooses the address that peers are dialled from")
-    private static let version2: Verdict = .missing("the v2 API is not served; its paths answer 501 and say so")
+    private static let version2: Verdict = .missing("the v2 API is not served; its paths return status 501")
 
     static let rules: [Rule] = [
         // Discovery.
         Rule(
             names: ["discovery", "discovery-token", "discovery-endpoints", "discovery-srv"],
             otherwise: .refused(
-                "there is no discovery, and alone this member would make a cluster of its own. Name the members by "
+                "there is no discovery, and this member would bootstrap its own cluster. Name the members by "
                     + "--initial-cluster")),
         Rule(
             names: [
@@ -31,7 +31,7 @@ extension EtcdFlags {
             accepted: ["true"], otherwise: withoutDiscovery),
         Rule(
             names: ["proxy"], accepted: ["off"],
-            otherwise: .refused("a proxy is no member and is not in this version. Use \"etcd grpc-proxy start\"")),
+            otherwise: .refused("this version has no proxy mode. Use \"etcd grpc-proxy start\"")),
         Rule(
             names: [
                 "proxy-failure-wait", "proxy-refresh-interval", "proxy-dial-timeout", "proxy-write-timeout",
@@ -59,7 +59,7 @@ extension EtcdFlags {
         // Logging.
         Rule(names: ["logger"], otherwise: .noted("records are always structured")),
         Rule(names: ["debug"], isBoolean: true, otherwise: .missing("it has no effect. Use --log-level=debug")),
-        Rule(names: ["log-package-levels"], otherwise: .missing("one level holds for all records, see --log-level")),
+        Rule(names: ["log-package-levels"], otherwise: .missing("one level applies to all records, see --log-level")),
         Rule(
             names: ["enable-log-rotation"], isBoolean: true,
             otherwise: .missing("log files are not rotated by the node. Use logrotate with copytruncate")),
@@ -87,7 +87,7 @@ extension EtcdFlags {
         Rule(
             names: ["force-new-cluster"], isBoolean: true,
             otherwise: .refused(
-                "found at every start, it would drop the members that were added since. Give --force-new-cluster once, "
+                "at every start it would drop the members that were added since. Give --force-new-cluster once, "
                     + "on the command line")),
 
         // Checks.

@@ -86,7 +86,7 @@ extension LoadedConfiguration {
             if configuration.peers.listen.contains(where: \.isUnspecified) {
                 warnings.append(
                     """
-                    peers are told to connect to \(configuration.peers.advertise.map(\.description).joined(separator: ",")): \
+                    this member advertises \(configuration.peers.advertise.map(\.description).joined(separator: ",")): \
                     set --initial-advertise-peer-urls before the cluster gets another member
                     """)
             }

@@ -140,7 +140,7 @@ package struct LoadedConfiguration: Sendable {
         }
     }
 
-    // MARK: - Which member of the file
+    // MARK: - Member selection
 
     private static let memberVariable = "MOONRAFT_MEMBER"
 

@@ -10,7 +10,7 @@ extension Setting {
 
     /// Every section with its settings, in the order of the reference page.
     package static let sections: [Section] = [
-        Section(name: "member", summary: "Who this member is and where its data lives.", settings: member),
+        Section(name: "member", summary: "This member's name and data directory.", settings: member),
         Section(
             name: "clients", summary: "Where clients connect: gRPC and HTTP/1.1 on the same port.", settings: clients),
         Section(name: "peers", summary: "Where other members connect.", settings: peers),
@@ -18,12 +18,12 @@ extension Setting {
         Section(name: "peer-tls", summary: "Certificates for https:// URLs of members.", settings: peerTLS),
         Section(name: "tls", summary: "Rules for all TLS connections.", settings: tls),
         Section(
-            name: "cluster", summary: "What the cluster is at its first start, and the rules of membership changes.",
+            name: "cluster", summary: "Bootstrap of the cluster, and the rules for membership changes.",
             settings: cluster),
-        Section(name: "raft", summary: "Timing and log keeping of consensus.", settings: raft),
+        Section(name: "raft", summary: "Raft timing and log retention.", settings: raft),
         Section(name: "storage", summary: "The write-ahead log and the backend.", settings: storage),
         Section(name: "compaction", summary: "Compaction of old revisions.", settings: compaction),
-        Section(name: "backup", summary: "Backups that the cluster makes by itself.", settings: backup),
+        Section(name: "backup", summary: "Scheduled backups.", settings: backup),
         Section(name: "lease", summary: "Leases.", settings: lease),
         Section(name: "watch", summary: "Watches.", settings: watch),
         Section(
@@ -32,7 +32,7 @@ extension Setting {
         Section(name: "limits", summary: "Bounds of requests and of the node's queues.", settings: limits),
         Section(name: "transport", summary: "HTTP/2 and sockets: what one connection may cost.", settings: transport),
         Section(name: "keepalive", summary: "Liveness probes on client connections.", settings: keepalive),
-        Section(name: "log", summary: "What is logged, how, and where to.", settings: log),
+        Section(name: "log", summary: "Log level, format and outputs.", settings: log),
         Section(
             name: "metrics", summary: "Metrics, which the client port serves at /metrics in any case.",
             settings: metrics),

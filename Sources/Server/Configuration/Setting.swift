@@ -88,7 +88,7 @@ package struct Setting: Sendable {
     }
 }
 
-// MARK: - Makers, one for each type of property
+// MARK: - Factories, one for each type of property
 
 extension Setting {
     typealias Path<Property> = WritableKeyPath<NodeConfiguration, Property> & Sendable

@@ -89,7 +89,7 @@ package enum SettingText {
         return String(text)
     }
 
-    // MARK: - Numbers and truth values
+    // MARK: - Numbers and Booleans
 
     /// Reads a decimal integer with an optional sign.
     package static func integer(_ text: String) throws(Problem) -> Int {

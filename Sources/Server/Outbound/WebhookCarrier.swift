@@ -45,7 +45,7 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
         let timer = dialer.loop.scheduleTask(in: dialer.timeout) { [self] in
             guard work?.number == number else { return }
             disconnect()
-            finish(.failed("no answer within \(seconds) s", after: nil))
+            finish(.failed("no response within \(seconds) s", after: nil))
         }
         work = Work(
             request: WebhookRequest(parcel, target, key), count: parcel.count, timer: timer, done: done, number: number)

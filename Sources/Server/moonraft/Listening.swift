@@ -58,7 +58,7 @@ enum Listening {
         } catch {
             let reason =
                 switch (error as? IOError)?.errnoCode {
-                case EADDRINUSE: "another process listens there, or the file is no socket"
+                case EADDRINUSE: "another process listens there, or the file is not a socket"
                 case ENOENT: "its directory does not exist"
                 case EACCES: "this user may not create files in its directory"
                 default: "\(error)"

@@ -2,7 +2,7 @@
 -- with an authn hook runs.
 local tokens = {} -- by their hash
 local accounts, issuers
-local decoy -- a hash to check for unknown users, so that their refusal takes as long
+local decoy -- a hash to check for unknown users, so their rejection takes as long
 
 local M = {}
 
@@ -14,7 +14,7 @@ function M.init(conf)
     if tokens[digest] then return false, ("tokens[%d] is given twice"):format(i) end
     tokens[digest] = { user = token.user, roles = token.roles, expires = token.expires }
   end
-  for _, account in pairs(accounts) do -- the highest text has the highest cost
+  for _, account in pairs(accounts) do -- the greatest string has the highest cost
     if not decoy or account.bcrypt > decoy then decoy = account.bcrypt end
   end
   for i, issuer in ipairs(issuers) do

@@ -120,7 +120,7 @@ test("without a name only rules for everyone count", function(t)
   t.denied(p:authz({ rpc = "status" }, {}))
 end)
 
-test("the defaults decide where no rule speaks, and denies still hold", function(t)
+test("the defaults decide if no rule matches, and denies still hold", function(t)
   local p = t.plugin{ config = { anonymous = "allow", default = "deny", rules = { { prefix = "/s/", access = "deny" } } } }
   t.allowed(p:authz({ rpc = "put", key = "/a", value = "1" }, {}))
   t.denied(p:authz({ rpc = "put", key = "/a", value = "1" }, DEV))

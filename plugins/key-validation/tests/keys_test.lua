@@ -152,7 +152,7 @@ test("permanent keys do not go in masses with a lease that ends", function(t)
   t.allowed(p:admit_validate(put("/d/1")))
   t.allowed(p:admit_validate(put("/d/3", "/d/1", "/d/2")))
   t.denied(p:admit_validate(put("/d/4", "/d/1", "/d/2", "/d/3")), "failed_precondition", "with its lease")
-  t.allowed(p:admit_validate(put("/d/new", "/d/1", "/d/2", "/d/3"))) -- born to go
+  t.allowed(p:admit_validate(put("/d/new", "/d/1", "/d/2", "/d/3"))) -- created with the lease
   local ops = {}
   for i = 1, 4 do ops[i] = { kind = "put", path = "success." .. i - 1, key = "/d/" .. i, value = "x", lease = 7 } end
   t.denied(p:admit_validate{ rpc = "txn", ops = ops, lease_keys = {} }, "failed_precondition", "with its lease")

@@ -125,7 +125,7 @@ final class GatewayCall: CallCarrier {
         call = nil
     }
 
-    // MARK: The answer
+    // MARK: The response
 
     var isWritable: Bool {
         switch transport {

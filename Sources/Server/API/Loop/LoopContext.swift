@@ -60,7 +60,7 @@ final class LoopContext {
             && call.metadata.withValue("hasleader") { $0.elementsEqual("true".utf8) } == true
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     /// Responds with a header and the fields in `body`.
     func respond(_ call: ServerCall, revision: Int64, term: UInt64, body: [UInt8] = []) {
@@ -163,7 +163,7 @@ final class LoopContext {
             switch answer {
             case .readReady: body(nil)
             case .refused(let error): body(error)
-            default: preconditionFailure("a read was answered with \(answer)")
+            default: preconditionFailure("a read got the response \(answer)")
             }
         }
         if !node.confirmRead(query, turns) { body(.tooManyRequests) }

@@ -104,7 +104,7 @@ extension RPCStatus {
 
     /// The replica's response does not match the query.
     static func unexpected(_ answer: ReplicaAnswer) -> RPCStatus {
-        RPCStatus(.internal, "moonraft: unexpected answer \(answer)")
+        RPCStatus(.internal, "moonraft: unexpected response \(answer)")
     }
 
     /// A unary request that cannot be decoded, with grpc-go's error message.

@@ -20,7 +20,7 @@ enum PolicyMetrics {
             (set.shared?.activation ?? 0) >= required ? 1 : 0)
         out.single(
             "moonraft_plugin_judged_again_total", .counter,
-            "Requests that were judged again because the cluster changed its plugins.", Double(judgedAgain))
+            "Requests that were evaluated again because the cluster changed its plugins.", Double(judgedAgain))
         for family in set.metricFamilies() { append(family, to: &out) }
         for family in set.hostMetricFamilies() { append(family, to: &out) }
         out.single(

@@ -67,7 +67,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
         client = Client(call, queues.path)
     }
 
-    // MARK: Taking a place
+    // MARK: Joining the queue
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
         guard candidate == nil else { return }

@@ -78,7 +78,7 @@ extension RequestPath {
                 then(status.map { .failure(trail?.shown($0, on: client.call) ?? $0) } ?? .success(result))
                 trail?.completed(status ?? .ok, revision: result.revision, index: index, term: term)
             case .refused(let error): refuse(trail?.failed(with: error) ?? RPCStatus(error))
-            default: preconditionFailure("a command was answered with \(answer)")
+            default: preconditionFailure("a command got the response \(answer)")
             }
         }
         let command = message.withUnsafeBytes {
@@ -125,7 +125,7 @@ extension RequestPath {
         carryOut(.leaseGrant, .leaseGrant, grant.bytes, for: client) { then($0.map { _ in id }) }
     }
 
-    // MARK: Places
+    // MARK: Keys of candidates
 
     /// The attempts are one second apart. After the last one, the key stays until its lease ends.
     private static let maxAttemptsToGiveUp = 10

@@ -166,7 +166,7 @@ final class ObserveCall: CallHandler, RangeFollower {
         call.send(reply.bytes)
     }
 
-    // MARK: Life of the call
+    // MARK: Call lifecycle
 
     func writable(_ call: ServerCall) {
         guard hasMissed else { return }

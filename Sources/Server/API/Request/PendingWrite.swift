@@ -65,7 +65,7 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
             }
         case .refused(let error):
             request.refuse(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
-        default: preconditionFailure("a command was answered with \(answer)")
+        default: preconditionFailure("a command got the response \(answer)")
         }
     }
 }
@@ -101,7 +101,7 @@ final class PendingRead: ReplyWaiter, @unchecked Sendable {
             guard let message, request.isJudgedByOldPlugins else { return run() }
             message.withUnsafeBytes { request.judgeAgain($0) }
         case .refused(let error): request.refuse(RPCStatus(error), about: about())
-        default: preconditionFailure("a read was answered with \(answer)")
+        default: preconditionFailure("a read got the response \(answer)")
         }
     }
 }

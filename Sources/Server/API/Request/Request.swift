@@ -80,7 +80,7 @@ struct Request {
         path.report(call, method, user.name, rule: Self.leaseRule)
     }
 
-    static let leaseRule = "the lease has keys to which the user has no right, or its rights have just changed"
+    static let leaseRule = "the user lacks permission for a key of the lease, or its permissions have just changed"
 
     // MARK: Reads and writes
 

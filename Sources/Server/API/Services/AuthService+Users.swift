@@ -46,7 +46,7 @@ extension AuthService {
                 }),
                 PasswordThread.isHash(hash)
             else {
-                return request.refuse(RPCStatus(.invalidArgument, "moonraft: the hashed password is no bcrypt hash"))
+                return request.refuse(RPCStatus(.invalidArgument, "moonraft: the hashed password is not a bcrypt hash"))
             }
             return propose(hash)
         }

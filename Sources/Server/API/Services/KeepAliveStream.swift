@@ -79,7 +79,7 @@ final class KeepAliveStream: CallHandler {
             trail?.completed(.ok)
         case .refused(let error): end(call, RPCStatus(error), trail)
         default:
-            preconditionFailure("a renewal was answered with \(answer)")
+            preconditionFailure("a renewal got the response \(answer)")
         }
         if outstanding == Self.maxOutstanding / 2 { call.resumeReceiving() }
         if isHalfClosed && outstanding == 0 { call.finish(.ok) }

@@ -94,7 +94,7 @@ final class PluginService {
             if before == 0 {
                 throw RPCStatus(
                     .failedPrecondition,
-                    "moonraft: no set was in force before set \(active), so a rollback would remove all shared "
+                    "moonraft: no set was active before set \(active), so a rollback would remove all shared "
                         + "plugins; if you want that, use `moonctl plugin deactivate`")
             }
             request.propose(Command.pluginActivate(.previous, caller: request.caller), asker: request.asker)

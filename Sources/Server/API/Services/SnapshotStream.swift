@@ -49,7 +49,7 @@ final class SnapshotStream: CallHandler {
             switch answer {
             case .committedToBackend: copy(call)
             case .refused(let error): refuse(call, RPCStatus(error))
-            default: preconditionFailure("a commit was answered with \(answer)")
+            default: preconditionFailure("a commit got the response \(answer)")
             }
         }
         if !context.node.commitToBackend(query) { refuse(call, .tooManyRequests) }

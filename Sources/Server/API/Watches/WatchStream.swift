@@ -216,7 +216,7 @@ final class WatchStream: CallHandler, WatcherStream {
         hub.remove(watcher)
         path.report(
             call, .watch, key: key, rangeEnd: rangeEnd, watcher.caller?.user,
-            rule: "the user has lost its right to this watch, or its session has ended")
+            rule: "the user has lost permission for this watch, or its session has ended")
         reply(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, watcher.id)
             writer.bool(4, true)
@@ -251,7 +251,7 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
-    // MARK: Life of the call
+    // MARK: Call lifecycle
 
     func writable(_ call: ServerCall) {
         let resumed = stalledWatchers

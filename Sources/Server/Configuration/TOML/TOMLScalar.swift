@@ -23,7 +23,7 @@ enum TOMLScalar {
         if isDateOrTime(text) { return .datetime(word) }
         if let content = try integer(text) ?? float(text) { return content }
         // The message omits the value, because it may be a password or a token.
-        throw Problem(message: "the value is not a number, a date, true or false; text must stand in quotes")
+        throw Problem(message: "the value is not a number, a date, true or false; a string must be in quotes")
     }
 
     // MARK: - Numbers

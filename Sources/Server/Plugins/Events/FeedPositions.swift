@@ -36,7 +36,7 @@ package struct FeedPositions: Sendable {
         for line in lines {
             let parts = line.split(separator: " ")
             guard parts.count == 2, let revision = Int64(parts[1]), revision > 0 else {
-                throw SinkError("\(file.path): the line \"\(line)\" is no position")
+                throw SinkError("\(file.path): the line \"\(line)\" is not a position")
             }
             positions[String(parts[0])] = revision
         }

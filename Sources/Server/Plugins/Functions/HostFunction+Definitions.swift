@@ -12,7 +12,7 @@ extension HostFunction {
         case .hookPure:
             Definition(
                 "hook", "pure", [.initialize], [.init("name", "\"authz\"|\"admit_validate\"")],
-                "The hook depends on its arguments and the configuration alone, so the node may remember its decisions."
+                "The hook depends on its arguments and the configuration alone, so the node may cache its decisions."
             )
         case .hookRecords:
             Definition(
@@ -21,7 +21,7 @@ extension HostFunction {
         case .hookChanges:
             Definition(
                 "hook", "changes", [.onEvent], [.init("batch", "moonraft.event[]")],
-                "Stands for `on_event`: sends each change to every sink for which `sink:changes` was called.")
+                "Replaces `on_event`: sends each change to every sink for which `sink:changes` was called.")
         case .jsonEncode:
             Definition(
                 "json", "encode", .everything,
@@ -43,7 +43,7 @@ extension HostFunction {
             Definition(
                 "json", "shape", .everything, [.init("fields", "table<string, string>"), .init("closed?", "boolean")],
                 returns: ["fun(text: string): string?"], native: true,
-                "A function that tells what is wrong with a JSON text, or nil; path of a field = its type.")
+                "A function that returns the error in a JSON document, or nil; path of a field = its type.")
         case .jsonSet:
             Definition(
                 "json", "set", .everything,
@@ -82,7 +82,7 @@ extension HostFunction {
             Definition(
                 "glob", "match", .everything, [.init("pattern", "string"), .init("text", "string")],
                 returns: ["boolean"],
-                native: true, "Whether a text matches a glob: * but '/', ** anything, ? one byte, [a-z].")
+                native: true, "Whether a string matches a glob: * but '/', ** anything, ? one byte, [a-z].")
         case .prefixOf:
             Definition(
                 "prefix", "of", .everything, [.init("list", "string[]"), .init("key", "string")],
@@ -100,7 +100,7 @@ extension HostFunction {
         case .timeParse:
             Definition(
                 "time", "parse", .everything, [.init("text", "string")], returns: ["number?"],
-                "Seconds since 1970 of an RFC 3339 text, or nil.")
+                "Seconds since 1970 of an RFC 3339 string, or nil.")
         case .timeDate:
             Definition(
                 "time", "date", .everything, [.init("zone", "string"), .init("t?", "number")],
@@ -178,11 +178,11 @@ extension HostFunction {
         case .stateGet:
             Definition(
                 "state", "get", .running, [.init("key", "string")], returns: ["string|number|boolean|nil"],
-                needs: .state, "A value that this member keeps over restarts.")
+                needs: .state, "A value that this member keeps across restarts.")
         case .stateSet:
             Definition(
                 "state", "set", .running, [.init("key", "string"), .init("value?", "string|number|boolean")],
-                needs: .state, "Keeps a value over restarts, or removes it.")
+                needs: .state, "Keeps a value across restarts, or removes it.")
         case .stateIncrement:
             Definition(
                 "state", "incr", .running, [.init("key", "string"), .init("n?", "integer")], returns: ["integer"],
@@ -259,7 +259,7 @@ extension HostFunction {
         case .requestWarn:
             Definition(
                 ":req", "warn", [.authz, .admitMutate, .admitValidate], [.init("text", "string")],
-                "Adds a warning to the reply.")
+                "Adds a warning to the response.")
         case .requestAnnotate:
             Definition(
                 ":req", "annotate", [.authz, .admitMutate, .admitValidate],

@@ -56,7 +56,7 @@ enum RequirementFunctions {
         }
         guard !requirement.text.isEmpty else { throw HostError(noText) }
         if let alternatives {
-            guard own.isEmpty else { throw HostError("\(own[0].key.described) must stand inside any") }
+            guard own.isEmpty else { throw HostError("\(own[0].key.described) must be inside any") }
             guard (1...maximumAlternatives).contains(alternatives.count) else {
                 throw HostError("any has from 1 to \(maximumAlternatives) conditions")
             }

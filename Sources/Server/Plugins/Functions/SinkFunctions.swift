@@ -129,7 +129,7 @@ final class SinkFunctions {
                 options.maximumFiles = Int(files)
             case "mode":
                 guard let text = value.string, let mode = UInt32(text, radix: 8), mode & ~0o666 == 0 else {
-                    throw bad("an octal text such as \"0600\", without execute bits")
+                    throw bad("an octal string such as \"0600\", without execute bits")
                 }
                 options.mode = mode
             case "sync":

@@ -25,7 +25,7 @@ enum StateFunctions {
         default:
             let amount = call.isNil(1) ? 1 : try call.integer(1, "n")
             guard let sum = state.increment(key, by: amount) else {
-                throw HostError("the value is no integer, or the sum is out of range")
+                throw HostError("the value is not an integer, or the sum is out of range")
             }
             context.scope.sum = sum.value
             call.push(sum.value)

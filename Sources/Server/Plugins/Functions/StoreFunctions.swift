@@ -34,7 +34,7 @@ enum StoreFunctions {
         default:
             let amount = call.isNil(1) ? 1 : try call.integer(1, "n")
             guard let sum = store.increment(key, by: amount, ttl: try ttl(2), now: now) else {
-                throw HostError("the stored value is no integer, or the sum is out of range")
+                throw HostError("the stored value is not an integer, or the sum is out of range")
             }
             context.scope.sum = sum
             call.push(sum)

@@ -5,16 +5,16 @@ extension PluginSet {
     package func hostMetricFamilies() -> [MetricFamily] {
         var calls = family("calls_total", .counter, "Calls of hooks.")
         var errors = family("errors_total", .counter, "Failed calls of hooks, by reason.")
-        var denies = family("denies_total", .counter, "Denials and refusals that counted.")
-        var warns = family("warns_total", .counter, "Denials that did not count, in modes warn and audit.")
+        var denies = family("denies_total", .counter, "Denials and rejections that were enforced.")
+        var warns = family("warns_total", .counter, "Denials that were not enforced, in modes warn and audit.")
         var slow = family("slow_calls_total", .counter, "Calls above the warning time.")
-        var skips = family("breaker_skips_total", .counter, "Calls left out by an open circuit breaker.")
+        var skips = family("breaker_skips_total", .counter, "Calls skipped by an open circuit breaker.")
         var differences = family(
             "shadow_differences_total", .counter, "Requests that a shadow decided differently from its plugin.")
         var duration = family("duration_seconds", .histogram, "Time in hooks.")
         duration.bounds = HookStatistics.bounds.map { Double($0) / 1e9 }
         var memory = family("vm_bytes", .gauge, "Memory of the VMs of a binding.")
-        var rebuilds = family("vm_rebuilds_total", .counter, "VMs thrown away after a broken budget.")
+        var rebuilds = family("vm_rebuilds_total", .counter, "VMs discarded after exceeding a budget.")
         var logDropped = family("log_dropped_total", .counter, "Log lines above the rate.")
         var seriesDropped = family("series_dropped_total", .counter, "Updates that went to the overflow series.")
         var sinkErrors = family("sink_errors_total", .counter, "Failed writes of sinks.")

@@ -17,14 +17,14 @@ extension PluginSet {
             family("delivered_total", .counter, "Lines that another system has received.") {
                 Double($0.settled &- $0.deadLetters)
             },
-            family("dead_letters_total", .counter, "Lines that were given up and written to a file.") {
+            family("dead_letters_total", .counter, "Lines that were written to the dead-letter file.") {
                 Double($0.deadLetters)
             },
             family("requests_total", .counter, "Attempts to send lines.") { Double($0.requests) },
             family("failures_total", .counter, "Attempts that failed and are repeated.") { Double($0.failures) },
             family("waiting_lines", .gauge, "Lines that wait for their receiver.") { Double($0.waiting) },
             family("waiting_bytes", .gauge, "Bytes that wait for their receiver.") { Double($0.waitingBytes) },
-            family("up", .gauge, "1 while the receiver takes lines, else 0.") { $0.problem == nil ? 1 : 0 },
+            family("up", .gauge, "1 while the receiver accepts lines, else 0.") { $0.problem == nil ? 1 : 0 },
         ]
     }
 }

@@ -62,7 +62,7 @@ struct LuaReader {
         hook = source.isEntry ? .load : nil
     }
 
-    // MARK: - Words
+    // MARK: - Tokens
 
     var tokens: [LuaToken] { source.tokens }
     var token: LuaToken { source.tokens[at] }

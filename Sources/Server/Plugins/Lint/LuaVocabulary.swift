@@ -107,7 +107,7 @@ struct LuaVocabulary {
         }
     }
 
-    // MARK: - What a word means
+    // MARK: - Name resolution
 
     typealias Meaning = (shape: LuaShape, problem: String?)
 

@@ -135,7 +135,7 @@ package enum LuaTypes {
     ]
     private static let roles = [
         "---@param name string\n---@return boolean\nfunction SELF:has_role(name) end\n\n",
-        "---Whether the caller is one of the users (`*`: any with a name; the empty text: one without) or has one of the roles; with neither list, always.\n---@param users string[]?\n---@param roles string[]?\n---@return boolean\nfunction SELF:matches(users, roles) end\n\n",
+        "---Whether the caller is one of the users (`*`: any with a name; the empty string: one without) or has one of the roles; with neither list, always.\n---@param users string[]?\n---@param roles string[]?\n---@return boolean\nfunction SELF:matches(users, roles) end\n\n",
     ]
 
     private static let natives: [String: [String]] = [

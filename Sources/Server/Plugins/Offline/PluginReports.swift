@@ -11,7 +11,7 @@ package enum PluginReports {
         let manifest = try PluginManifest(package)
         let mistakes = try mistakes(package, manifest)
         if !mistakes.isEmpty {
-            throw PluginError(message: "\(manifest.name) has mistakes\n\(mistakes.joined(separator: "\n"))")
+            throw PluginError(message: "\(manifest.name) has errors\n\(mistakes.joined(separator: "\n"))")
         }
         let needs = manifest.config.filter { $0.schema.isRequired }.map(\.name)
         let mode = needs.isEmpty ? "enforce" : "off"

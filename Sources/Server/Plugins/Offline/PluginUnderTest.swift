@@ -115,7 +115,7 @@ final class PluginUnderTest {
             case "id", "mode", "order", "allow_relax":
                 toml += "\(key) = \(LuaText.toml(pair.value) ?? "\"\"")\n"
             case "now" where pair.value.number?.isFinite != true:
-                throw PluginError(message: "t.plugin: now must be seconds since 1970; time.parse converts a text")
+                throw PluginError(message: "t.plugin: now must be seconds since 1970; time.parse converts a string")
             case "kv", "leases":
                 guard pair.value.pairs != nil else { throw PluginError(message: "t.plugin: \(key) must be a table") }
             case "now", "secret_prefixes": break

@@ -44,7 +44,7 @@ package struct TrialTotals: Sendable {
             lines.append("\(released) were refused by this policy when they were made, and would now pass")
         }
         if unknown > 0 {
-            lines.append("\(unknown) could not be judged: their keys, values or leases are unknown")
+            lines.append("\(unknown) could not be evaluated: their keys, values or leases are unknown")
         }
         return lines.joined(separator: "\n") + "\n"
     }

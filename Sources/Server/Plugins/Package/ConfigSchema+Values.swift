@@ -121,10 +121,10 @@ extension ConfigSchema {
             } else if let variable = try reader.string("env"), table.keys.count == 1 {
                 bytes = try values.readSecretVariable(variable, fail)
             } else {
-                throw fail("a secret is text, { file = \"…\" } or { env = \"…\" }")
+                throw fail("a secret is a string, { file = \"…\" } or { env = \"…\" }")
             }
         } else {
-            throw fail("expected a secret (text, { file = \"…\" } or { env = \"…\" }), found \(value.typeName)")
+            throw fail("expected a secret (string, { file = \"…\" } or { env = \"…\" }), found \(value.typeName)")
         }
         guard let bytes else { return values.addPlaceholder() }
         try check(Double(bytes.count), "bytes", fail)
@@ -151,7 +151,7 @@ extension ConfigSchema {
         }
         if found == 1 { return }
         // A long string may be a token that was pasted in place of its hash, and this message reaches logs.
-        let shown = text.utf8.count > 24 ? "a text of \(text.utf8.count) bytes" : "\"\(text)\""
+        let shown = text.utf8.count > 24 ? "a string of \(text.utf8.count) bytes" : "\"\(text)\""
         throw fail("\(shown) does not match the pattern \(pattern)")
     }
 

@@ -133,7 +133,7 @@ package struct AuditView {
         return "\"" + text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() + "\""
     }
 
-    // MARK: - Everything about one request
+    // MARK: - Details of one request
 
     package static func details(_ row: Row) -> String {
         let record = row.record
@@ -149,7 +149,7 @@ package struct AuditView {
             lines.append(("", text))
         }
         if let skipped = record["skipped"]?.items?.count { lines.append(("", "\(skipped) more did not run")) }
-        if omitted(record) > 0 { lines.append(("", "\(omitted(record)) more found no room in the record")) }
+        if omitted(record) > 0 { lines.append(("", "\(omitted(record)) more did not fit into the record")) }
         if case .object(let details)? = record["details"] {
             for (name, value) in details {
                 for item in value.items ?? [value] { lines.append(("", "\(shown(name)): \(words(item))")) }

@@ -164,7 +164,7 @@ final class ClientCall {
                 "unexpected HTTP status code received from server: \(httpStatus)")
         }
         if httpStatus == 200, !contentTypeIsGRPC {
-            return RPCStatus(.unknown, "transport: the answer is not application/grpc")
+            return RPCStatus(.unknown, "transport: the response is not application/grpc")
         }
         return lost
     }

@@ -55,7 +55,7 @@ package struct RPCServerConfiguration: Sendable {
     /// The time is checked after this many bytes of input.
     package var sliceBytes = 16 << 10
 
-    // MARK: Strangers: connections without a login (`ClientShare`)
+    // MARK: Unauthenticated connections (`ClientShare`)
 
     /// `turnTime` and `sliceBytes` for unauthenticated clients.
     package var strangerTurnTime = TimeAmount.milliseconds(1)

@@ -52,7 +52,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         self.loop = loop
     }
 
-    // MARK: What handlers may ask
+    // MARK: Properties for handlers
 
     /// The status code of the call; `ok` before it has ended, `cancelled` if the client left before the response.
     package var code: RPCCode { status.code }
@@ -95,7 +95,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// The value of `:authority`: the host that the client wants to reach.
     package var authority: String? { metadata.string(":authority") }
 
-    // MARK: Life
+    // MARK: Lifecycle
 
     /// The whole header block has arrived and names a known method.
     func begin(_ entry: RouteTable.Entry, timeoutNanoseconds: UInt64?, isGzip: Bool) {

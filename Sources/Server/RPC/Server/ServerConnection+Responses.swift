@@ -14,7 +14,7 @@ extension ServerConnection {
     /// While the connection's window is closed, cancelled streams stay in `sending`. This many are tolerated.
     static var toleratedClosedStreams: Int { 64 }
 
-    // MARK: Room for replies
+    // MARK: Room for responses
 
     var isOverBuffered: Bool {
         bufferedBytes > loop.configuration.maxBufferedBytesPerConnection
