@@ -1,10 +1,10 @@
-// `[[cluster.member]]`: one file for all members of a cluster. Each table says what differs between them;
-// `--member NAME` picks the one that this process is, everything else in the file is shared.
+// `[[cluster.member]]`: one file for all members of a cluster. Each table holds the settings of one member, and
+// `--member NAME` selects the table of this process. Everything else in the file is shared.
 
 extension Setting {
-    /// A key of a member's table, and the setting that it stands for on the member it names.
+    /// A key of a member's table, and the setting that it sets for that member.
     struct MemberKey: Sendable {
-        /// Written to the configuration of the member that was picked.
+        /// Written to the configuration of the selected member.
         let setting: Setting
         let standsFor: String
         let isRequired: Bool
@@ -16,7 +16,7 @@ extension Setting {
             setting: .string(
                 "cluster.member.name", \.member.name,
                 """
-                Name of the member, which --member picks it by. Required.
+                Name of the member, by which --member selects it. Required.
                 """),
             standsFor: "member.name", isRequired: true),
         MemberKey(
@@ -30,7 +30,7 @@ extension Setting {
             setting: .urls(
                 "cluster.member.client-urls", \.clients.advertise,
                 """
-                Addresses that member lists tell clients to use, as in clients.advertise. Required.
+                Client URLs that the member list advertises, as in clients.advertise. Required.
                 """),
             standsFor: "clients.advertise", isRequired: true),
         MemberKey(
@@ -63,15 +63,15 @@ struct ClusterMember {
     let peerURLs: [EndpointURL]
     /// Where the table starts.
     let location: TOMLLocation
-    /// By the key of the setting that each stands for.
+    /// The values, each with its setting and its key in the table.
     private(set) var values: [(setting: Setting, key: String, value: Setting.Value, location: TOMLLocation)] = []
 
-    /// Members that one file may list; as many as a cluster may have.
+    /// The maximum number of members in one file; the same as in a cluster.
     static let maximumCount = 64
 
     /// Reads all tables of a file.
     ///
-    /// - Throws: the first mistake, with its place; two members with one name or URL are a mistake.
+    /// - Throws: the first error with its location. Two members with the same name or URL are an error.
     static func list(_ value: TOMLValue) throws(ConfigurationError) -> [ClusterMember] {
         guard let elements = value.array else {
             throw ConfigurationError(
@@ -94,7 +94,7 @@ struct ClusterMember {
             if members.contains(where: { $0.name == member.name }) {
                 throw ConfigurationError(
                     location: table["name"]?.location ?? table.location,
-                    message: "cluster.member.name: \"\(member.name)\" stands twice")
+                    message: "cluster.member.name: \"\(member.name)\" is listed twice")
             }
             for url in member.peerURLs {
                 if let other = owners.updateValue(member.name, forKey: url) {

@@ -4,10 +4,10 @@ package enum ConfigurationPage {
 
     // MARK: - Effective configuration
 
-    /// The whole configuration in force, each value with where it came from. The result can be used as a file.
+    /// The effective configuration, with the origin of each value. The result is a valid configuration file.
     ///
-    /// - Parameter isSecret: whether a value of a plugin's `config` table must not be shown, asked with the
-    ///   binding and the path of keys below `config`. Nothing but text and numbers in it is asked about.
+    /// - Parameter isSecret: whether a value of a plugin's `config` table must be hidden. It gets the binding and the
+    ///   key path below `config`, and is called only for strings and numbers.
     package static func effective(
         _ loaded: LoadedConfiguration, isSecret: (_ binding: TOMLTable, _ path: [String]) -> Bool
     ) -> String {
@@ -63,12 +63,12 @@ package enum ConfigurationPage {
     package static var reference: String {
         var lines = TextWrap.lines(
             """
-            Every setting of a Moonraft node, with its default. A line can be left out where the default is right. \
+            Every setting of a Moonraft node, with its default. A line can be left out to keep the default. \
             Durations are strings such as "100ms", "5s" or "1h30m", sizes strings such as "64MiB" or plain numbers of \
             bytes. Environment variables override this file and flags override both: each setting has a flag of its key \
             (--raft.pre-vote=false), the flag of etcd named with it, the variable MOONRAFT_ and its key in capitals \
             (MOONRAFT_RAFT_PRE_VOTE), and etcd's ETCD_ variable where there is a flag of etcd. "moonraft check --config \
-            FILE" checks a file, "moonraft config --effective" prints what is in force and why.
+            FILE" checks a file, "moonraft config --effective" prints the effective settings and their origins.
             """, width: width - 2
         ).map { "# " + $0 }
         lines.append("#")

@@ -14,7 +14,7 @@ struct Dialer: Sendable {
     private let credentials: TLSCredentials
     private let threads: HandshakeThreads
 
-    /// Reads the certificates, so that a mistake in them is found when the sink is opened.
+    /// Reads the certificates, so that an error in them is found when the sink is opened.
     init(
         on loop: any EventLoop, _ options: DeliveryOptions, protocols: [String] = [], threads: HandshakeThreads
     ) throws(SinkError) {
@@ -59,7 +59,7 @@ struct Dialer: Sendable {
             .connect(host: host, port: port)
     }
 
-    /// What went wrong, for a person.
+    /// A human-readable description of the error.
     static func reason(_ error: any Error) -> String {
         switch error {
         case let error as IOError: return String(cString: strerror(error.errnoCode))

@@ -1,5 +1,5 @@
--- Which operations rules let through: every key of an operation must be granted and none denied, wherever in a
--- transaction the operation stands and however its range is written.
+-- Which operations the rules allow: every key of an operation must be granted and none denied, regardless of its
+-- position in a transaction and the form of its range.
 local DEV = { user = "dev", roles = { "app" }, source = "plugin" }
 
 local function app(t, more)
@@ -120,7 +120,7 @@ test("without a name only rules for everyone count", function(t)
   t.denied(p:authz({ rpc = "status" }, {}))
 end)
 
-test("the defaults decide where no rule speaks, and denies still hold", function(t)
+test("the defaults decide if no rule matches, and denies still hold", function(t)
   local p = t.plugin{ config = { anonymous = "allow", default = "deny", rules = { { prefix = "/s/", access = "deny" } } } }
   t.allowed(p:authz({ rpc = "put", key = "/a", value = "1" }, {}))
   t.denied(p:authz({ rpc = "put", key = "/a", value = "1" }, DEV))

@@ -7,7 +7,7 @@ import RPC
 import Replica
 import StateMachine
 
-/// One LeaseKeepAlive stream. Every message renews a lease, and the replies keep the order of the messages.
+/// One LeaseKeepAlive stream. Every message renews a lease, and the responses keep the order of the messages.
 final class KeepAliveStream: CallHandler {
     private let path: RequestPath
     private var context: LoopContext { path.context }
@@ -15,7 +15,7 @@ final class KeepAliveStream: CallHandler {
     private var outstanding = 0
     private var isHalfClosed = false
     private let order = RequestOrder()
-    /// Keeps the replies in order. A renewal that must be logged takes longer than one that need not.
+    /// Keeps the responses in order. A renewal that must be logged takes longer than one that need not.
     private let answers = RequestOrder()
     private static let maxOutstanding = 1024
 
@@ -34,7 +34,7 @@ final class KeepAliveStream: CallHandler {
         guard path.needsAdmission(.leaseKeepAlive) else { return renew(id, call, nil) }
         let place = order.enter()
         func refuse(_ status: RPCStatus, _ trail: AuditTrail?) {
-            // Earlier renewals are answered first.
+            // The responses to earlier renewals are sent first.
             order.judged(place) { [self] in answers.next { [self] in end(call, status, trail) } }
         }
         path.admit(call, .leaseKeepAlive, message) { [self] request, rejection, _ in
@@ -69,7 +69,7 @@ final class KeepAliveStream: CallHandler {
         outstanding -= 1
         switch answer {
         case .leaseRenewed(let seconds):
-            // An unknown lease is answered with TTL 0, not with an error.
+            // An unknown lease gets TTL 0, not an error.
             var message = ByteWriter(capacity: 64)
             context.header.append(
                 to: &message, revision: context.node.store.currentRevision, term: context.term)
@@ -79,7 +79,7 @@ final class KeepAliveStream: CallHandler {
             trail?.completed(.ok)
         case .refused(let error): end(call, RPCStatus(error), trail)
         default:
-            preconditionFailure("a renewal was answered with \(answer)")
+            preconditionFailure("a renewal got the response \(answer)")
         }
         if outstanding == Self.maxOutstanding / 2 { call.resumeReceiving() }
         if isHalfClosed && outstanding == 0 { call.finish(.ok) }

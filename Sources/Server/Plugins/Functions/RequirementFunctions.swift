@@ -5,7 +5,7 @@ import StateMachine
 /// A requirement of the running hook for its request, from `req:require`.
 struct HookRequirement: Equatable {
     var alternatives: [Condition] = []
-    /// What the client gets if the requirement is not met.
+    /// The status that the client gets if the requirement is not met.
     var code = RPCCode.failedPrecondition
     var text = ""
 
@@ -56,7 +56,7 @@ enum RequirementFunctions {
         }
         guard !requirement.text.isEmpty else { throw HostError(noText) }
         if let alternatives {
-            guard own.isEmpty else { throw HostError("\(own[0].key.described) must stand inside any") }
+            guard own.isEmpty else { throw HostError("\(own[0].key.described) must be inside any") }
             guard (1...maximumAlternatives).contains(alternatives.count) else {
                 throw HostError("any has from 1 to \(maximumAlternatives) conditions")
             }

@@ -3,14 +3,14 @@ import Text
 /// What a trial has found so far.
 package struct TrialTotals: Sendable {
     package var requests = 0
-    /// Requests that could not be judged, because their keys, values or leases are unknown.
+    /// Requests that could not be evaluated, because their keys, values or leases are unknown.
     package var unknown = 0
     /// Requests that only this policy refused when they were made, and would now pass.
     package var released = 0
     private var verdicts: [PolicyTrial.Finding.Kind: Int] = [:]
     private var reasons: [String: Int] = [:]
 
-    /// Texts can contain keys, so there can be as many as requests.
+    /// Messages can contain keys, so there can be as many as requests.
     private static let maximumReasons = 1000
     private static let shownReasons = 20
 
@@ -30,7 +30,7 @@ package struct TrialTotals: Sendable {
 
     package var findings: Int { verdicts.values.reduce(0, +) }
 
-    /// The last lines of a report.
+    /// The summary at the end of a report.
     package var text: String {
         func count(_ verdict: PolicyTrial.Finding.Kind) -> Int { verdicts[verdict] ?? 0 }
         var lines = [
@@ -44,7 +44,7 @@ package struct TrialTotals: Sendable {
             lines.append("\(released) were refused by this policy when they were made, and would now pass")
         }
         if unknown > 0 {
-            lines.append("\(unknown) could not be judged: their keys, values or leases are unknown")
+            lines.append("\(unknown) could not be evaluated: their keys, values or leases are unknown")
         }
         return lines.joined(separator: "\n") + "\n"
     }
@@ -87,7 +87,7 @@ package enum TrialText {
 
     private static func quoted(_ key: [UInt8]) -> String { LuaText.quoted(HookScope.shown(key)) }
 
-    /// What a plugin changes. Values stay out, because the report may go to a ticket.
+    /// The changes that a plugin makes. Values are omitted, because the report may be pasted into a ticket.
     static func changes(from old: [PluginOp], to new: [PluginOp]) -> String {
         var texts: [String] = []
         for (old, new) in zip(old, new) where old != new {

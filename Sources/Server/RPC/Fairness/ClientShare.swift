@@ -1,14 +1,15 @@
-// A connection is a stranger while the server asks clients for a login and no call on the connection has proved an
-// identity. Strangers get a small share of memory (here) and of time (`TurnBudget`).
+// A connection is unauthenticated while the server requires a login and no call on the connection has proved an
+// identity. Such connections get a small share of memory (here) and of time (`TurnBudget`).
 
 import NIOConcurrencyHelpers
 import NIOCore
 
-/// Whether one connection is a stranger, and how much memory it holds as one.
+/// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the rest.
+    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the other
+    // properties.
     let loop: ServerLoop
-    /// Time that requests took after they had waited. The next turn of the connection pays for it.
+    /// Time that requests used after a wait. It is charged to the connection's next turn.
     var owedTime = TimeAmount.zero
     private var isTrusted = false
     private var bytes = 0
@@ -18,15 +19,16 @@ package final class ClientShare: @unchecked Sendable {
 
     var isStranger: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
 
-    /// Whether the connection has ended. Any thread may ask.
+    /// Whether the connection has ended. Any thread may read this.
     package var isClosed: Bool { loop.strangerMemory.lock.withLock { hasClosed } }
 
-    /// Whether the connection holds less than it gets in any case.
+    /// Whether the connection holds less than its guaranteed minimum.
     var isBelowAssured: Bool {
         loop.strangerMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerStranger
     }
 
-    /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts for the strangers.
+    /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts towards the limit
+    /// for unauthenticated clients.
     func trust() {
         isTrusted = true
         release(.max)
@@ -34,8 +36,8 @@ package final class ClientShare: @unchecked Sendable {
 
     func closed() { loop.strangerMemory.lock.withLock { hasClosed = true } }
 
-    /// Strangers that have used up their memory must not keep a new client from logging in. So each connection is
-    /// assured of a little, and may exceed that by one item, such as a page.
+    /// Unauthenticated clients that have used up their memory must not keep a new client from logging in. So each
+    /// connection has a small guaranteed minimum, and may exceed that by one item, such as a page.
     fileprivate func take(_ count: Int) -> Bool {
         let (memory, limits) = (loop.strangerMemory, loop.configuration)
         return memory.lock.withLock {
@@ -57,13 +59,13 @@ package final class ClientShare: @unchecked Sendable {
     }
 }
 
-/// The memory that one request of a stranger holds. It only grows, and is released with the last reference to it.
+/// The memory that one unauthenticated request holds. It only grows, and is released with the last reference to it.
 ///
 /// A request may outlive its stream, for example in the queue for passwords. Every such queue holds the call, and the
 /// call holds its reservation. So a client gains nothing if it cancels its calls.
 final class Reservation {
     let share: ClientShare
-    /// Whether the credentials of the request have been looked at.
+    /// Whether the credentials of the request have been checked.
     var hasAskedForIdentity = false
     private var bytes = 0
 
@@ -71,7 +73,7 @@ final class Reservation {
 
     deinit { share.release(bytes) }
 
-    /// Returns false if the connection is a stranger and has no room for `count` more bytes.
+    /// Returns false if the connection is unauthenticated and has no room for `count` more bytes.
     func add(_ count: Int) -> Bool {
         guard share.isStranger else { return true }
         guard share.take(count) else { return false }
