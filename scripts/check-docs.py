@@ -64,7 +64,7 @@ def check_settings():
 
 
 def check_plugin_functions():
-    """Every function declared for editors in plugins/types must be described in the API page."""
+    """Every function declared for editors in plugins/types must be described in the plugin API reference."""
     page = ROOT / "docs/plugins/reference.md"
     if not page.exists():
         return
@@ -95,7 +95,7 @@ def check_log_lines():
 def check_plugin_events():
     """Every event that plugins can get is described, and no others."""
     page = ROOT / "docs/plugins/reference.md"
-    section = page.read_text(encoding="utf-8").split("### 5.8 Events", 1)[1].split("\n## ", 1)[0]
+    section = page.read_text(encoding="utf-8").split("\n### Events\n", 1)[1].split("\n## ", 1)[0]
     described = set()
     for row in re.findall(r"^\| ((?:`[a-z_]+`(?:, )?)+) \|.*\|$", section.split("| Other event |", 1)[1], re.M):
         described |= set(re.findall(r"`([a-z_]+)`", row))
