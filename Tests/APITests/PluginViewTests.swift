@@ -1,4 +1,4 @@
-// Requests as plugins see them (docs/plugins/reference.md 5.1 and 5.2), and the messages that their changes lead to.
+// Requests as plugins see them (docs/plugins/reference.md#requests), and the messages that their changes lead to.
 
 import Foundation
 import Testing

@@ -29,7 +29,7 @@ RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for ea
 
 #: Recipes whose test is not named after them.
 TESTED_ELSEWHERE = {
-    "Writes only by who holds the lock": ("test_requirements.py", "test_only_the_holder_of_a_lock_writes"),
+    "Only the lock holder writes": ("test_requirements.py", "test_only_the_holder_of_a_lock_writes"),
     "Change feed with reasons": ("test_feeds.py", "test_every_member_has_the_whole_feed"),
     "A webhook for every change": ("test_outward.py", "test_three_members_send_every_change_once"),
 }

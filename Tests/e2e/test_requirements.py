@@ -72,7 +72,7 @@ def guarded(tmp_path_factory, binary):
     for name, lua in [("quota", QUOTA), ("bulk", BULK)]:
         plugins.write(name, ["admit_validate"], lua)
     plugins.write("auditor", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]\n')
-    config = plugins.bind(BINDINGS + install_recipe(directory, "Writes only by who holds the lock"))
+    config = plugins.bind(BINDINGS + install_recipe(directory, "Only the lock holder writes"))
     with Cluster(directory / "members", 3, FLAGS + ["--config", str(config)], token="requirements") as made:
         yield made.start()
 

@@ -22,7 +22,7 @@ enum AdmissionCheck {
     /// The user has the permissions for the request as it is now.
     case permissions
 
-    /// The checks of the plugins, in the order of docs/plugins/reference.md, section 4.
+    /// The checks of the plugins, in the order of docs/plugins/guide.md#order-of-a-request.
     static let hooks: [Self] = [.identity, .leaseKeys, .authz, .admitMutate, .admitValidate, .audit]
 
     var runsHooks: Bool { self == .authz || self == .admitMutate || self == .admitValidate }

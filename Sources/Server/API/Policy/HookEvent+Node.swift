@@ -1,4 +1,4 @@
-// Converts node events into events for `on_event` (docs/plugins/reference.md 5.8).
+// Converts node events into events for `on_event` (docs/plugins/reference.md#events).
 
 import Events
 import MVCC

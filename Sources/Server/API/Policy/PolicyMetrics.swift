@@ -1,4 +1,4 @@
-// Writes the metrics of plugins and of their host (docs/plugins/reference.md 10).
+// Writes the metrics of plugins and of their host (docs/plugins/reference.md#host-metrics).
 
 import Metrics
 import Plugins

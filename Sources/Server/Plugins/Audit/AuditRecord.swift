@@ -1,6 +1,6 @@
 import Text
 
-/// One stage of one request, as the `audit` hooks see it (docs/plugins/reference.md 5.5). The caller never adds a password or
+/// One stage of one request, as the `audit` hooks see it (docs/plugins/reference.md). The caller never adds a password or
 /// a token.
 package struct AuditRecord: Sendable {
     package typealias Stage = PluginMatch.Stage

@@ -1,5 +1,5 @@
 // Updates metrics from audit records without Lua code for each record. `metric:from_records` adds a rule in `init`
-// (docs/plugins/reference.md 6).
+// (docs/plugins/reference.md#functions).
 
 /// How one metric is computed from records.
 struct RecordRule: Sendable {

@@ -1,7 +1,7 @@
 import CLua
 import Text
 
-/// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugins/reference.md 6). Confined to the VM's thread.
+/// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugins/reference.md). Confined to the VM's thread.
 final class ChangeFunctions {
     private static let maximumWriters = 8
 

@@ -1,4 +1,4 @@
-/// Reads the rules of `metric:from_records` (docs/plugins/reference.md 6).
+/// Reads the rules of `metric:from_records` (docs/plugins/reference.md#functions).
 extension RecordCounter {
     /// Adds what a script declared for a metric.
     mutating func add(_ rule: LuaValue, metric: Int, _ declaration: MetricDeclaration) throws(HostError) {

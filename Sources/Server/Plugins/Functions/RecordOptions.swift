@@ -1,4 +1,4 @@
-/// Reads the options of `rec:json` and `sink:records` (docs/plugins/reference.md 6).
+/// Reads the options of `rec:json` and `sink:records` (docs/plugins/reference.md#functions).
 struct RecordOptions {
     private static let maximumRules = 256
 

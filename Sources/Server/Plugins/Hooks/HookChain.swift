@@ -4,7 +4,7 @@ import CLua
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
 /// needs no lock. Confined to its owner's thread.
 ///
-/// For each request call ``beginRequest(hasReadPoint:)``, then the stages in the order of docs/plugins/reference.md 4.
+/// For each request call ``beginRequest(hasReadPoint:)``, then the stages in the order of docs/plugins/guide.md.
 /// ``records`` then has the decisions for the audit record.
 package final class HookChain {
     package let set: PluginSet

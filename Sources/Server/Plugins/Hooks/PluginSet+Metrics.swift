@@ -1,4 +1,4 @@
-// The host's metrics about plugins (docs/plugins/reference.md 10).
+// The host's metrics about plugins (docs/plugins/reference.md#host-metrics).
 
 extension PluginSet {
     /// Families in a fixed order. A bound hook that never ran only has the series `calls`, with the value 0.

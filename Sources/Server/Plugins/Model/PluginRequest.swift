@@ -1,7 +1,7 @@
 // Requests as plugins see them: a flat list of operations with literal bytes. The caller flattens transactions, and
 // puts changed operations back into them.
 
-/// One operation of a request. Section 5.2 of docs/plugins/reference.md lists the fields of each kind.
+/// One operation of a request. docs/plugins/reference.md#operations lists the fields of each kind.
 package struct PluginOp: Sendable, Equatable {
     package enum Kind: UInt8, CaseIterable, Sendable {
         case put, range, deleteRange, compare, watch

@@ -4,7 +4,7 @@ import FoundationEssentials
     import Glibc
 #endif
 
-/// Runs the tests of a plugin package (docs/plugins/reference.md 9). It counts instructions exactly, so calls take longer than
+/// Runs the tests of a plugin package (docs/plugins/reference.md). It counts instructions exactly, so calls take longer than
 /// in a node.
 package enum PluginTestRunner {
     /// Runs every `tests/*_test.lua` of the package at `path`.
