@@ -25,7 +25,7 @@ struct HelpTests {
     @Test func helpHasSeveralForms() throws {
         let console = try Console()
         for (line, usage) in [
-            ("", "moonctl [<options>] <subcommand>"), ("help", "moonctl [<options>] <subcommand>"),
+            ("", "moonctl <options> <subcommand>"), ("help", "moonctl <options> <subcommand>"),
             ("lease", "moonctl lease <subcommand>"), ("help lease gr", "moonctl lease grant "),
             ("lease keep -h", "moonctl lease keep-alive "), ("-h del a b c", "moonctl del "),
         ] {

@@ -5,7 +5,7 @@ import Testing
 import Text
 
 @Suite struct AlphabetTests {
-    private func decoded(_ text: [UInt8]) -> [UInt8]? { text.withUnsafeBytes { Base64.decode($0) } }
+    private func decoded(_ text: [UInt8]) -> [UInt8]? { Base64.decode(text) }
 
     @Test func aForeignCharacterIsFoundInEveryPlace() {
         for length in [2, 3, 4, 7] {
@@ -24,7 +24,7 @@ import Text
             let text: [UInt8] = [65, 65, 65, byte, 65, 65, 65, 65]
             let standard = Array((common + "+/").utf8).firstIndex(of: byte).map { [0, 0, UInt8($0), 0, 0, 0] }
             let url = Array((common + "-_").utf8).firstIndex(of: byte).map { [0, 0, UInt8($0), 0, 0, 0] }
-            #expect(text.withUnsafeBytes { Base64.decode($0) } == standard)
+            #expect(Base64.decode(text) == standard)
             #expect(Base64URL.decode(text[...]) == url)
             #expect(Hex.value(byte) == UInt8(String(Unicode.Scalar(byte)), radix: 16))
         }

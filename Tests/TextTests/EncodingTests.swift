@@ -10,7 +10,7 @@ import Text
         (0..<count).map { UInt8(truncatingIfNeeded: ($0 &* 2_654_435_761) >> 13) }
     }
 
-    private func decode(_ text: String) -> [UInt8]? { Array(text.utf8).withUnsafeBytes { Base64.decode($0) } }
+    private func decode(_ text: String) -> [UInt8]? { Base64.decode(text.utf8) }
 
     @Test func hexadecimal() {
         #expect(Hex.encode([0x00, 0x9F, 0xA0, 0xFF]) == "009fa0ff" && Hex.encode([]) == "")

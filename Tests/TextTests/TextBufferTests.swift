@@ -1,5 +1,3 @@
-// The buffer writes several bytes or digits at once. The results equal those of one at a time.
-
 import Testing
 import Text
 

@@ -44,7 +44,6 @@ enum BoltFormat {
 
 extension UnsafeRawBufferPointer {
     /// A little-endian number. The caller has checked that it lies within the bytes.
-    @inline(__always)
     func number<Number: FixedWidthInteger>(_ offset: Int, as type: Number.Type = Number.self) -> Number {
         Number(littleEndian: loadUnaligned(fromByteOffset: offset, as: type))
     }

@@ -62,7 +62,6 @@ extension RaftCore {
 
     /// Whether the leader holds back its new entries. This cannot deadlock: the earlier entries belong to this term and
     /// have been handed out, so they commit without the new ones.
-    @inline(__always)
     var isGathering: Bool {
         gathersEntries && commitIndex < log.handedOutIndex && role == .leader && confState.voters.count > 1
             && log.lastIndex - log.handedOutIndex < configuration.maxGatheredEntries

@@ -32,7 +32,6 @@ extension RaftCore {
     /// Whether something must become durable that is not part of a batch yet.
     ///
     /// A new commit index alone does not count. Losing it only costs a round after a restart.
-    @inline(__always)
     var hasUnwrittenState: Bool {
         log.hasNewEntries || durability.snapshot != nil
             || durability.writtenTerm != term || durability.writtenVote != vote
@@ -61,10 +60,8 @@ extension RaftCore {
         outbox.messages.append(Message(from: id, to: to, term: term, body: body))
     }
 
-    @inline(__always)
     private var isBatchDue: Bool { durability.isBatchOwed || (hasUnwrittenState && !isGathering) }
 
-    @inline(__always)
     private var hasDeliverableEntries: Bool {
         pendingInstall == nil && min(commitIndex, log.stableIndex) > deliveredIndex
     }

@@ -77,7 +77,6 @@ extension StateMachine {
     // MARK: Inside the open transaction
 
     /// Writes a key and moves it from its old lease to the new one. The new lease must exist.
-    @inline(__always)
     func put(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, lease: Int64) {
         operations.puts &+= 1
         operations.putBytes &+= UInt64(key.count + value.count)

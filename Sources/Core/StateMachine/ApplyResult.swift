@@ -36,7 +36,7 @@ package struct ApplyResult: Sendable {
         }
     }
 
-    @inline(__always) package init(
+    package init(
         error: ApplyError? = nil, unmet: [Int] = [], revision: Int64, body: [UInt8] = [], events: EventBatch? = nil,
         effect: ApplyEffect = .none
     ) {

@@ -3,7 +3,6 @@
 import KVCodec
 
 /// Decodes a request from an entry. Any decoding error becomes `malformed`.
-@inline(__always)
 func decode<Request>(
     _ bytes: UnsafeRawBufferPointer,
     as initializer: (UnsafeRawBufferPointer) throws(DecodeError) -> Request

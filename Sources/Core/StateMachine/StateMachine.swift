@@ -113,7 +113,6 @@ package final class StateMachine {
         return result
     }
 
-    @inline(__always)
     private func carryOut(_ command: Command.Parts, _ requester: Requester?, _ now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
@@ -142,7 +141,7 @@ package final class StateMachine {
     // MARK: Alarms and quota
 
     /// - Throws: `corrupt` while a CORRUPT alarm is active.
-    @inline(__always) func refuseWhenCorrupt() throws(ApplyError) {
+    func refuseWhenCorrupt() throws(ApplyError) {
         if alarmSet.corrupt { throw .corrupt }
     }
 
@@ -151,14 +150,14 @@ package final class StateMachine {
     ///
     /// - Throws: `corrupt` or `noSpace`, checked in this order as in etcd
     ///   (server/etcdserver/apply/uber_applier.go).
-    @inline(__always) func refuseGrowth(cost: Int64) throws(ApplyError) {
+    func refuseGrowth(cost: Int64) throws(ApplyError) {
         if alarmSet.corrupt { throw .corrupt }
         if alarmSet.noSpace && cost > 0 { throw .noSpace }
     }
 
     /// Whether a write of this cost fits into the quota. Call it before the write; the result decides the response
     /// after it.
-    @inline(__always) func fitsQuota(cost: Int64) -> Bool {
+    func fitsQuota(cost: Int64) -> Bool {
         guard cost > 0, let quota = configuration.effectiveQuotaBytes else { return true }
         let (sum, overflow) = storageBytes.addingReportingOverflow(cost)
         return !overflow && sum < quota

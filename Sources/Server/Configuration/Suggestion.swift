@@ -8,14 +8,14 @@ package func suggestion(_ name: String, _ known: [String], _ written: (String) -
 private func closestName(to name: String, among known: [String]) -> String? {
     let length = name.utf8.count
     // A very short name is close to too many others.
-    let candidates = length > 2 ? known : known.filter { $0.utf8.count == length }
-    if let nearest = EditDistance.nearest(to: name, among: candidates),
+    guard length > 2 else { return nil }
+    if let nearest = EditDistance.nearest(to: name, among: known),
         EditDistance.between(nearest, name) <= max(length > 4 ? 2 : 1, length / 5)
     {
         return nearest
     }
     // A name that is truncated or too long: `delete` for `delete_range`.
-    return candidates.filter { $0.hasPrefix(name) || ($0.utf8.count > 2 && name.hasPrefix($0)) }.max {
+    return known.filter { $0.hasPrefix(name) || ($0.utf8.count > 2 && name.hasPrefix($0)) }.max {
         $0.count < $1.count
     }
 }

@@ -69,7 +69,7 @@ struct WebhookRequest {
         guard let secret else { return nil }
         let prefix = Array("whsec_".utf8)
         let text = Array(secret.dropFirst(prefix.count))
-        let decoded = secret.starts(with: prefix) ? text.withUnsafeBytes { Base64.decode($0) } : nil
+        let decoded = secret.starts(with: prefix) ? Base64.decode(text) : nil
         return HMACKey(.sha256, decoded ?? secret)
     }
 }

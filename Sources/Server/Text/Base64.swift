@@ -10,11 +10,11 @@ package enum Base64 {
     }
 
     /// Accepts strings with and without padding, as gRPC requires.
-    package static func decode(_ text: UnsafeRawBufferPointer) -> [UInt8]? {
+    package static func decode(_ text: some Collection<UInt8>) -> [UInt8]? {
         let digits = text.prefix { $0 != padding }
         let rest = text.dropFirst(digits.count)
         guard digits.count % 4 != 1, rest.count <= 2, rest.allSatisfy({ $0 == padding }) else { return nil }
-        var padded = Data(UnsafeRawBufferPointer(rebasing: digits))
+        var padded = Data(digits)
         while padded.count % 4 != 0 { padded.append(padding) }
         return Data(base64Encoded: padded).map { Array($0) }
     }
@@ -31,7 +31,7 @@ package enum Base64URL {
     /// Each array of bytes has only one encoding, so a token cannot be altered and keep its meaning.
     package static func decode(_ text: some Collection<UInt8>) -> [UInt8]? {
         let standard = text.map(swapAlphabet)
-        guard let bytes = standard.withUnsafeBytes({ Base64.decode($0) }) else { return nil }
+        guard let bytes = Base64.decode(standard) else { return nil }
         return Base64.encode(bytes, isPadded: false).utf8.elementsEqual(standard) ? bytes : nil
     }
 

@@ -2,8 +2,11 @@
 package enum Hex {
     /// Two lower-case digits for each byte.
     package static func encode(_ bytes: UnsafeRawBufferPointer) -> String {
-        String(unsafeUninitializedCapacity: bytes.count * 2) { out in
-            if let start = out.baseAddress { write(bytes, to: start) }
+        String(unsafeUninitializedCapacity: bytes.count * 2) { digits in
+            for (index, byte) in bytes.enumerated() {
+                digits[2 * index] = digit(byte >> 4)
+                digits[2 * index + 1] = digit(byte & 15)
+            }
             return bytes.count * 2
         }
     }
@@ -11,20 +14,9 @@ package enum Hex {
     package static func encode(_ bytes: [UInt8]) -> String { bytes.withUnsafeBytes { encode($0) } }
     package static func encode(_ bytes: ArraySlice<UInt8>) -> String { bytes.withUnsafeBytes { encode($0) } }
 
-    /// Writes two digits for each byte.
-    static func write(_ bytes: UnsafeRawBufferPointer, to out: UnsafeMutablePointer<UInt8>) {
-        // Without checks for overflow, the compiler turns this loop into vector instructions.
-        for i in 0..<bytes.count {
-            let byte = bytes[i]
-            out[2 &* i] = digit(byte &>> 4)
-            out[2 &* i &+ 1] = digit(byte & 15)
-        }
-    }
-
     /// The lower-case digit of a number below 16.
-    @inline(__always)
-    static func digit(_ value: UInt8) -> UInt8 {
-        value < 10 ? UInt8(ascii: "0") &+ value : UInt8(ascii: "a") &- 10 &+ value
+    private static func digit(_ value: UInt8) -> UInt8 {
+        value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") + value - 10
     }
 
     /// The number that a digit of either case stands for.

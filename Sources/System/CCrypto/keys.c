@@ -232,6 +232,4 @@ moonraft_key *moonraft_key_generate(int kind) {
     return NULL;
 }
 
-moonraft_key *moonraft_key_retain(moonraft_key *key) { return EVP_PKEY_up_ref(key) == 1 ? key : NULL; }
-
 void moonraft_key_free(moonraft_key *key) { EVP_PKEY_free(key); }

@@ -95,5 +95,3 @@ uint32_t moonraft_crc32c_u64(uint32_t seed, uint64_t value) {
     }
     return moonraft_crc32c(seed, bytes, sizeof bytes);
 }
-
-int moonraft_crc32c_is_hardware(void) { return has_instruction; }

@@ -65,7 +65,6 @@ extension StateMachine {
     /// Checks the lease to which a put adds its key.
     ///
     /// - Throws: `permissionDenied`.
-    @inline(__always)
     func checkLease(of put: PutRequestView, _ requester: Requester?) throws(ApplyError) {
         if put.lease == 0 || !auth.isEnabled { return }
         try checkLease(put.lease, requester)

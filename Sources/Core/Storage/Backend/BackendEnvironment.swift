@@ -38,7 +38,6 @@ final class BackendEnvironment: @unchecked Sendable {
         mdb_env_close(pointer)
     }
 
-    @inline(__always)
     func check(_ code: Int32, _ operation: @autoclosure () -> String) throws(BackendError) {
         if code != 0 {
             throw BackendError(code, operation(), self)
@@ -138,14 +137,12 @@ extension BackendError {
 }
 
 extension MDB_val {
-    @inline(__always)
     init(_ bytes: UnsafeRawBufferPointer) {
         self.init(
             mv_size: bytes.count, mv_data: UnsafeMutableRawPointer(mutating: bytes.baseAddress))
     }
 
     /// The bytes that LMDB points to. They are valid as long as the transaction allows.
-    @inline(__always)
     var bytes: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: mv_data, count: mv_size)
     }

@@ -38,7 +38,6 @@ package struct RevisionKey: Equatable, Sendable {
     }
 
     /// Calls `body` with the 17 or 18 bytes of the key. They are on the stack.
-    @inline(__always)
     package func withBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result
     ) throws(Failure) -> Result {

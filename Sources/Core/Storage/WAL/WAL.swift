@@ -347,7 +347,6 @@ package final class WAL {
 
     // MARK: - Poison
 
-    @inline(__always)
     private func checkPoison() throws(WALError) {
         if let poison {
             throw .poisoned(poison)

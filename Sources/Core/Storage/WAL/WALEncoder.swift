@@ -64,7 +64,6 @@ final class WALEncoder {
 
     /// Makes room for a record of `bytes` bytes. Starts a new segment if the record would leave no room for the end
     /// record. `state` is the state before the record.
-    @inline(__always)
     func makeRoom(_ bytes: Int, _ state: WALState) {
         if position + UInt64(bytes + WALFormat.endRecordBytes) > capacity {
             cut(state)
@@ -101,7 +100,6 @@ final class WALEncoder {
     }
 
     /// Encodes an entry. Call `makeRoom` first.
-    @inline(__always)
     func append(_ entry: WALEntry) {
         let length = WALFormat.entryFieldsBytes + entry.payload.count
         let record = reserve(.entry, kind: entry.kind, length: length)
@@ -128,7 +126,6 @@ final class WALEncoder {
     }
 
     /// Writes the record's header without the checksum.
-    @inline(__always)
     private func reserve(_ type: WALRecordType, kind: UInt8, length: Int) -> UnsafeMutableRawPointer {
         guard let base = buffer.baseAddress else {
             preconditionFailure("the log's buffer is empty")
@@ -148,7 +145,6 @@ final class WALEncoder {
     }
 
     /// Pads the record, writes its checksum and advances the position.
-    @inline(__always)
     private func seal(_ record: UnsafeMutableRawPointer, length: Int) {
         let total = WALFormat.recordBytes(payload: length)
         let used = WALFormat.recordHeaderBytes + length

@@ -71,13 +71,11 @@ enum WALFormat {
     }
 
     /// The size of a record, including padding.
-    @inline(__always)
     static func recordBytes(payload: Int) -> Int {
         recordHeaderBytes + (payload + 7) & ~7
     }
 
     /// The checksum of a record at `offset` in the segment with this tag.
-    @inline(__always)
     static func checksum(tag: UInt32, offset: UInt64, _ record: UnsafeRawPointer, count: Int) -> UInt32 {
         moonraft_crc32c(moonraft_crc32c_u64(tag, offset), record + 4, count - 4)
     }

@@ -22,7 +22,6 @@ struct WALState: Equatable {
     }
 
     /// Adds an entry. Returns whether it replaces the end of the log.
-    @inline(__always)
     mutating func admitEntry(index: UInt64, term: UInt64) throws(Violation) -> Bool {
         guard term <= hardState.term else {
             throw .termAboveHardState

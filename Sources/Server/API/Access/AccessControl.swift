@@ -47,7 +47,6 @@ final class AccessControl {
     }
 
     /// Whether requests need a user.
-    @inline(__always)
     var isOn: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
 
     /// Authorizes a request.

@@ -51,7 +51,6 @@ final class LoopContext {
     var term: UInt64 { status.term.load(ordering: .relaxed) }
 
     /// Whether this member is a learner. A learner serves only the methods with ``Method/isServedByLearner``.
-    @inline(__always)
     var isLearner: Bool { status.isLearner.load(ordering: .relaxed) }
 
     /// Whether the client accepts responses only from a member that knows a leader.
@@ -96,7 +95,6 @@ final class LoopContext {
 
     /// Builds a response in the loop's buffer. `body` appends the fields after the header and returns the revision for
     /// the header. The header is then written in front of these fields without moving them.
-    @inline(__always)
     func respond<Failure: Error>(
         _ call: ServerCall,
         build body: (inout ByteWriter) throws(Failure) -> Int64
@@ -151,7 +149,6 @@ final class LoopContext {
     // MARK: Reads
 
     /// Whether a read can be served at once, without asking the leader.
-    @inline(__always)
     func isReadable(serializable: Bool) -> Bool {
         serializable || status.readsNeedNoRound.load(ordering: .acquiring)
     }

@@ -25,7 +25,6 @@ final class RequestObserver {
     /// Called once for each completed unary call, on its loop.
     ///
     /// - Parameter about: describes the request; evaluated only if it was slow.
-    @inline(__always)
     func finished(_ call: ServerCall, _ about: @autoclosure () -> SlowRequest = SlowRequest()) {
         let now = (isFine ? NIODeadline.now() : call.loop.now).uptimeNanoseconds
         let arrived = call.arrivedAt.uptimeNanoseconds

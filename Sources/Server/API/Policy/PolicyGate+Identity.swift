@@ -172,7 +172,6 @@ private final class KnownToken {
 
 extension ServerCall {
     /// The connection's state if it has exactly this class. `as?` would cost 400 instructions more.
-    @inline(__always)
     fileprivate func connectionState<State: AnyObject>(_: State.Type) -> State? {
         guard let state = connectionState, type(of: state) == State.self else { return nil }
         return unsafeDowncast(state, to: State.self)

@@ -33,7 +33,6 @@ final class PolicyGate {
     // MARK: Selection
 
     /// Whether this member has yet to load the cluster's active plugin set.
-    @inline(__always)
     var isOutdated: Bool {
         if engine.required.load(ordering: .acquiring) <= activation { return false }
         refreshIfReloaded()
@@ -48,7 +47,6 @@ final class PolicyGate {
 
     /// Whether a plugin is bound to this method, for any key, or may be: this member might not have loaded the active
     /// set.
-    @inline(__always)
     func selects(_ method: Method) -> Bool {
         guard let kind = method.pluginKind else { return false }
         refreshIfReloaded()
@@ -56,14 +54,12 @@ final class PolicyGate {
     }
 
     /// Whether a plugin is bound to a put. If the put names a lease, the other keys of the lease count too.
-    @inline(__always)
     func selects(_ put: PutRequestView) -> Bool {
         refreshIfReloaded()
         return !(put.lease == 0 ? plugins.set.selects(.put, key: put.key) : plugins.set.selects(.put)).isEmpty
     }
 
     /// Whether a plugin is bound to this method for this key or range.
-    @inline(__always)
     func selects(
         _ method: Method, _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer
     ) -> Bool {
@@ -72,7 +68,6 @@ final class PolicyGate {
         return plugins.set.selectsAny(kind, key: key, rangeEnd: rangeEnd) || isOutdated
     }
 
-    @inline(__always)
     func refreshIfReloaded() {
         let current = engine.holder.generation
         if current != generation { refresh(to: current) }

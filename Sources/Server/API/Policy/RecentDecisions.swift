@@ -35,7 +35,6 @@ final class RecentDecisions: Sendable {
         if !isOn { state.withLock { $0 = State() } }
     }
 
-    @inline(__always)
     var isCollecting: Bool { isWatched.load(ordering: .relaxed) }
 
     func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {

@@ -114,7 +114,6 @@ struct Request {
         propose(judged: command, cost: cost, showsRevision: showsRevision, asker: asker)
     }
 
-    @inline(__always)
     private func propose(judged command: [UInt8], cost: Int64, showsRevision: Bool, asker: String?) {
         if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, asker) }
         context.waitForSpace(cost: cost, holding: command.count) { error in
@@ -185,7 +184,6 @@ struct Request {
 
     /// Ends the request with a response that `body` builds in the loop's buffer
     /// (``LoopContext/respond(_:build:)``). If `body` throws, the request stays open.
-    @inline(__always)
     func reply<Failure: Error>(
         about: @autoclosure () -> SlowRequest, build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {
@@ -205,7 +203,6 @@ struct Request {
     /// read. If the call had already ended, its status says nothing about the request.
     private func outcome(_ wasOpen: Bool) -> RPCStatus { wasOpen && call.code != .ok ? call.status : .ok }
 
-    @inline(__always)
     private func end(
         _ status: @autoclosure () -> RPCStatus, _ position: LogPosition, _ about: @autoclosure () -> SlowRequest
     ) {

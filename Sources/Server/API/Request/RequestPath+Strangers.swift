@@ -5,7 +5,6 @@ import RPC
 import StateMachine
 
 extension RequestPath: ClientIdentifier {
-    @inline(__always)
     var requiresLogin: Bool { access.isOn || gate?.plugins.set.hasAuthn == true }
 
     func identifies(_ call: ServerCall) -> Bool {

@@ -41,7 +41,7 @@ extension AuthService {
     ) {
         if password.isEmpty && !hashed.isEmpty {
             guard
-                let hash = Array(hashed.utf8).withUnsafeBytes({ Base64.decode($0) }).flatMap({
+                let hash = Base64.decode(hashed.utf8).flatMap({
                     String(validating: $0, as: UTF8.self)
                 }),
                 PasswordThread.isHash(hash)

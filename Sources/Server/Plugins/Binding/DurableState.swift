@@ -115,7 +115,7 @@ package final class DurableState: Sendable {
         }
     }
 
-    private static func bytes(_ text: String) -> [UInt8]? { Array(text.utf8).withUnsafeBytes { Base64.decode($0) } }
+    private static func bytes(_ text: String) -> [UInt8]? { Base64.decode(text.utf8) }
 
     private static func entry(_ line: Substring) -> (key: [UInt8], value: LuaValue)? {
         let parts = line.split(separator: " ", omittingEmptySubsequences: false).map(String.init)

@@ -110,7 +110,7 @@ extension HashChain {
         guard let signer = signers.first(where: { $0.name == name }) else {
             return "checkpoint \(link.sequence) is signed with another key, \(name)"
         }
-        let decoded = Array(signature.utf8).withUnsafeBytes { Base64.decode($0) }
+        let decoded = Base64.decode(signature.utf8)
         let message = CheckpointSigner.message(sequence: link.sequence &- 1, hash: link.previous, time: time)
         return signer.isValid(decoded ?? [], of: message)
             ? nil : "the signature of checkpoint \(link.sequence) is wrong"

@@ -222,14 +222,12 @@ package final class HookChain {
         return warnings.isEmpty ? .allow : .allow(warnings: warnings)
     }
 
-    @inline(__always)
     func chain(_ hook: PluginHook) -> [Link] { links[Int(hook.rawValue - PluginHook.authn.rawValue)] }
 
     /// Whether a plugin is bound to a request and its caller.
     ///
     /// - Parameter isShown: whether the scope has the request. An earlier plugin may have changed the operations there,
     ///   and the changed ones count.
-    @inline(__always)
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
         link.rpcs.contains(request.rpc)
             && (!link.looksAtRequests

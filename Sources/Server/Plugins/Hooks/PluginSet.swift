@@ -217,7 +217,6 @@ package final class PluginSet: Sendable {
     package func chain(_ hook: PluginHook) -> [Int] { chains[Int(hook.rawValue) - 1] }
 
     /// The hooks that any plugin has for this call, for any key. This is a single array read.
-    @inline(__always)
     package func selects(_ rpc: RPCKind) -> HookSet { hooksByRPC[Int(rpc.rawValue)] }
 
     /// The hooks that may run for a call on one key or range. The caller can skip all others. For a transaction, take
@@ -268,7 +267,6 @@ package final class PluginSet: Sendable {
     }
 
     /// Whether every write needs a record (`plugins.audit-rule`).
-    @inline(__always)
     package var recordsEveryWrite: Bool { if case .any = environment.auditRule { true } else { false } }
 
     /// Whether it is a write that no required audit plugin records.

@@ -36,8 +36,6 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
 
     /// Hooks that run on an event loop while a request waits.
     package static let requestHooks: [PluginHook] = [.authn, .authz, .admitMutate, .admitValidate]
-    /// Hooks that run in the events VM.
-    package static let eventHooks: [PluginHook] = [.audit, .onEvent, .metricsCollect, .health]
     /// Hooks whose failure policy may be `open`.
     static let mayOpen: [PluginHook] = [.admitMutate, .admitValidate, .audit]
 

@@ -127,6 +127,6 @@ extension JSONValue {
     fileprivate func bytes(_ plain: String, _ encoded: String) -> [UInt8]? {
         if let text = self[plain]?.string { return Array(text.utf8) }
         guard let text = self[encoded]?.string else { return nil }
-        return Array(text.utf8).withUnsafeBytes { Base64.decode($0) }
+        return Base64.decode(text.utf8)
     }
 }

@@ -113,6 +113,6 @@ struct AuditMatcher {
     /// A field that is written as text, or in Base64 under `NAME_b64`.
     private static func bytes(_ op: JSONValue, _ name: String) -> [UInt8]? {
         if let text = op[name]?.string { return Array(text.utf8) }
-        return op[name + "_b64"]?.string.flatMap { Array($0.utf8).withUnsafeBytes { Base64.decode($0) } }
+        return op[name + "_b64"]?.string.flatMap { Base64.decode($0.utf8) }
     }
 }

@@ -209,7 +209,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     /// handlers, so NIO's pipeline handler keeps holding whatever followed the request, and they never write again.
     func upgrade(_ headers: [(String, String)]) -> WebSocket? {
         guard case .answering = phase, let context else { return nil }
-        let webSocket = WebSocket(loop, strangerCall: strangerCall.take())
+        let webSocket = WebSocket(loop, reserve: strangerCall.take().map { call in { call.reserve($0) } })
         do { try webSocket.install(after: input, in: context.pipeline) } catch { return nil }
         responder = nil
         phase = .upgraded(webSocket)

@@ -23,8 +23,8 @@ package final class WebSocket: ChannelInboundHandler {
     private let loop: ServerLoop
     private let maxMessageBytes: Int
     private var context: ChannelHandlerContext?
-    /// Holds the memory of the unauthenticated client that has opened the WebSocket.
-    private var strangerCall: ServerCall?
+    /// Charges received bytes to an unauthenticated client until it is released. Returns false at the client's limit.
+    private var reserve: ((Int) -> Bool)?
     /// The fragments of a message so far; nil between messages.
     private var message: (opcode: WebSocketOpcode, bytes: [UInt8])?
     /// Bytes read since the last whole frame. The decoder holds these, and at most the rest of one earlier read.
@@ -38,9 +38,9 @@ package final class WebSocket: ChannelInboundHandler {
     private var pingSentAt: NIODeadline?
     private var closingSince: NIODeadline?
 
-    init(_ loop: ServerLoop, strangerCall: ServerCall?) {
+    init(_ loop: ServerLoop, reserve: ((Int) -> Bool)?) {
         self.loop = loop
-        self.strangerCall = strangerCall
+        self.reserve = reserve
         maxMessageBytes = min(loop.configuration.maxHTTPBodyBytes, Int(UInt32.max))
         lastReadAt = loop.now
     }
@@ -100,7 +100,7 @@ package final class WebSocket: ChannelInboundHandler {
         if isClosing { return false }
         loop.statistics.bytesIn &+= UInt64(byteCount)
         undecodedBytes += byteCount
-        if strangerCall?.reserve(byteCount) == false { end(.tryAgainLater, RPCStatus.strangerLimit.message) }
+        if reserve?(byteCount) == false { end(.tryAgainLater, RPCStatus.strangerLimit.message) }
         return !isClosing
     }
 
@@ -167,7 +167,7 @@ package final class WebSocket: ChannelInboundHandler {
 
     /// The connection has ended.
     func closed() {
-        (message, undecodedBytes, strangerCall) = (nil, 0, nil)
+        (message, undecodedBytes, reserve) = (nil, 0, nil)
         charge(0)
         isClosing = true
         let onClose = onClose

@@ -82,7 +82,6 @@ moonraft_key *moonraft_key_from_curve(int kind, moonraft_bytes x, moonraft_bytes
 moonraft_key *moonraft_key_from_ed25519(moonraft_bytes key, int is_private);
 moonraft_key *moonraft_key_generate(int kind);
 
-moonraft_key *moonraft_key_retain(moonraft_key *key);
 void moonraft_key_free(moonraft_key *key);
 
 int moonraft_key_kind(const moonraft_key *key);

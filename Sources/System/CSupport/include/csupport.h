@@ -22,9 +22,6 @@ uint32_t moonraft_crc32c_u64(uint32_t seed, uint64_t value);
 // The version with tables, exported so that a test can compare it with the instruction.
 uint32_t moonraft_crc32c_software(uint32_t seed, const void *_Nullable bytes, size_t length);
 
-// 1 if moonraft_crc32c uses the processor's instruction.
-int moonraft_crc32c_is_hardware(void);
-
 // ---- eventfd ----
 
 // Creates a non-blocking, close-on-exec event descriptor. Returns -1 with errno on failure.

@@ -1,14 +1,16 @@
 import Configuration
 
+@testable import Plugins
+
 /// The lists in docs/plugins/reference.md that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
 /// of list -->`.
-package enum ReferenceLists {
+enum ReferenceLists {
     private static let lists: [(name: String, text: String)] = [
         ("calls", calls), ("functions", functions), ("limits", limits), ("metrics", metrics),
     ]
 
     /// Returns the document with up-to-date lists; nil if one is missing.
-    package static func updated(_ document: String) -> String? {
+    static func updated(_ document: String) -> String? {
         var document = document
         for list in lists {
             guard let start = document.firstRange(of: "<!-- list \(list.name) -->\n"),
