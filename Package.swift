@@ -1,171 +1,10 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// The floors of the tree, from the ground up: each folder of Sources is a floor. A target may use the targets that stand
-// before it here, and no others; `inOrder` refuses the rest. ARCHITECTURE.md says what each target is for.
-let targets = inOrder([
-    floor(
-        "System",
-        [
-            .systemLibrary(name: "CNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
-            .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-            .systemLibrary(name: "CLMDB", pkgConfig: "lmdb", providers: [.apt(["liblmdb-dev"])]),
-            .systemLibrary(name: "CLuaSystem", pkgConfig: "lua5.4", providers: [.apt(["liblua5.4-dev"])]),
-            .target(name: "CSupport", linkerSettings: [.linkedLibrary("crypt"), .linkedLibrary("resolv")]),
-            .target(name: "CTerminal"),
-            .target(name: "CLua", dependencies: ["CLuaSystem"]),
-            .target(
-                name: "CBuild",
-                cSettings: [
-                    .define("MOONRAFT_COMMIT", to: "\"\(Context.environment["MOONRAFT_COMMIT"] ?? "unknown")\"")
-                ]),
-            .target(name: "CConsole", exclude: ["pages"]),
-            .target(name: "CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
-            .target(name: "CTLS", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
-        ]),
-
-    // Synchronous and deterministic: the simulator runs it unchanged.
-    floor(
-        "Core",
-        [
-            .target(name: "KVCodec"),
-            .target(name: "RaftCore", dependencies: [deque]),
-            .target(name: "MVCC", dependencies: ["KVCodec", "CSupport", deque]),
-            .target(name: "StateMachine", dependencies: ["MVCC", "KVCodec", deque, heap]),
-            .target(name: "Storage", dependencies: ["CLMDB", "CSupport", deque]),
-            .target(name: "Bolt", dependencies: ["Storage"]),
-            .target(name: "Replica", dependencies: ["RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec", deque]),
-        ]),
-
-    // Threads, sockets, plugins and the API around the core.
-    floor(
-        "Server",
-        [
-            .target(name: "Cryptography", dependencies: ["CCrypto"]),
-            .target(name: "Text"),
-            .target(name: "Progress", dependencies: ["CTerminal", deque]),
-            .target(name: "Metrics"),
-            .target(name: "Events", dependencies: ["MVCC", "KVCodec"]),
-            .target(name: "Limits"),
-            .target(name: "Configuration", dependencies: ["Limits", "Text", logging, yams]),
-            .target(name: "Wire", dependencies: [protobuf]),
-            .target(name: "TLS", dependencies: ["CTLS", "CSupport", nio, nioPosix, nioLocks]),
-            .target(
-                name: "RPC",
-                dependencies: [
-                    "Limits", "Text", "CNGHTTP2", "CZlib", nio, nioPosix, nioHTTP1, nioWebSocket, nioLocks, deque,
-                ]),
-            .target(name: "JWT", dependencies: ["Cryptography", "Text", "Configuration"]),
-            .target(
-                name: "Plugins",
-                dependencies: [
-                    "StateMachine", "MVCC", "KVCodec", "JWT", "Cryptography", "Text", "CLua", "CSupport",
-                    "Configuration", "Metrics", "RPC", "Storage", deque,
-                ]),
-            .target(
-                name: "Outbound",
-                dependencies: [
-                    "Plugins", "RPC", "TLS", "Storage", "Cryptography", "Text", "CSupport", nio, nioPosix, nioHTTP1,
-                    deque,
-                ]),
-            .target(
-                name: "Peering",
-                dependencies: [
-                    "Replica", "RaftCore", "StateMachine", "Storage", "KVCodec", "CSupport", "Metrics", "Text", nio,
-                    nioPosix, nioLocks,
-                ]),
-            .target(
-                name: "Node",
-                dependencies: [
-                    "Replica", "RaftCore", "StateMachine", "MVCC", "Events", "Storage", "Bolt", "Metrics", "CSupport",
-                    "Cryptography", "Text",
-                ]),
-            .target(
-                name: "API",
-                dependencies: [
-                    "Node", "Peering", "Replica", "StateMachine", "MVCC", "Storage", "RPC", "Wire", "Plugins", "Events",
-                    "KVCodec", "Metrics", "CSupport", "CConsole", "Configuration", "Text", "Cryptography",
-                    logging, nio, nioPosix, protobuf, deque,
-                ]),
-            .executableTarget(
-                name: "moonraft",
-                dependencies: [
-                    "API", "Node", "Peering", "Replica", "RaftCore", "StateMachine", "Events", "Plugins",
-                    "Outbound", "Configuration", "JWT", "RPC", "TLS", "Metrics", "Progress", "Storage", "CSupport",
-                    "CBuild", argumentParser, nio, nioPosix, logging,
-                ]),
-        ]),
-
-    floor(
-        "Tools",
-        [
-            .executableTarget(
-                name: "moonctl",
-                dependencies: [
-                    "RPC", "TLS", "Text", "Wire", "CSupport", "Plugins", "Configuration", "Progress", "CTerminal",
-                    "Bolt", "StateMachine", "KVCodec", "Cryptography", argumentParser, nio, nioPosix, protobuf,
-                    "Storage", nioHTTP1, deque,
-                ]),
-            .target(
-                name: "Simulation",
-                dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "KVCodec", deque, heap]),
-            .executableTarget(name: "moonraft-sim", dependencies: ["Simulation", argumentParser]),
-        ]),
-])
-
 // Run-time checks of exclusive access to memory are costly on the path of a request. Debug builds keep them.
-let requestPath: Set = ["KVCodec", "RaftCore", "MVCC", "StateMachine", "Replica", "RPC", "Node", "Plugins", "API"]
-for target in targets where requestPath.contains(target.name) {
-    target.swiftSettings = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
-}
+let requestPath: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
-let plainLua = Target.systemLibrary(name: "CPlainLua", path: "Tests/CPlainLua", pkgConfig: "lua5.4")
-
-// Tests mirror the targets.
-let tests: [Target] = [
-    .testTarget(name: "CryptographyTests", dependencies: ["Cryptography"]),
-    .testTarget(name: "TextTests", dependencies: ["Text"]),
-    .testTarget(name: "ProgressTests", dependencies: ["Progress"]),
-    .testTarget(name: "JWTTests", dependencies: ["JWT", "Cryptography", "Text"]),
-    .testTarget(name: "KVCodecTests", dependencies: ["KVCodec"]),
-    .testTarget(name: "MetricsTests", dependencies: ["Metrics"]),
-    .testTarget(name: "EventsTests", dependencies: ["Events", "MVCC", "KVCodec"]),
-    .testTarget(
-        name: "NodeTests",
-        dependencies: [
-            "Node", "Replica", "RaftCore", "Storage", "Bolt", "Events", "MVCC", "StateMachine", "KVCodec", "CSupport",
-            "Configuration",
-        ]),
-    .testTarget(name: "RaftCoreTests", dependencies: ["RaftCore"], exclude: ["testdata"]),
-    .testTarget(name: "MVCCTests", dependencies: ["MVCC", "KVCodec", "CSupport"], exclude: ["testdata"]),
-    .testTarget(name: "StateMachineTests", dependencies: ["StateMachine", "MVCC", "KVCodec"]),
-    .testTarget(
-        name: "SimulationTests", dependencies: ["Simulation", "Replica", "RaftCore", "StateMachine", "Storage"]),
-    .testTarget(
-        name: "ReplicaTests",
-        dependencies: ["Replica", "RaftCore", "StateMachine", "MVCC", "Storage", "Simulation"]),
-    .testTarget(name: "BoltTests", dependencies: ["Bolt", "Storage"]),
-    .testTarget(name: "StorageTests", dependencies: ["Storage", "CSupport", "CLMDB"]),
-    .testTarget(name: "ConfigurationTests", dependencies: ["Configuration", "Limits", logging]),
-    .testTarget(name: "WireTests", dependencies: ["Wire", protobuf]),
-    .testTarget(
-        name: "PeeringTests",
-        dependencies: ["Peering", "TLS", "Replica", "RaftCore", "StateMachine", "CSupport", nio, nioPosix, nioLocks]),
-    .testTarget(name: "MoonctlTests", dependencies: ["moonctl", "Wire", "Configuration", argumentParser]),
-    .testTarget(name: "TLSTests", dependencies: ["TLS", "RPC", nio, nioPosix, nioLocks]),
-    .testTarget(name: "RPCTests", dependencies: ["RPC", "CNGHTTP2", "CZlib", nio, nioPosix, nioLocks, nioEmbedded]),
-    .testTarget(
-        name: "APITests",
-        dependencies: [
-            "API", "Node", "Replica", "StateMachine", "MVCC", "KVCodec", "Plugins", "Configuration", "RPC", "Wire",
-            "Events", "Peering", logging, nio, protobuf,
-        ]),
-    .testTarget(name: "OutboundTests", dependencies: ["Outbound", "Plugins", "Text", nio, nioPosix, nioHTTP1]),
-    .testTarget(
-        name: "PluginsTests",
-        dependencies: ["Plugins", "MVCC", "JWT", "Cryptography", "Text", "CLua", "CPlainLua", "Configuration"]),
-]
-
+// ARCHITECTURE.md says what each target is for.
 let package = Package(
     name: "moonraft",
     products: [
@@ -181,12 +20,314 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
     ],
-    targets: targets + [plainLua] + tests
+    targets: [
+        // System: C code and system libraries.
+        .target(
+            name: "CMoonraftBuild",
+            path: "Sources/System/CBuild",
+            cSettings: [.define("MOONRAFT_COMMIT", to: "\"\(Context.environment["MOONRAFT_COMMIT"] ?? "unknown")\"")]),
+        .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
+        .systemLibrary(
+            name: "CMoonraftLMDB", path: "Sources/System/CLMDB", pkgConfig: "lmdb", providers: [.apt(["liblmdb-dev"])]),
+        .target(name: "CMoonraftLua", dependencies: ["CMoonraftLuaSystem"], path: "Sources/System/CLua"),
+        .systemLibrary(
+            name: "CMoonraftLuaSystem",
+            path: "Sources/System/CLuaSystem",
+            pkgConfig: "lua5.4",
+            providers: [.apt(["liblua5.4-dev"])]),
+        .systemLibrary(
+            name: "CMoonraftNGHTTP2",
+            path: "Sources/System/CNGHTTP2",
+            pkgConfig: "libnghttp2",
+            providers: [.apt(["libnghttp2-dev"])]),
+        .target(
+            name: "CMoonraftSupport",
+            path: "Sources/System/CSupport",
+            linkerSettings: [.linkedLibrary("crypt"), .linkedLibrary("resolv")]),
+        .target(
+            name: "CMoonraftTLS",
+            path: "Sources/System/CTLS",
+            linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
+        .target(name: "CMoonraftTerminal", path: "Sources/System/CTerminal"),
+        .systemLibrary(
+            name: "CMoonraftZlib", path: "Sources/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+
+        // Support: text, cryptography, metrics and logging.
+        .target(
+            name: "MoonraftCryptography",
+            dependencies: ["CMoonraftCrypto", "MoonraftText"],
+            path: "Sources/Support/Cryptography"),
+        .target(name: "MoonraftLogging", dependencies: ["MoonraftText", logging], path: "Sources/Support/Logging"),
+        .target(name: "MoonraftMetrics", path: "Sources/Support/Metrics"),
+        .target(
+            name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
+        .target(name: "MoonraftText", path: "Sources/Support/Text"),
+
+        // Core: synchronous and deterministic, so the simulator runs it unchanged.
+        .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: requestPath),
+        .target(
+            name: "MoonraftMVCC",
+            dependencies: ["CMoonraftSupport", "MoonraftKVCodec", deque],
+            path: "Sources/Core/MVCC",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftRaftCore", dependencies: [deque], path: "Sources/Core/RaftCore", swiftSettings: requestPath),
+        .target(
+            name: "MoonraftReplica",
+            dependencies: [
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftStateMachine", "MoonraftStorage", deque,
+            ],
+            path: "Sources/Core/Replica",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftStateMachine",
+            dependencies: ["MoonraftKVCodec", "MoonraftMVCC", deque, heap],
+            path: "Sources/Core/StateMachine",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftStorage",
+            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", deque],
+            path: "Sources/Core/Storage"),
+
+        // Transport: connections to clients and to other members.
+        .target(
+            name: "MoonraftPeering",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
+            ],
+            path: "Sources/Transport/Peering"),
+        .target(
+            name: "MoonraftRPC",
+            dependencies: [
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftText", deque, nio, nioHTTP1, nioLocks, nioPosix,
+                nioWebSocket,
+            ],
+            path: "Sources/Transport/RPC",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftTLS",
+            dependencies: ["CMoonraftSupport", "CMoonraftTLS", nio, nioLocks, nioPosix],
+            path: "Sources/Transport/TLS"),
+        .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Transport/Wire"),
+
+        // Plugins: Lua plugins.
+        .target(
+            name: "MoonraftPluginHost",
+            dependencies: [
+                "MoonraftBackup", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics",
+                "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
+            ],
+            path: "Sources/Plugins/Host",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftPluginRuntime",
+            dependencies: [
+                "CMoonraftLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftLogging",
+                "MoonraftMVCC", "MoonraftMetrics", "MoonraftPluginSinks", "MoonraftRPC", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftText",
+            ],
+            path: "Sources/Plugins/Runtime",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftPluginSinks",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftLogging", "MoonraftRPC", "MoonraftStorage",
+                "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
+            ],
+            path: "Sources/Plugins/Sinks",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftPluginTools",
+            dependencies: [
+                "CMoonraftLua", "MoonraftCryptography", "MoonraftLogging", "MoonraftPluginRuntime",
+                "MoonraftPluginSinks", "MoonraftRPC", "MoonraftSettings", "MoonraftText", deque,
+            ],
+            path: "Sources/Plugins/Tools"),
+
+        // Server: a running member and its API.
+        .target(
+            name: "MoonraftAPI",
+            dependencies: [
+                "CMoonraftConsole", "CMoonraftSupport", "MoonraftBackup", "MoonraftCryptography", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
+                "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftRPC", "MoonraftReplica", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", "MoonraftWire", deque, logging, nio,
+                nioPosix, protobuf,
+            ],
+            path: "Sources/Server/API",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftBackup",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftBolt", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC",
+                "MoonraftNode", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+                "MoonraftText",
+            ],
+            path: "Sources/Server/Backup"),
+        .target(name: "MoonraftBolt", dependencies: ["MoonraftStorage"], path: "Sources/Server/Bolt"),
+        .target(name: "CMoonraftConsole", path: "Sources/Server/Console", exclude: ["pages"]),
+        .target(
+            name: "MoonraftNode",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftMetrics",
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+            ],
+            path: "Sources/Server/Node",
+            swiftSettings: requestPath),
+        .target(
+            name: "MoonraftSettings",
+            dependencies: ["MoonraftLogging", "MoonraftRPC", "MoonraftText", yams],
+            path: "Sources/Server/Settings"),
+
+        // Programs
+        .target(
+            name: "MoonraftSimulation",
+            dependencies: [
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftStorage", deque, heap,
+            ],
+            path: "Sources/Programs/Simulation"),
+        .executableTarget(
+            name: "moonctl",
+            dependencies: [
+                "CMoonraftSupport", "CMoonraftTerminal", "MoonraftBolt", "MoonraftCryptography", "MoonraftKVCodec",
+                "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginTools", "MoonraftProgress", "MoonraftRPC",
+                "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftText",
+                "MoonraftWire", argumentParser, deque, nio, nioHTTP1, nioPosix, protobuf,
+            ],
+            path: "Sources/Programs/moonctl"),
+        .executableTarget(
+            name: "moonraft",
+            dependencies: [
+                "CMoonraftBuild", "CMoonraftSupport", "MoonraftAPI", "MoonraftBackup", "MoonraftCryptography",
+                "MoonraftLogging", "MoonraftMetrics", "MoonraftNode", "MoonraftPeering", "MoonraftPluginHost",
+                "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftProgress",
+                "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftTLS", "MoonraftText", argumentParser, logging, nio, nioPosix,
+            ],
+            path: "Sources/Programs/moonraft"),
+        .executableTarget(
+            name: "moonraft-sim",
+            dependencies: ["MoonraftSimulation", argumentParser],
+            path: "Sources/Programs/moonraft-sim"),
+
+        // Tests
+        .systemLibrary(name: "CMoonraftPlainLua", path: "Tests/CPlainLua", pkgConfig: "lua5.4"),
+        .testTarget(
+            name: "MoonraftAPITests",
+            dependencies: [
+                "MoonraftAPI", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode", "MoonraftPeering",
+                "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftRPC", "MoonraftReplica", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftWire", logging, nio, protobuf,
+            ],
+            path: "Tests/APITests"),
+        .testTarget(
+            name: "MoonraftBackupTests",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftBolt", "MoonraftKVCodec", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
+            ],
+            path: "Tests/BackupTests"),
+        .testTarget(
+            name: "MoonraftBoltTests", dependencies: ["MoonraftBolt", "MoonraftStorage"], path: "Tests/BoltTests"),
+        .testTarget(
+            name: "MoonraftCryptographyTests",
+            dependencies: ["MoonraftCryptography", "MoonraftText"],
+            path: "Tests/CryptographyTests"),
+        .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
+        .testTarget(
+            name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/LoggingTests"),
+        .testTarget(
+            name: "MoonraftMVCCTests",
+            dependencies: ["MoonraftKVCodec", "MoonraftMVCC"],
+            path: "Tests/MVCCTests",
+            exclude: ["testdata"]),
+        .testTarget(name: "MoonraftMetricsTests", dependencies: ["MoonraftMetrics"], path: "Tests/MetricsTests"),
+        .testTarget(
+            name: "MoonctlTests",
+            dependencies: [
+                "MoonraftBolt", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftRPC", "MoonraftSettings",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftWire", "moonctl", argumentParser, nioPosix,
+                protobuf,
+            ],
+            path: "Tests/MoonctlTests"),
+        .testTarget(
+            name: "MoonraftNodeTests",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftBackup", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftStorage",
+            ],
+            path: "Tests/NodeTests"),
+        .testTarget(
+            name: "MoonraftPeeringTests",
+            dependencies: [
+                "CMoonraftSupport", "MoonraftPeering", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
+                "MoonraftStorage", "MoonraftTLS", nio, nioLocks, nioPosix,
+            ],
+            path: "Tests/PeeringTests"),
+        .testTarget(
+            name: "MoonraftPluginRuntimeTests",
+            dependencies: [
+                "CMoonraftLua", "CMoonraftPlainLua", "CMoonraftSupport", "MoonraftCryptography", "MoonraftLogging",
+                "MoonraftMVCC", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
+                "MoonraftSettings", "MoonraftText",
+            ],
+            path: "Tests/PluginRuntimeTests"),
+        .testTarget(
+            name: "MoonraftPluginSinksTests",
+            dependencies: ["MoonraftCryptography", "MoonraftPluginSinks", "MoonraftText", nio, nioHTTP1, nioPosix],
+            path: "Tests/PluginSinksTests"),
+        .testTarget(name: "MoonraftProgressTests", dependencies: ["MoonraftProgress"], path: "Tests/ProgressTests"),
+        .testTarget(
+            name: "MoonraftRPCTests",
+            dependencies: [
+                "CMoonraftNGHTTP2", "CMoonraftZlib", "MoonraftRPC", nio, nioEmbedded, nioHTTP1, nioLocks, nioPosix,
+            ],
+            path: "Tests/RPCTests"),
+        .testTarget(
+            name: "MoonraftRaftCoreTests",
+            dependencies: ["MoonraftRaftCore"],
+            path: "Tests/RaftCoreTests",
+            exclude: ["testdata"]),
+        .testTarget(
+            name: "MoonraftReplicaTests",
+            dependencies: [
+                "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation", "MoonraftStateMachine",
+                "MoonraftStorage",
+            ],
+            path: "Tests/ReplicaTests"),
+        .testTarget(
+            name: "MoonraftSettingsTests",
+            dependencies: ["MoonraftLogging", "MoonraftRPC", "MoonraftSettings", "MoonraftText", logging],
+            path: "Tests/SettingsTests"),
+        .testTarget(
+            name: "MoonraftSimulationTests",
+            dependencies: [
+                "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation", "MoonraftStateMachine", "MoonraftStorage",
+            ],
+            path: "Tests/SimulationTests"),
+        .testTarget(
+            name: "MoonraftStateMachineTests",
+            dependencies: ["MoonraftKVCodec", "MoonraftMVCC", "MoonraftStateMachine"],
+            path: "Tests/StateMachineTests"),
+        .testTarget(
+            name: "MoonraftStorageTests",
+            dependencies: ["CMoonraftSupport", "MoonraftStorage"],
+            path: "Tests/StorageTests"),
+        .testTarget(
+            name: "MoonraftTLSTests",
+            dependencies: ["MoonraftRPC", "MoonraftTLS", nio, nioLocks, nioPosix],
+            path: "Tests/TLSTests"),
+        .testTarget(name: "MoonraftTextTests", dependencies: ["MoonraftText"], path: "Tests/TextTests"),
+        .testTarget(name: "MoonraftWireTests", dependencies: ["MoonraftWire", protobuf], path: "Tests/WireTests"),
+    ]
 )
 
 if Context.environment["MOONRAFT_FUZZ"] != nil {
     package.products = []
-    package.targets = fuzzed(targets) + [plainLua]
+    package.targets = fuzzed(package.targets)
 }
 
 // MARK: Products of other packages
@@ -212,41 +353,25 @@ var logging: Target.Dependency { .product(name: "Logging", package: "swift-log")
     let moonctl = all.filter { $0.name == "moonctl" }.map {
         Target.target(name: $0.name, dependencies: $0.dependencies, path: $0.path, exclude: ["Moonctl.swift"])
     }
-    let libraries = all.filter { $0.type != .executable } + moonctl
-    for target in libraries where target.type != .system && target.name != "Wire" {
+    let libraries = all.filter { $0.type != .executable && !$0.isTest } + moonctl
+    for target in libraries where target.type != .system && target.name != "MoonraftWire" {
         target.swiftSettings = [.unsafeFlags(["-sanitize=fuzzer,address"])]
         target.cSettings =
             (target.cSettings ?? [])
             + [.unsafeFlags(["-fsanitize=fuzzer-no-link,address,undefined", "-fno-sanitize-recover=all", "-g"])]
     }
     let fuzzer = Target.executableTarget(
-        name: "moonraft-fuzz", dependencies: ["API", "Outbound", "TLS", "moonctl", "CPlainLua", nioEmbedded],
+        name: "moonraft-fuzz",
+        dependencies: [
+            "MoonraftAPI", "MoonraftBackup", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMVCC", "MoonraftNode",
+            "MoonraftPeering", "MoonraftPluginHost", "MoonraftPluginRuntime", "MoonraftPluginSinks",
+            "MoonraftPluginTools", "MoonraftRPC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSettings",
+            "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", "MoonraftText", "moonctl", logging, nio,
+            nioEmbedded, nioHTTP1, nioPosix,
+        ],
         path: "Tests/fuzz", exclude: ["README.md", "extremes.dict"],
         linkerSettings: [
             .unsafeFlags(["-sanitize=fuzzer,address", "-use-ld=lld", "-Xlinker", "--wrap=moonraft_crc32c"])
         ])
     return libraries + [fuzzer]
-}
-
-// MARK: Floors
-
-/// The targets of one folder of Sources.
-func floor(_ folder: String, _ targets: [Target]) -> [Target] {
-    for target in targets { target.path = "Sources/\(folder)/\(target.name)" }
-    return targets
-}
-
-/// All targets, if each uses only those before it.
-func inOrder(_ floors: [[Target]]) -> [Target] {
-    let targets = floors.flatMap { $0 }
-    let names = Set(targets.map(\.name))
-    var below: Set<String> = []
-    for target in targets {
-        for dependency in target.dependencies {
-            guard case .byNameItem(let name, _) = dependency, names.contains(name) else { continue }
-            if !below.contains(name) { fatalError("\(target.name) uses \(name), which does not stand below it") }
-        }
-        below.insert(target.name)
-    }
-    return targets
 }

@@ -4,7 +4,8 @@
 A file depends on another when it names a top-level type or function that the other declares. An extension depends on the
 type that it extends. The type's own file should therefore not name anything that is declared beside an extension.
 
-It also refuses uses of a higher folder by a lower one, in the modules whose folders ARCHITECTURE.md lists.
+It also refuses uses of a higher folder by a lower one, in the modules whose folders ARCHITECTURE.md lists, and imports
+that a directory of Sources may not have.
 
     scripts/check-structure.py                      all modules
     scripts/check-structure.py --except API,RPC     all modules but these
@@ -16,6 +17,16 @@ import re
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+# The directories of Sources whose modules each directory may import, besides its own.
+MAY_IMPORT = {
+    "System": set(),
+    "Support": {"System"},
+    "Core": {"System"},
+    "Transport": {"System", "Support", "Core"},
+    "Plugins": {"System", "Support", "Core", "Transport", "Server"},
+    "Server": {"System", "Support", "Core", "Transport", "Plugins"},
+    "Programs": {"System", "Support", "Core", "Transport", "Plugins", "Server"},
+}
 DECLARED = re.compile(
     r"^(?:@\w+(?:\([^)]*\))? +)*(?:(?:package|public|internal|final|indirect|private|fileprivate|nonisolated) +)*"
     r"(struct|class|enum|protocol|actor|typealias|func) +(\w+)", re.M)
@@ -86,6 +97,16 @@ def upward_uses():
                         path.relative_to(ROOT), ", ".join(sorted(names)), other.relative_to(module))
 
 
+def forbidden_imports():
+    manifest = (ROOT / "Package.swift").read_text()
+    directories = dict(re.findall(r'name: "([\w-]+)",\s*(?:dependencies: \[[^]]*\],\s*)?path: "Sources/(\w+)/', manifest))
+    for path in sorted((ROOT / "Sources").rglob("*.swift")):
+        own = path.relative_to(ROOT).parts[1]
+        for module in re.findall(r"^ *import (?:\w+ )?(\w+)", path.read_text(), re.M):
+            if directories.get(module, own) not in MAY_IMPORT[own] | {own}:
+                yield "%s imports %s, but %s may not use %s" % (path.relative_to(ROOT), module, own, directories[module])
+
+
 def main():
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--except", dest="excluded", default="", help="modules, separated by commas")
@@ -109,7 +130,7 @@ def main():
                 if options.word in str(path):
                     for other, names in sorted(found.items()):
                         print("%s -> %s: %s" % (path.relative_to(ROOT), other.relative_to(module), ", ".join(sorted(names))))
-    for fault in upward_uses():
+    for fault in [*upward_uses(), *forbidden_imports()]:
         failed = True
         print(fault)
     return failed

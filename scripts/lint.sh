@@ -11,7 +11,7 @@ forbid() {
     local reason="$1" pattern="$2"
     shift 2
     local hits
-    hits="$(git grep -nE "$pattern" -- "$@" ':!Sources/Server/Wire/*.pb.swift')" || return 0
+    hits="$(git grep -nE "$pattern" -- "$@" ':!Sources/Transport/Wire/*.pb.swift')" || return 0
     printf '%s:\n%s\n' "$reason" "$hits"
     status=1
 }
@@ -24,7 +24,7 @@ for script in scripts/*.sh .ci/run Tests/e2e/*.sh; do
     if [ -e "$script" ]; then bash -n "$script" || status=1; fi
 done
 
-# Large circles of files, and folders that use a higher one.
+# Large cycles of files, and directories that use a higher one.
 scripts/check-structure.py || status=1
 
 # Planted bugs quote the code that they change.

@@ -1,10 +1,10 @@
 // The course of a request through its checks, without a node.
 
-import Plugins
-import RPC
+import MoonraftPluginRuntime
+import MoonraftRPC
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct AdmissionStateTests {
     private let frozen = RPCStatus(.failedPrecondition, "plugin freeze: frozen")

@@ -1,16 +1,16 @@
 // What clients are told: codes that they act on, and replies that must not mix up what several clients asked for.
 
 import Foundation
-import KVCodec
-import Node
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
 import SwiftProtobuf
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 private func bytes(_ message: some SwiftProtobuf.Message) -> [UInt8] { (try? message.serializedBytes()) ?? [] }
 

@@ -1,11 +1,11 @@
 // What audit records say about requests, and that no call goes without one.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 /// A plugin that writes a Lua expression about each record `r`, and has these other hooks.
 private func auditor(
@@ -133,7 +133,7 @@ private func auditor(
         let gate = "authz = function() return \(isAllowed) end,"
         let plugin = auditor("r.rpc, r.code, r.allowed", hooks: ["authz"], gate)
         try withNode(plugin: plugin, options: { $0.http.hasConsole = true }) { served throws in
-            let calls: [(API.Method, [UInt8], String)] = [
+            let calls: [(MoonraftAPI.Method, [UInt8], String)] = [
                 (.rangeStream, Encoded.range("k"), "range"), (.snapshot, [], "snapshot"),
                 (.watch, Encoded.watch("k"), "watch"), (.leaseKeepAlive, Encoded.id(1), "lease_keep_alive"),
                 (.consoleFigures, [], "status"), (.unlock, Encoded.name("q/1"), "delete_range"),
@@ -156,7 +156,7 @@ private func auditor(
     @Test func aStreamThatIsCancelledWhileItsDecisionIsRecordedGetsItsResultRecordedToo() throws {
         let plugin = auditor("r.stage", stage: nil)
         try withNode(plugin: plugin, options: { $0.http.hasConsole = true }) { served throws in
-            let calls: [(API.Method, [UInt8])] = [
+            let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.rangeStream, Encoded.range("k")), (.snapshot, []), (.watch, Encoded.watch("k")),
                 (.leaseKeepAlive, Encoded.id(1)), (.consoleFigures, []),
             ]

@@ -1,10 +1,10 @@
 // Property: every method of the API leaves an audit record, whether it is served or rejected. Method: the calls come from
 // the API's own method table, so a new method fails here until it is recorded or named as an exception.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 private let auditor = (
     hooks: ["init", "audit"],
@@ -19,10 +19,10 @@ private let auditor = (
 
 @Suite struct AuditedCallTests {
     /// Health checks say nothing about the data, and a downgrade is not implemented.
-    private static let exceptions: Set<API.Method> = [.healthCheck, .healthWatch, .downgrade]
+    private static let exceptions: Set<MoonraftAPI.Method> = [.healthCheck, .healthWatch, .downgrade]
 
     /// A request that gets as far as the checks of its caller. For most methods the empty one does.
-    private func message(_ method: API.Method) -> [UInt8] {
+    private func message(_ method: MoonraftAPI.Method) -> [UInt8] {
         switch method {
         case .watch: Encoded.watch("k")
         case .rangeStream: Encoded.range("k")
@@ -39,7 +39,7 @@ private let auditor = (
     func everyMethodOfTheTableLeavesARecord(user: String) throws {
         try withUsers(plugin: auditor, options: { $0.http.hasConsole = true }) { served, root, _ throws in
             // With authentication off, later records would name no user.
-            let methods = API.Method.allCases.filter { $0 != .authDisable } + [.authDisable]
+            let methods = MoonraftAPI.Method.allCases.filter { $0 != .authDisable } + [.authDisable]
             for method in methods where !Self.exceptions.contains(method) {
                 let kind = try #require(method.auditKind, "\(method) has no name in audit records")
                 let expected = "\(method == .observe && user == "root" ? "watch" : "\(kind.name)") "

@@ -6,8 +6,8 @@ import SwiftProtobuf
 import Synchronization
 import Testing
 
-@testable import API
-@testable import RPC
+@testable import MoonraftAPI
+@testable import MoonraftRPC
 
 final class CarriedCall: CallCarrier, @unchecked Sendable {
     // Unchecked: only the event loop uses `call` and `isWritable`.
@@ -21,7 +21,8 @@ final class CarriedCall: CallCarrier, @unchecked Sendable {
     ///   - isCancelled: whether the client cancels the call together with its first message.
     ///   - atOnce: runs after the call has begun, before its loop does anything else.
     init(
-        _ served: some Serving, _ method: API.Method, _ message: [UInt8] = [], from address: String = "127.0.0.1",
+        _ served: some Serving, _ method: MoonraftAPI.Method, _ message: [UInt8] = [],
+        from address: String = "127.0.0.1",
         certificate: String? = nil, as token: CallHeaders = [], isCancelled: Bool = false,
         atOnce: @escaping @Sendable () -> Void = {}
     ) throws {
@@ -30,7 +31,8 @@ final class CarriedCall: CallCarrier, @unchecked Sendable {
         peer.certificateName = certificate
         let metadata = token.map { (name: Array($0.0.utf8), value: Array($0.1.utf8)) }
         try served.onLoop { [self, peer] services in
-            let routes = RouteTable(zip(API.Method.allCases, services.path.handlers).map { Route($0.path, $0.id, $1) })
+            let routes = RouteTable(
+                zip(MoonraftAPI.Method.allCases, services.path.handlers).map { Route($0.path, $0.id, $1) })
             loop.batch {
                 call = ServerCall.begin(
                     method.id, routes, on: loop, carrier: self, metadata: metadata, timeoutNanoseconds: nil, peer: peer)

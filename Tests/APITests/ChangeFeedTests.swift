@@ -2,15 +2,15 @@
 
 import Foundation
 import Logging
-import MVCC
-import Node
-import StateMachine
+import MoonraftMVCC
+import MoonraftStateMachine
 import Synchronization
 import Testing
 
-@testable import API
-@testable import Events
-@testable import Plugins
+@testable import MoonraftAPI
+@testable import MoonraftNode
+@testable import MoonraftPluginHost
+@testable import MoonraftPluginRuntime
 
 @Suite struct ChangeFeedTests {
     private let writer = (

@@ -1,19 +1,20 @@
 // What the console is told: figures of the member, and the activity of its clients and plugins.
 
 import Foundation
-import Node
-import StateMachine
+import MoonraftNode
+import MoonraftStateMachine
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
-@testable import Peering
-@testable import Plugins
-@testable import RPC
-@testable import Replica
+@testable import MoonraftAPI
+@testable import MoonraftPeering
+@testable import MoonraftPluginHost
+@testable import MoonraftPluginRuntime
+@testable import MoonraftRPC
+@testable import MoonraftReplica
 
 @Suite struct ConsoleTests {
-    private let idle = LoopStatistics(rpc: ServerStatistics(methodCount: API.Method.allCases.count))
+    private let idle = LoopStatistics(rpc: ServerStatistics(methodCount: MoonraftAPI.Method.allCases.count))
 
     @Test func theFiguresShowTheStateOfTheMemberAndTheSumsOfItsLoops() throws {
         try withStillNode { still throws in
@@ -56,12 +57,12 @@ import Wire
         try withStillNode { still in
             var figures = ConsoleFigures(node: still.node, options: APIOptions()) { [] }
             var (one, other) = (idle, idle)
-            for method in [API.Method.put, .status] {
+            for method in [MoonraftAPI.Method.put, .status] {
                 one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 2_000_000_000)
             }
             figures.update([one, other], now: 1_000_000_000)
             // One slow call in a hundred does not show in the 99th percentile, but two do.
-            for (method, slow) in [(API.Method.range, 1), (.put, 2), (.watch, 1)] {
+            for (method, slow) in [(MoonraftAPI.Method.range, 1), (.put, 2), (.watch, 1)] {
                 for _ in slow..<100 { one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 3_000_000) }
                 for _ in 0..<slow { other.rpc.durations.observe(method.id, isOK: false, nanoseconds: 103_000_000) }
             }

@@ -1,18 +1,18 @@
 // The queues behind locks and elections: who comes next, who leaves, and what observers hear.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct ElectionTests {
     private func exists(_ served: ServedNode, _ key: String) -> Bool { (try? served.read(key)) != nil }
 
     /// Begins a call with a new lease, and returns when it has its place in the queue `q`.
     private func enter(
-        _ served: ServedNode, _ method: API.Method, lease: Int64, _ value: String = ""
+        _ served: ServedNode, _ method: MoonraftAPI.Method, lease: Int64, _ value: String = ""
     ) throws -> BlockingStream {
         #expect(served.grantLease(lease) == .ok)
         let stream = try served.open(method, Encoded.campaign("q", lease: lease, value))
@@ -75,7 +75,7 @@ import Wire
     @Test(arguments: [true, false])
     func aCallerWhoseKeyWasReplacedWhileItWaitedGetsNothing(isLock: Bool) throws {
         try withNode { served in
-            let method: API.Method = isLock ? .lock : .campaign
+            let method: MoonraftAPI.Method = isLock ? .lock : .campaign
             _ = try enter(served, method, lease: 1)
             let second = try enter(served, method, lease: 2)
             #expect(served.delete("q/2") == .ok && served.write("q/2") == .ok && served.delete("q/1") == .ok)
@@ -132,7 +132,7 @@ import Wire
             let longest = String(repeating: "n", count: 64 << 10)
             #expect(served.call(.lock, Encoded.campaign(longest, lease: 9)) == noLease)
             #expect(served.call(.leader, Encoded.name(longest)).message == "election: no leader")
-            for method in [API.Method.lock, .campaign, .leader, .observe] {
+            for method in [MoonraftAPI.Method.lock, .campaign, .leader, .observe] {
                 #expect(try served.outcome(method, Encoded.name(longest + "n")).code == .invalidArgument, "\(method)")
             }
         }

@@ -2,7 +2,8 @@
 
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftRPC
 
 @Suite struct FairQueueTests {
     @Test func sendersAreServedInTurn() {

@@ -2,8 +2,9 @@
 
 import Testing
 
-@testable import API
-@testable import StateMachine
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
+@testable import MoonraftStateMachine
 
 @Suite struct FeedOriginTests {
     private var cluster = PluginState()

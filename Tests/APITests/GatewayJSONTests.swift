@@ -1,12 +1,12 @@
 // Requests in JSON become the messages that a gRPC client would send, and responses become the JSON that etcd writes.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import SwiftProtobuf
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct GatewayJSONTests {
     private typealias Range = Etcdserverpb_RangeRequest

@@ -1,10 +1,10 @@
 // The API as JSON over HTTP, and the rules for web pages.
 
 import Foundation
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct GatewayTests {
     private func error(_ http: Int, _ code: Int, _ text: String) -> String {

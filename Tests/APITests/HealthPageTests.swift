@@ -1,12 +1,12 @@
 // The pages by which probes and operators judge a member.
 
 import Foundation
-import Node
-import RPC
+import MoonraftNode
+import MoonraftRPC
 import SwiftProtobuf
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct HealthPageTests {
     private func health(_ reason: String) -> String {

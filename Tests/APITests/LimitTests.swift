@@ -1,11 +1,11 @@
 // Limits hold, and what counts towards them is given back.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Test func aWriteThatWouldNotFitIntoTheQuotaIsRefused() throws {
     try withNode(options: { $0.quotaBytes = 1 << 20 }) { served in

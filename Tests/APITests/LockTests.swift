@@ -1,11 +1,11 @@
 // Locks and elections: the keys behind them, and the revisions that clients go on with.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 private let election = Data("e".utf8)
 

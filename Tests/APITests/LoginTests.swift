@@ -1,12 +1,12 @@
 // How the user of a call is found: by password, token, signature, certificate, or a plugin.
 
 import Foundation
-import RPC
-import StateMachine
+import MoonraftStateMachine
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftRPC
 
 @Suite struct LoginTests {
     private let failed = RPCStatus(.invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
@@ -128,11 +128,11 @@ import Wire
             #expect(served.call(.status, metadata: guest) == .invalidToken)
             #expect(served.call(.authenticate, Encoded.names("mute", "secret")).code == .unknown)
         }
-        let keyed: Set<API.Method> = [
+        let keyed: Set<MoonraftAPI.Method> = [
             .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
             .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
         ]
-        #expect(Set(API.Method.allCases.filter(\.usesKeys)) == keyed)
+        #expect(Set(MoonraftAPI.Method.allCases.filter(\.usesKeys)) == keyed)
     }
 
     @Test func withoutUsersAPluginSaysWhoEachCallerIs() throws {

@@ -1,13 +1,13 @@
 // What a member serves while it has no leader, is a learner, takes data in, or is overloaded.
 
 import Foundation
-import Node
-import RPC
-import StateMachine
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct MemberStateTests {
     private let needsLeader = [("hasleader", "true")]
@@ -15,8 +15,8 @@ import Wire
     private let tooMany = RPCStatus(.unknown, "etcdserver: too many requests")
 
     /// The methods that do not end with `refusal`. Their message is broken, so that none of them waits.
-    private func methods(of still: StillNode, notRefusedWith refusal: RPCStatus) throws -> Set<API.Method> {
-        let all = API.Method.allCases.filter { $0 != .snapshot }
+    private func methods(of still: StillNode, notRefusedWith refusal: RPCStatus) throws -> Set<MoonraftAPI.Method> {
+        let all = MoonraftAPI.Method.allCases.filter { $0 != .snapshot }
         return Set(try all.filter { try still.outcome($0, [0xFF]) != refusal })
     }
 
@@ -26,7 +26,7 @@ import Wire
             #expect(try still.outcome(.range, serializable) == .ok)
             #expect(try still.outcome(.rangeStream, serializable) == .ok)
             #expect(try still.outcome(.txn, Encoded.txn(reading: "k", serializable: true)) == .ok)
-            let reads: [(API.Method, [UInt8])] = [
+            let reads: [(MoonraftAPI.Method, [UInt8])] = [
                 (.range, Encoded.range("k")), (.rangeStream, Encoded.range("k")), (.txn, Encoded.txn(reading: "k")),
                 (.authStatus, []), (.authenticate, []), (.userList, []), (.roleList, []), (.userGet, []),
                 (.roleGet, []), (.leader, Encoded.name("e")), (.pluginList, []), (.pluginGetPiece, []),
@@ -93,7 +93,7 @@ import Wire
             still.node.store.seal(true)
             defer { still.node.store.seal(false) }
             let refusal = RPCStatus(ApplyError.importing)
-            let expected: Set<API.Method> = [
+            let expected: Set<MoonraftAPI.Method> = [
                 .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,
                 .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
                 .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
@@ -221,7 +221,7 @@ import Wire
 
     @Test func streamsAreToldWhenTheServerStops() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still throws in
-            let calls: [(API.Method, [UInt8])] = [
+            let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.watch, Encoded.watch("k")), (.leaseKeepAlive, Encoded.id(1)), (.observe, Encoded.name("e")),
                 (.lock, Encoded.campaign("l", lease: 1)), (.consoleFigures, []), (.healthWatch, []),
             ]

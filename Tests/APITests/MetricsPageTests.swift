@@ -1,14 +1,14 @@
 // Each series of /metrics shows its own counter. So every counter has another value here.
 
 import Foundation
-import StateMachine
+import MoonraftStateMachine
 import Testing
 
-@testable import API
-@testable import Node
-@testable import Peering
-@testable import RPC
-@testable import Replica
+@testable import MoonraftAPI
+@testable import MoonraftNode
+@testable import MoonraftPeering
+@testable import MoonraftRPC
+@testable import MoonraftReplica
 
 @Suite struct MetricsPageTests {
     private func scrape(
@@ -108,15 +108,15 @@ import Testing
     }
 
     @Test func theCountersOfAllLoopsAreAdded() throws {
-        var loop = LoopStatistics(rpc: ServerStatistics(methodCount: API.Method.allCases.count))
+        var loop = LoopStatistics(rpc: ServerStatistics(methodCount: MoonraftAPI.Method.allCases.count))
         (loop.watchStreams, loop.watchers, loop.slowWatchers, loop.pendingEvents) = (1, 2, 3, 4)
         (loop.eventsSent, loop.slowRequests) = (5, 6)
         (loop.rpc.messageBytesIn, loop.rpc.messageBytesOut, loop.rpc.connectionsOpen) = (7, 8, 9)
         loop.rpc.refusals[ConnectionRefusal.flood.rawValue] = 10
-        let watch = API.Method.watch.rawValue
+        let watch = MoonraftAPI.Method.watch.rawValue
         (loop.rpc.started[watch], loop.rpc.messagesReceived[watch], loop.rpc.messagesSent[watch]) = (11, 12, 13)
         loop.clientVersions.count(nil, isUnary: false)
-        loop.rpc.durations.observe(API.Method.put.id, isOK: false, nanoseconds: 250_000_000)
+        loop.rpc.durations.observe(MoonraftAPI.Method.put.id, isOK: false, nanoseconds: 250_000_000)
         let labels = #"{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#
         let put = #"grpc_server_handling_seconds_count{grpc_method="Put",grpc_service="etcdserverpb.KV","#
         try withStillNode { still in

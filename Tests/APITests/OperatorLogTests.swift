@@ -1,12 +1,12 @@
 // Lines for the operator that must come when something changes, and must not flood the log.
 
 import Logging
-import Plugins
+import MoonraftPluginRuntime
 import Synchronization
 import Testing
 
-@testable import API
-@testable import RPC
+@testable import MoonraftAPI
+@testable import MoonraftRPC
 
 /// Keeps each line as its level and its fields.
 private struct KeptLines: LogHandler {

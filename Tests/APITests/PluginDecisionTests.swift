@@ -1,11 +1,11 @@
 // What the decisions of plugins do to requests: scope, warnings, leases, locks, and members that lack the plugins.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct PluginDecisionTests {
     private let mover = (
@@ -28,7 +28,7 @@ import Wire
     @Test func aBindingJudgesEveryKindOfRequestThatTouchesItsPrefix() throws {
         try withNode(plugin: (["authz"], "return { authz = function() return false end }")) { served in
             try served.rebind("[plugin.match]\nprefixes = [\"m/\"]")
-            for method in [API.Method.range, .rangeStream, .deleteRange] {
+            for method in [MoonraftAPI.Method.range, .rangeStream, .deleteRange] {
                 #expect(try served.outcome(method, Encoded.range("a", to: "m/")) == .ok, "\(method)")
                 #expect(try served.outcome(method, Encoded.range("a", to: "n")) == .permissionDenied, "\(method)")
             }
@@ -148,7 +148,7 @@ import Wire
         try withUsers(plugin: mover) { served, root, guest in
             try served.rebind("[plugin.match]\nrpcs = [\"put\", \"txn\", \"range\", \"delete_range\"]")
             #expect(served.write("open", as: root) == .ok)
-            for method in [API.Method.put, .range, .rangeStream, .deleteRange, .unlock] {
+            for method in [MoonraftAPI.Method.put, .range, .rangeStream, .deleteRange, .unlock] {
                 #expect(try served.outcome(method, Encoded.name("open"), as: guest) == .permissionDenied, "\(method)")
             }
             #expect(served.call(.txn, Encoded.txn(reading: "open"), metadata: guest) == .permissionDenied)
@@ -171,7 +171,7 @@ import Wire
             expect(try served.metrics(), toHave: ["moonraft_plugin_set_loaded": 1])
             engine.loadFailure.store(.ofAuthentication, ordering: .relaxed)
             engine.required.store(1, ordering: .releasing)
-            let calls: [(API.Method, [UInt8])] = [
+            let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.put, Encoded.put("k")), (.range, Encoded.range("k")), (.rangeStream, Encoded.range("k")),
                 (.leaseKeepAlive, Encoded.id(1)), (.snapshot, []), (.lock, Encoded.campaign("q", lease: 1)),
                 (.unlock, Encoded.name("q/1")), (.status, []),

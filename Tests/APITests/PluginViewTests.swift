@@ -1,15 +1,15 @@
 // Requests as plugins see them (docs/plugins/reference.md#requests), and the messages that their changes lead to.
 
 import Foundation
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
-@testable import Plugins
-@testable import StateMachine
+@testable import MoonraftAPI
+@testable import MoonraftPluginRuntime
+@testable import MoonraftStateMachine
 
 @Suite struct PluginViewTests {
-    private func seen(_ method: API.Method, _ message: [UInt8]) throws -> PluginRequest {
+    private func seen(_ method: MoonraftAPI.Method, _ message: [UInt8]) throws -> PluginRequest {
         let kind = try #require(method.pluginKind)
         return try message.withUnsafeBytes { try RequestOps.request(method, kind, $0) }
     }
@@ -23,10 +23,10 @@ import Wire
     }
 
     @Test func everyCallHasItsOwnNameOrIsNotSeen() {
-        let others: [API.Method: String] = [
+        let others: [MoonraftAPI.Method: String] = [
             .rangeStream: "range", .consoleFigures: "status", .consoleActivity: "status",
         ]
-        for method in API.Method.allCases {
+        for method in MoonraftAPI.Method.allCases {
             let isSeen = method.service.hasPrefix("etcdserverpb.") && method != .downgrade
             let name = method.pluginKind.map { "\($0.name)".filter { $0 != "_" } }
             #expect(name == others[method] ?? (isSeen ? method.name.lowercased() : nil), "\(method)")
@@ -41,7 +41,7 @@ import Wire
             (Encoded.range("a", to: "b") { $0.serializable = true }, { $0.serializable = true }),
         ]
         for (message, fields) in ranges {
-            for method in [API.Method.range, .rangeStream] {
+            for method in [MoonraftAPI.Method.range, .rangeStream] {
                 #expect(try seen(method, message).ops == [op(.range, "a", to: "b", fields)])
             }
         }
@@ -63,7 +63,7 @@ import Wire
 
     @Test func callsWithoutKeysShowWhatTheyAreAbout() throws {
         let urls = ["http://a:1", "http://b:1"]
-        var names: [(API.Method, [UInt8], String)] = [
+        var names: [(MoonraftAPI.Method, [UInt8], String)] = [
             (.memberAdd, Etcdserverpb_MemberAddRequest.with { $0.peerUrls = urls }.encoded, "http://a:1,http://b:1"),
             (
                 .memberUpdate, Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (1, urls) }.encoded,
@@ -76,17 +76,17 @@ import Wire
             (.userDelete, Encoded.name("decoy") + Encoded.name("ann"), "ann"), (.status, [], ""),
             (.consoleFigures, [], "console figures"), (.consoleActivity, [], "console activity"),
         ]
-        for method in [API.Method.memberRemove, .memberPromote, .moveLeader] {
+        for method in [MoonraftAPI.Method.memberRemove, .memberPromote, .moveLeader] {
             names.append((method, Encoded.id(-2), "fffffffffffffffe"))
         }
-        let named: [API.Method] = [
+        let named: [MoonraftAPI.Method] = [
             .authenticate, .userAdd, .userGet, .userDelete, .userChangePassword, .roleAdd, .roleGet, .roleDelete,
         ]
         for method in named { names.append((method, Encoded.names("ann", "password"), "ann")) }
         for (method, message, name) in names { #expect(try seen(method, message).name == name, "\(method)") }
         let grant = try seen(.leaseGrant, Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 60) }.encoded)
         #expect(grant.lease == 7 && grant.ttl == 60)
-        for method in [API.Method.leaseRevoke, .leaseKeepAlive, .leaseTimeToLive] {
+        for method in [MoonraftAPI.Method.leaseRevoke, .leaseKeepAlive, .leaseTimeToLive] {
             #expect(try seen(method, Encoded.id(7)).lease == 7)
         }
         #expect(try seen(.compact, Encoded.compaction(9)).revision == 9)
@@ -135,7 +135,9 @@ import Wire
     }
 
     @Test func aChangedRequestKeepsWhatPluginsCannotChange() throws {
-        func changed(_ method: API.Method, _ message: [UInt8], _ change: (inout PluginOp) -> Void) throws -> [UInt8] {
+        func changed(_ method: MoonraftAPI.Method, _ message: [UInt8], _ change: (inout PluginOp) -> Void) throws
+            -> [UInt8]
+        {
             var request = try seen(method, message)
             for index in request.ops.indices { change(&request.ops[index]) }
             return try RequestOps.message(method, request, original: message)

@@ -2,7 +2,8 @@
 
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
 
 @Suite struct PluginWatchdogTests {
     @Test func aStepIsAStallFromItsLimitOn() {

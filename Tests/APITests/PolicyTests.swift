@@ -1,11 +1,11 @@
 // What plugins change of a request replaces that part, and the rest of the request stays.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 /// Writes every value in capitals.
 private let shouter = """

@@ -1,12 +1,12 @@
 // Ranges: in chunks, on which thread they are read, how long a reply may be, and what the log says about them.
 
 import Foundation
-import RPC
-import Replica
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct RangeReplyTests {
     private func keys(_ count: Int) -> [String] { (0..<count).map { "k\(100 + $0)" } }
@@ -20,7 +20,7 @@ import Wire
     }
 
     /// What the log says about a call. The served node reports every call as slow.
-    private func report(_ served: ServedNode, _ method: API.Method, _ message: [UInt8]) throws -> SlowRequest {
+    private func report(_ served: ServedNode, _ method: MoonraftAPI.Method, _ message: [UInt8]) throws -> SlowRequest {
         // The loop reports an earlier call in the turn that answers it.
         try served.onLoop { _ in }
         let known = served.slowRequests.count

@@ -1,13 +1,14 @@
 // The operator and the auditors hear of what users and roles refuse.
 
 import Foundation
-import Node
-import Plugins
-import RPC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
 
 private let auditor = """
     local out

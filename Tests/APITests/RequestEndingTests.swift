@@ -1,10 +1,10 @@
 // Every request ends once, whatever happens to it: one answer, one duration, one line for a slow request, one audit record.
 
-import KVCodec
-import RPC
+import MoonraftKVCodec
+import MoonraftRPC
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 /// Methods with one message and one answer that do not wait for other clients.
 private let shortCalls = Method.allCases.filter { $0.flow == .unary && !$0.waitsForOthers }

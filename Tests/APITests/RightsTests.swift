@@ -1,13 +1,13 @@
 // Who may make which call (docs/operating/users-and-roles.md), and what ends when a right is taken away.
 
 import Foundation
-import RPC
-import Replica
-import StateMachine
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 /// Runs `body` with authentication on, and with the tokens of root and guest.
 func withUsers(
@@ -27,8 +27,8 @@ func withUsers(
 }
 
 @Suite struct RightsTests {
-    private func methods(_ isIncluded: (API.Method) throws -> Bool) rethrows -> Set<API.Method> {
-        Set(try API.Method.allCases.filter(isIncluded))
+    private func methods(_ isIncluded: (MoonraftAPI.Method) throws -> Bool) rethrows -> Set<MoonraftAPI.Method> {
+        Set(try MoonraftAPI.Method.allCases.filter(isIncluded))
     }
 
     private func grant(_ id: Int64) -> [UInt8] {
@@ -37,7 +37,7 @@ func withUsers(
 
     @Test func aUserWithoutRightsToAKeyMayMakeOnlyTheCallsOfEverybody() throws {
         try withUsers { served, _, _ throws in
-            func allowed(_ name: String) throws -> Set<API.Method> {
+            func allowed(_ name: String) throws -> Set<MoonraftAPI.Method> {
                 let user = try #require(SignedInUser(AuthName(name), served.node.auth))
                 return methods { method in
                     let message: [UInt8] =
@@ -52,7 +52,7 @@ func withUsers(
             }
             #expect(try allowed("root") == methods(\.needsUser))
             // Leases and locks are judged later, by their keys.
-            let expected: Set<API.Method> = [
+            let expected: Set<MoonraftAPI.Method> = [
                 .status, .memberList, .consoleFigures, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
                 .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             ]
@@ -64,7 +64,7 @@ func withUsers(
         #expect(methods { !$0.needsUser } == [.authStatus, .authenticate, .healthCheck, .healthWatch])
         try withUsers(options: { $0.http.hasConsole = true }) { served, _, _ in
             let nobody = RPCStatus(.invalidArgument, "etcdserver: user name is empty")
-            for method in API.Method.allCases where method.needsUser && method != .watch {
+            for method in MoonraftAPI.Method.allCases where method.needsUser && method != .watch {
                 let message: [UInt8] =
                     switch method {
                     case .txn: Encoded.txn(reading: "open")
@@ -79,10 +79,10 @@ func withUsers(
     }
 
     @Test func withoutALeaderOnlyWhatNeedsNoneIsJudgedByTheKnownRights() {
-        func served(_ range: [UInt8], _ txn: [UInt8]) -> Set<API.Method> {
+        func served(_ range: [UInt8], _ txn: [UInt8]) -> Set<MoonraftAPI.Method> {
             methods { method in (method == .txn ? txn : range).withUnsafeBytes(method.isServedWithoutLeader) }
         }
-        let always: Set<API.Method> = [
+        let always: Set<MoonraftAPI.Method> = [
             .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .pluginStatus, .pluginReload,
         ]
@@ -95,12 +95,12 @@ func withUsers(
 
     /// A call that leads to no command is not checked again, so it must not pass on a member that may be behind.
     @Test func onlyWritesAreAllowedByAMemberThatMayBeBehind() {
-        func commands(_ message: [UInt8]) -> [API.Method: Command.Kind] {
+        func commands(_ message: [UInt8]) -> [MoonraftAPI.Method: Command.Kind] {
             message.withUnsafeBytes { message in
-                API.Method.allCases.reduce(into: [:]) { $0[$1] = $1.command(message) }
+                MoonraftAPI.Method.allCases.reduce(into: [:]) { $0[$1] = $1.command(message) }
             }
         }
-        var expected: [API.Method: Command.Kind] = [
+        var expected: [MoonraftAPI.Method: Command.Kind] = [
             .put: .put, .deleteRange: .deleteRange, .compact: .compact, .leaseGrant: .leaseGrant,
             .leaseRevoke: .leaseRevoke, .alarm: .alarm, .memberUpdate: .memberURLs, .authEnable: .authEnable,
             .authDisable: .authDisable, .userAdd: .userAdd, .userDelete: .userDelete,
@@ -123,7 +123,7 @@ func withUsers(
             let role: Etcdserverpb_AuthRoleGetResponse = try served.ask(.roleGet, Encoded.name("guest"), as: guest)
             let permissions = role.perm.map { "\($0.permType) \($0.key.asText) \($0.rangeEnd.asText)" }
             #expect(permissions == ["readwrite open ", "write w x"])
-            for method in [API.Method.userGet, .roleGet] {
+            for method in [MoonraftAPI.Method.userGet, .roleGet] {
                 #expect(served.call(method, Encoded.name("root"), metadata: guest) == .permissionDenied)
             }
             #expect(served.call(.alarm, metadata: guest) == .ok)
@@ -158,7 +158,7 @@ func withUsers(
             #expect(try outcomes() == [.permissionDenied, .permissionDenied, .permissionDenied])
             #expect(served.call(.leaseRevoke, Encoded.id(1), metadata: guest) == .permissionDenied)
             #expect(served.call(.leaseTimeToLive, Encoded.id(1), metadata: guest) == .ok)
-            let refused: [API.Method] = [.leaseKeepAlive, .leaseTimeToLive, .leaseLeases, .leaseRevoke]
+            let refused: [MoonraftAPI.Method] = [.leaseKeepAlive, .leaseTimeToLive, .leaseLeases, .leaseRevoke]
             #expect(served.refusals.map { "\($0.user) \($0.method)" } == refused.map { "guest \($0.path)" })
             // Its owner may end a lease with any keys.
             #expect(served.call(.leaseGrant, grant(2), metadata: guest) == .ok)
@@ -170,7 +170,7 @@ func withUsers(
     @Test func theLogSaysWhoWasRefusedWhatAndWhy() throws {
         try withUsers { served, _, guest throws in
             let keys = "no role of the user allows this on all these keys"
-            let cases: [(API.Method, [UInt8], CallHeaders, String)] = [
+            let cases: [(MoonraftAPI.Method, [UInt8], CallHeaders, String)] = [
                 (.put, Encoded.put("p", "secret"), guest, "guest p- \(keys)"),
                 (.range, Encoded.range("a", to: "z"), guest, "guest a-z \(keys)"),
                 (.rangeStream, Encoded.range("a", to: "z"), guest, "guest a-z \(keys)"),

@@ -3,7 +3,7 @@
 import NIOCore
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct ScrapeTests {
     @Test func aFewBuildsRunAtOnceAndFurtherOnesGetAnEighthOfTheTime() {

@@ -1,13 +1,13 @@
 // What tests ask of a served node with the messages of the generated code.
 
 import Foundation
-import RPC
-import Replica
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftWire
 import SwiftProtobuf
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 extension SwiftProtobuf.Message {
     var encoded: [UInt8] { (try? serializedBytes()) ?? [] }

@@ -1,10 +1,11 @@
 // What tests do with the plugin of a served node.
 
-import Configuration
-import Plugins
+import MoonraftPluginRuntime
+import MoonraftSettings
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
 
 extension ServedNode {
     func engine() throws -> PolicyEngine { try #require(try onLoop { $0.path.gate?.engine }) }

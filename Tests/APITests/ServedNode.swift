@@ -1,15 +1,16 @@
 // One member with its API on a port of its own, as the server's process runs it, and a client.
 
-import Configuration
 import Foundation
 import Logging
-import Node
-import Plugins
-import RPC
-import Replica
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftSettings
 import Synchronization
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
 
 final class ServedNode {
     let node: Node

@@ -1,11 +1,11 @@
 // Whole replies of the services for leases, members, maintenance and shared plugins.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct ServiceReplyTests {
     @Test func aLeaseLastsAtLeastTheShortestTTL() throws {
@@ -202,7 +202,7 @@ import Wire
     @Test func withoutUsersOnlyThisMachineManagesPluginsAndSeesTheActivity() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
             still.lead()
-            let methods: [API.Method] = [
+            let methods: [MoonraftAPI.Method] = [
                 .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus,
                 .pluginReload, .consoleActivity,
             ]

@@ -1,10 +1,10 @@
 // Requests over HTTP/1.1, each on a connection of its own.
 
 import Foundation
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 struct HTTPAnswer {
     var status = 0

@@ -1,14 +1,14 @@
 // What tests ask of the API of a node, whether the node runs or stands still.
 
 import Foundation
+import MoonraftNode
+import MoonraftRPC
+import MoonraftWire
 import NIOCore
-import Node
-import RPC
 import SwiftProtobuf
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 protocol Serving {
     var node: Node { get }
@@ -22,14 +22,16 @@ typealias CallHeaders = [(String, String)]
 
 extension Serving {
     func ask<Reply: SwiftProtobuf.Message>(
-        _ method: API.Method, _ message: [UInt8] = [], as token: CallHeaders = []
+        _ method: MoonraftAPI.Method, _ message: [UInt8] = [], as token: CallHeaders = []
     ) throws -> Reply {
         let reply = try client.unary(method.path, message, metadata: token, timeout: .seconds(30)).get()
         return try Reply(serializedBytes: reply.message)
     }
 
     /// Begins a call. Only a stream with many requests stays open for more.
-    func open(_ method: API.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws -> BlockingStream {
+    func open(_ method: MoonraftAPI.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws
+        -> BlockingStream
+    {
         let stream = try client.openStream(method.path, metadata: token)
         stream.send(message)
         if method.flow != .bidirectional { stream.closeSend() }
@@ -37,13 +39,14 @@ extension Serving {
     }
 
     /// The status of a call that ends by itself.
-    func outcome(_ method: API.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws -> RPCStatus {
+    func outcome(_ method: MoonraftAPI.Method, _ message: [UInt8] = [], as token: CallHeaders = []) throws -> RPCStatus
+    {
         try open(method, message, as: token).end().status
     }
 
     /// Whether a call has no answer, although the server has answered later ones.
     func isWaiting(_ stream: BlockingStream) -> Bool {
-        for _ in 0..<3 { _ = client.unary(API.Method.healthCheck.path, []) }
+        for _ in 0..<3 { _ = client.unary(MoonraftAPI.Method.healthCheck.path, []) }
         if case .timedOut = stream.receive(timeout: .nanoseconds(0)) { return true }
         return false
     }

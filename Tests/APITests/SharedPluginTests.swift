@@ -2,13 +2,14 @@
 
 import Foundation
 import Logging
-import Plugins
-import RPC
-import StateMachine
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
 
 @Suite struct SharedPluginTests {
     private let idle = (hooks: ["health"], lua: "return { health = function() end }")

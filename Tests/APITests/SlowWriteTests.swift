@@ -1,12 +1,12 @@
 // The log line about a write for which the log took long.
 
 import Foundation
-import StateMachine
+import MoonraftStateMachine
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
-@testable import Replica
+@testable import MoonraftAPI
+@testable import MoonraftReplica
 
 @Suite struct SlowWriteTests {
     private func describe(_ kind: Command.Kind, _ body: [UInt8], arrivedAt: UInt64 = 100) -> SlowRequest {

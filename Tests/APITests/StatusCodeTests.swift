@@ -1,12 +1,12 @@
 // Clients of etcd compare both the code and the text of an error (api/v3rpc/rpctypes/error.go).
 
-import MVCC
-import RPC
-import Replica
-import StateMachine
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct StatusCodeTests {
     @Test func everyErrorOfTheStateMachineHasItsCode() {
@@ -71,8 +71,8 @@ import Testing
     @Test func aMessageThatCannotBeDecodedIsAnInternalErrorAsInGRPC() throws {
         try withStillNode { still throws in
             still.lead()
-            let others: [API.Method] = [.snapshot, .downgrade, .consoleFigures, .consoleActivity, .importData]
-            for method in API.Method.allCases where !others.contains(method) {
+            let others: [MoonraftAPI.Method] = [.snapshot, .downgrade, .consoleFigures, .consoleActivity, .importData]
+            for method in MoonraftAPI.Method.allCases where !others.contains(method) {
                 #expect(try still.outcome(method, [0xFF]).code == .internal, "\(method)")
             }
         }
@@ -80,7 +80,7 @@ import Testing
 
     @Test func aCallWithoutItsRequestEnds() throws {
         try withStillNode { still throws in
-            for method in [API.Method.lock, .campaign, .observe] {
+            for method in [MoonraftAPI.Method.lock, .campaign, .observe] {
                 let stream = try still.client.openStream(method.path)
                 stream.closeSend()
                 #expect(try stream.end().status.code == .internal, "\(method)")

@@ -3,11 +3,11 @@
 
 import Foundation
 import Logging
-import Node
-import Plugins
-import RPC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
 
-@testable import API
+@testable import MoonraftAPI
 
 final class StillNode: Serving {
     let node: Node

@@ -1,12 +1,12 @@
 // What a client without a login can make the API do.
 
-import KVCodec
 import Foundation
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftStateMachine
 import Testing
 
-@testable import API
+@testable import MoonraftAPI
 
 @Suite struct StrangerTests {
     private let nobody = RPCStatus(ApplyError.userNameEmpty)

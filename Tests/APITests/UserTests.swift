@@ -1,12 +1,12 @@
 // Users at the API: their passwords, their errors, and what the log and plugins know of them.
 
 import Foundation
-import RPC
-import Replica
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 /// A hash covers 72 bytes at most and ends at a zero. The rest of such a password would protect nothing.
 @Test func aPasswordMustFitIntoItsHash() throws {
@@ -60,7 +60,7 @@ import Wire
     try withNode(options: { $0.passwordCost = 4 }) { served in
         served.switchAuthenticationOn()
         let put = Etcdserverpb_RequestOp.with { $0.requestPut.key = Data("closed".utf8) }
-        let requests: [(API.Method, [UInt8], String)] = [
+        let requests: [(MoonraftAPI.Method, [UInt8], String)] = [
             (.put, [], "etcdserver: key is not provided"),
             (.range, [], "etcdserver: key is not provided"),
             (.deleteRange, [], "etcdserver: key is not provided"),

@@ -1,11 +1,11 @@
 // The conversation on a watch stream: ids, refusals, history, progress, fragments, and clients that do not read.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 private typealias Response = Etcdserverpb_WatchResponse
 

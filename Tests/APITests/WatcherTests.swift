@@ -1,11 +1,11 @@
 // What each watcher of a stream is promised: its own options, news while it is idle, and a place up to the limit.
 
 import Foundation
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
-@testable import API
+@testable import MoonraftAPI
 
 private func watch(
     _ stream: BlockingStream, _ key: String, id: Int64 = 0,

@@ -1,8 +1,8 @@
-import RaftCore
+import MoonraftRaftCore
 import Testing
 
-@testable import Node
-@testable import Replica
+@testable import MoonraftBackup
+@testable import MoonraftReplica
 
 /// Who makes a scheduled backup, when, and what is deleted.
 struct BackupPlanTests {

@@ -1,15 +1,15 @@
 // Databases and logs of etcd, made by hand for what real servers write only in rare moments. The usual ones come from real
-// servers in Tests/e2e/test_etcd_snapshots.py.
+// servers in Tests/e2e/storage/test_etcd_snapshots.py.
 
-import Bolt
-import CSupport
+import CMoonraftSupport
 import Foundation
-import KVCodec
-import StateMachine
-import Storage
+import MoonraftBolt
+import MoonraftKVCodec
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
+@testable import MoonraftBackup
 
 /// A folder in the form of etcd's data folder.
 private final class Folder {

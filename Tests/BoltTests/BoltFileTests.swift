@@ -1,8 +1,8 @@
 import Foundation
-import Storage
+import MoonraftStorage
 import Testing
 
-@testable import Bolt
+@testable import MoonraftBolt
 
 /// A file in memory.
 private final class Image: ByteSource {

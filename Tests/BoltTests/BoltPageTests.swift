@@ -1,10 +1,10 @@
 // The bytes that bbolt reads and our own reader passes over, and one fault for each rule of the reader.
 
 import Foundation
-import Storage
+import MoonraftStorage
 import Testing
 
-@testable import Bolt
+@testable import MoonraftBolt
 
 @Suite struct BoltPageTests {
     private final class Image: ByteSource {

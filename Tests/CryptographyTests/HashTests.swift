@@ -1,7 +1,7 @@
 // Digests and codes against the published examples of FIPS 180-4 and RFC 4231.
 
-import Cryptography
 import Foundation
+import MoonraftCryptography
 import Testing
 
 @Suite struct HashTests {

@@ -1,10 +1,9 @@
 // Property: a key set takes only keys and algorithms within its limits, and picks the key that a token names. Method:
 // tokens with fresh keys, and the values on both sides of each limit.
 
-import Cryptography
-import JWT
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct KeySetTests {
     private func secret(_ number: Int, bytes: Int = 32) -> [UInt8] { [UInt8](repeating: UInt8(number), count: bytes) }

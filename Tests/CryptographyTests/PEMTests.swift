@@ -1,6 +1,6 @@
 // Which PEM texts are keys. All of them hold the same key on P-256, made by the command line tool of OpenSSL.
 
-import Cryptography
+import MoonraftCryptography
 import Testing
 
 @Suite struct PEMTests {

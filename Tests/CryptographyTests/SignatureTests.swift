@@ -1,7 +1,7 @@
 // Keys and signatures against the published examples of RFC 7515 (RSA and curves) and RFC 8037 (Ed25519).
 
-import Cryptography
 import Foundation
+import MoonraftCryptography
 import Testing
 
 @Suite struct SignatureTests {

@@ -1,9 +1,8 @@
 // Tokens of users with every method that etcd's `--auth-token` knows, and values of the flag that are wrong.
 
-import Cryptography
-import JWT
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct TokenSignerTests {
     private static let now = 1_700_000_000.5

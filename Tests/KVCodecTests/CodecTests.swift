@@ -4,7 +4,7 @@
 
 import Testing
 
-@testable import KVCodec
+@testable import MoonraftKVCodec
 
 private func with<R>(_ bytes: [UInt8], _ body: (UnsafeRawBufferPointer) throws -> R) rethrows -> R {
     try bytes.withUnsafeBytes(body)

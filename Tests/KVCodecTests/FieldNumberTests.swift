@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import KVCodec
+@testable import MoonraftKVCodec
 
 @Suite struct FieldNumberTests {
     private func problem(_ bytes: [UInt8]) -> String? {

@@ -5,11 +5,11 @@ import Foundation
 import Logging
 import Testing
 
-@testable import Configuration
+@testable import MoonraftLogging
 
 @Suite struct LogOutputTests {
     private func lines(
-        _ format: NodeConfiguration.Log.Format, _ level: NodeConfiguration.Log.Level = .info,
+        _ format: LogFormat, _ level: LogLevel = .info,
         _ body: (Logger) -> Void
     ) throws -> [String] {
         let path = FileManager.default.temporaryDirectory.appending(path: "moonraft-log-\(UUID())").path
@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func longRecordsAreCutAndStayReadable() throws {
-        for format in NodeConfiguration.Log.Format.allCases {
+        for format in LogFormat.allCases {
             let lines = try lines(format) { logger in
                 logger.info("m", metadata: ["v": .string(String(repeating: "é\"", count: 20_000))])
             }
@@ -82,7 +82,8 @@ import Testing
     }
 
     @Test func outputsThatCannotBeWritten() throws {
-        #expect(throws: ConfigurationError(message: "log.outputs: cannot open /none/x: No such file or directory")) {
+        #expect(throws: LogOutput.OpenError(description: "log.outputs: cannot open /none/x: No such file or directory"))
+        {
             try LogOutput(outputs: ["/none/x"])
         }
         let full = try LogOutput(outputs: ["/dev/full"])

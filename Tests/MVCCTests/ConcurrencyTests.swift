@@ -3,11 +3,11 @@
 // `swift test --sanitize=thread` runs it too.
 
 import Glibc
-import KVCodec
+import MoonraftKVCodec
 import Synchronization
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 /// Runs `body` on a thread; `join` waits for it.
 private final class TestThread: @unchecked Sendable {

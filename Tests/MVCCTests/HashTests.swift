@@ -1,10 +1,10 @@
 // HashKV must be what etcd computes for the same history, and must not depend on how far physical
 // compaction has come: checked against numbers taken from etcd 3.5.1 with the commands in comments.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 @Suite struct HashTests {
     let store = MVCCStore()

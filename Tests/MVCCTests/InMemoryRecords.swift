@@ -1,10 +1,10 @@
 // A backend for tests: committed records in memory, read through immutable snapshots, so that tests
 // see exactly what a real read transaction would.
 
-import KVCodec
+import MoonraftKVCodec
 import Synchronization
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 /// A record whose bytes stay where they are.
 final class StoredRecord: @unchecked Sendable {

@@ -1,9 +1,9 @@
 // Walks a key index and checks everything that must hold of it.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 /// `#expect` without its cost for the many conditions that hold.
 @inline(__always)

@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 private struct IndexTrial {
     var index = KeyIndex(chunkBytes: 1 << 16)

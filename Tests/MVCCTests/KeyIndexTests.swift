@@ -1,10 +1,10 @@
 // The key index must be a sorted map with counts, for any shape of keys: built, changed and compacted
 // in different orders, compared with a sorted array, and checked node by node (IndexChecker).
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 private var nothing: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nil, count: 0) }
 

@@ -3,10 +3,10 @@
 // operations with tiny bounds, so that reads are cut into many chunks.
 
 import Glibc
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 private struct RandomRun {
     /// A backend transaction in preparation: records, deletes of earlier compaction steps, statistics.

@@ -1,8 +1,8 @@
 // Where reads of keys and of history stop, what a sealed store refuses, and the sizes that a store reports.
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 @Suite struct ReadLimitTests {
     private let records = InMemoryRecords()

@@ -1,10 +1,10 @@
 // Bugs that etcd had in this area, each as a test under etcd's issue number, and rules that callers depend on.
 // Random operations cover the same behaviour; these tests say what broke and why.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 @Suite struct RegressionTests {
     let store = MVCCStore()

@@ -13,10 +13,10 @@
 // END `*` is everything from KEY on, `^` is every key with prefix KEY.
 
 import Foundation
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 private final class Scenario {
     var store = MVCCStore()

@@ -1,9 +1,9 @@
 // A reference model of the store, written as simply as possible: it keeps every change ever made in one list, and
 // searches the list for every question.
 
-import KVCodec
+import MoonraftKVCodec
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 struct StoreModel {
     struct Version: Equatable {

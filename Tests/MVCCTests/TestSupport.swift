@@ -1,8 +1,8 @@
 // Short forms for tests: byte arrays in, byte arrays out.
 
-import KVCodec
+import MoonraftKVCodec
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 typealias Bytes = [UInt8]
 

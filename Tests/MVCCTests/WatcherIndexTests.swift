@@ -1,10 +1,10 @@
 // Every key must reach exactly the watchers whose range holds it, each once and in a repeatable order,
 // while watchers come and go: compared with a plain list.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import MVCC
+@testable import MoonraftMVCC
 
 private struct Listed {
     var token: WatcherToken

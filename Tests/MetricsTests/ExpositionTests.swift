@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import Metrics
+@testable import MoonraftMetrics
 
 @Suite struct ExpositionTests {
     @Test func everyLineOfAHistogramHasItsLabels() {

@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import Metrics
+@testable import MoonraftMetrics
 
 @Test func histogramsAreCumulativeWithAnInfinityBucket() {
     let histogram = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 3))

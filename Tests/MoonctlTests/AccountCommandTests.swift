@@ -1,6 +1,6 @@
 // Commands about users and roles, and how every command logs in and repeats a call.
 
-import RPC
+import MoonraftRPC
 import Testing
 
 @Suite struct AccountCommandTests {

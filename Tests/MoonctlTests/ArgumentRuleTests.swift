@@ -1,8 +1,8 @@
 // Wrong arguments end a command with etcdctl's exit code, before anything is sent.
 
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Testing
-import Wire
 
 @testable import moonctl
 

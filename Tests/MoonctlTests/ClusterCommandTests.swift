@@ -1,6 +1,6 @@
 // Commands about members, endpoints, alarms and snapshots send what their arguments say, and tell each failure.
 
-import RPC
+import MoonraftRPC
 import Testing
 
 @Suite struct ClusterCommandTests {

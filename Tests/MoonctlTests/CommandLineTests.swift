@@ -1,6 +1,6 @@
 import FoundationEssentials
+import MoonraftWire
 import Testing
-import Wire
 
 @testable import moonctl
 

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 import Testing
 
 @testable import moonctl

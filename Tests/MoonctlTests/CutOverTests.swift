@@ -1,12 +1,12 @@
 // A whole migration between two scripted servers: at no moment do both accept writes, and nothing unproven is opened.
 
-import Bolt
-import Cryptography
 import Foundation
-import KVCodec
-import Storage
+import MoonraftBolt
+import MoonraftCryptography
+import MoonraftKVCodec
+import MoonraftStorage
+import MoonraftWire
 import Testing
-import Wire
 
 @Suite struct CutOverTests {
     private let console: Console

@@ -1,5 +1,5 @@
+import MoonraftWire
 import Testing
-import Wire
 
 @testable import moonctl
 

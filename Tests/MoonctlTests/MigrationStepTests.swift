@@ -1,10 +1,10 @@
 // What a migration asks etcd, and what it sends to the new cluster.
 
-import KVCodec
-import RPC
+import MoonraftKVCodec
+import MoonraftRPC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 @testable import moonctl
 
 @Suite struct MigrationStepTests {

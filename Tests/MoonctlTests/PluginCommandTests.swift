@@ -1,8 +1,8 @@
 // The commands for the plugins of a cluster and of its members.
 
 import FoundationEssentials
+import MoonraftWire
 import Testing
-import Wire
 
 @Suite struct PluginCommandTests {
     private let console: Console

@@ -1,6 +1,6 @@
 // `lock` and `elect` wait with a lease of their own, and give it back however they end.
 
-import RPC
+import MoonraftRPC
 import Testing
 
 @Suite struct QueueCommandTests {

@@ -1,8 +1,8 @@
 // Every field of an answer stands under its own name. No two fields of an answer have the same value here.
 
+import MoonraftWire
 import SwiftProtobuf
 import Testing
-import Wire
 
 @testable import moonctl
 

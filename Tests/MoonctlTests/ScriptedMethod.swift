@@ -1,6 +1,6 @@
-import KVCodec
+import MoonraftKVCodec
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// A method of ``ScriptedServer``, as proto/ has it.
 struct ScriptedMethod: Sendable {

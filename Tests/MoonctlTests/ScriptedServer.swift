@@ -1,10 +1,10 @@
 import FoundationEssentials
+import MoonraftRPC
+import MoonraftWire
 import NIOPosix
-import RPC
 import SwiftProtobuf
 import Synchronization
 import Testing
-import Wire
 
 /// A server that notes every request and answers as a test has told it. Messages are written in protobuf's text format,
 /// with single quotes.

@@ -1,8 +1,8 @@
 // Each figure of `top` comes from its own series, and stands in its own column.
 
+import MoonraftWire
 import SwiftProtobuf
 import Testing
-import Wire
 
 @testable import moonctl
 

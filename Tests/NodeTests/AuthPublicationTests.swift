@@ -1,16 +1,15 @@
 // Property: a client that gets the answer to a change of users and roles, or its event, finds them changed; also after a
 // restart and after another member's snapshot. Method: a running node, looked at from its answers.
 
-import Events
 import Foundation
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 /// Notes what the node publishes at the moment of the answer.
 private final class Witness: ReplyWaiter {

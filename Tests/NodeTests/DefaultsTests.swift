@@ -1,8 +1,8 @@
-// The settings define the defaults (Configuration/NodeConfiguration.swift). Tests and tools open the core without
+// The settings define the defaults (Settings/NodeConfiguration.swift). Tests and tools open the core without
 // settings, and must work with the same limits as the product.
 
-import Configuration
-import Node
+import MoonraftNode
+import MoonraftSettings
 import Testing
 
 @Suite struct DefaultsTests {

@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct DivergenceTests {
     @Test func equalHashesAccuseNobody() {

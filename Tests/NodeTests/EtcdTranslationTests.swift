@@ -1,13 +1,14 @@
 // etcd's requests, members and folders in our terms, and ours in etcd's. Numbers are from etcd's raft_internal.proto.
-import CSupport
+import CMoonraftSupport
 import Foundation
-import KVCodec
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
+@testable import MoonraftBackup
+@testable import MoonraftNode
 
 @Suite struct EtcdTranslationTests {
     private func message(_ build: (inout ByteWriter) -> Void) -> [UInt8] {

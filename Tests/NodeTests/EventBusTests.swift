@@ -1,10 +1,10 @@
 // Every subscriber gets each event or is told what it has missed, and events have the names that logs and metrics show.
 
-import MVCC
+import MoonraftMVCC
 import Synchronization
 import Testing
 
-@testable import Events
+@testable import MoonraftNode
 
 @Suite struct EventBusTests {
     private final class NoRecords: RecordReader {

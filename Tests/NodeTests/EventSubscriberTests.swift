@@ -1,12 +1,12 @@
 // A subscriber's queue never loses a revision without reporting it, never holds more than its limit, and always
 // wakes its consumer: checked with batches of a real store.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Synchronization
 import Testing
 
-@testable import Events
+@testable import MoonraftNode
 
 /// Batches of consecutive revisions, one put each.
 private func batches(_ count: Int) -> [NodeEvent] {

@@ -1,9 +1,9 @@
 // The level, message and fields of each line in docs/operating/reading-the-log.md, and which lines share a limit.
 import Testing
 
-@testable import Node
-@testable import Replica
-@testable import StateMachine
+@testable import MoonraftNode
+@testable import MoonraftReplica
+@testable import MoonraftStateMachine
 
 @Suite struct FactLineTests {
     private let ann = MemberName(id: 0xA1, name: "n1")

@@ -1,11 +1,11 @@
 // Writing facts to the log: the number of lines is limited, no fact is dropped without being counted, and no key
 // can break a line.
 
-import Replica
+import MoonraftReplica
 import Synchronization
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 @Suite struct FactLogTests {
     private static let second: UInt64 = 1_000_000_000

@@ -1,8 +1,8 @@
 // Shared by the tests of a running node: a sink that takes the answers, and a waiter for one answer.
 
-import Replica
+import MoonraftReplica
 
-@testable import Node
+@testable import MoonraftNode
 
 /// Passes answers to their waiters on the thread that delivers them.
 final class CollectingSink: AnswerSink {

@@ -2,13 +2,13 @@
 // all.
 
 import Foundation
-import MVCC
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 private func withDirectory(_ body: (String) throws -> Void) throws {
     let directory = FileManager.default.temporaryDirectory

@@ -1,15 +1,14 @@
 // What a running node tells the rest of the server: counters, events on the bus, and calls to the transport.
-import Events
 import Foundation
-import KVCodec
-import MVCC
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
-@testable import Replica
+@testable import MoonraftNode
+@testable import MoonraftReplica
 
 @Suite struct NodeReportTests {
     private let folder: TemporaryFolder

@@ -1,12 +1,12 @@
 // How a node finds its place in a cluster, and the starts that it refuses.
 import Foundation
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
-@testable import Replica
+@testable import MoonraftNode
+@testable import MoonraftReplica
 
 @Suite struct NodeStartTests {
     private let folder: TemporaryFolder

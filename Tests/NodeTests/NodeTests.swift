@@ -3,13 +3,13 @@
 // own.
 
 import Foundation
-import MVCC
-import Replica
-import StateMachine
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStateMachine
 import Synchronization
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 private func open(_ directory: String) throws -> Node {
     var options = NodeOptions()

@@ -1,15 +1,14 @@
 // A node in a folder of its own, with everything that it reports: facts, events and calls to the transport.
-import Events
 import Foundation
-import KVCodec
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 /// A folder that is removed with this object.
 final class TemporaryFolder: Sendable {

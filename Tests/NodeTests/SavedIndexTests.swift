@@ -1,12 +1,12 @@
 // A start takes the index of the last stop only if it is whole and belongs to the database.
 
 import Foundation
-import MVCC
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 @Suite final class SavedIndexTests {
     private let folder = FileManager.default.temporaryDirectory.appendingPathComponent("moonraft-\(UUID().uuidString)")

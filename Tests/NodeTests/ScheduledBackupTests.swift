@@ -1,12 +1,13 @@
 // The thread that makes scheduled backups, on a running node, and the exact limits of its plan.
 import Foundation
-import MVCC
-import RaftCore
-import Replica
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStorage
 import Testing
 
-@testable import Node
+@testable import MoonraftBackup
+@testable import MoonraftNode
 
 @Suite struct ScheduledBackupTests {
     private let folder: TemporaryFolder

@@ -2,16 +2,16 @@
 // together.
 
 import Foundation
-import KVCodec
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 @Suite struct SnapshotInstallTests {
     private let path = FileManager.default.temporaryDirectory

@@ -1,14 +1,15 @@
 // Backups: the contents of a copy, damaged copies, restoring a copy; and a member that continues alone.
 
 import Foundation
-import MVCC
-import RaftCore
-import Replica
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStorage
 import Testing
 
-@testable import Node
-@testable import StateMachine
+@testable import MoonraftBackup
+@testable import MoonraftNode
+@testable import MoonraftStateMachine
 
 /// A directory for one test.
 private final class Scratch {

@@ -1,14 +1,15 @@
 // Work on the data of a stopped node: saving it, stepping through its history, and the rules for a valid backup.
 import Foundation
-import KVCodec
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Node
+@testable import MoonraftBackup
+@testable import MoonraftNode
 
 @Suite struct StoppedDataTests {
     private let folder: TemporaryFolder

@@ -2,14 +2,14 @@
 
 import Foundation
 import Glibc
-import MVCC
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 import Testing
 
-@testable import Node
+@testable import MoonraftNode
 
 /// Runs the turn where an event loop would: at the end of its round.
 private final class Round: TurnScheduler {

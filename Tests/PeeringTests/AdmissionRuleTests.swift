@@ -1,12 +1,12 @@
 // Who is let in and with which code the others are refused, and the exact limits of queues and retries.
+import MoonraftRaftCore
+import MoonraftStateMachine
 import NIOCore
 import NIOPosix
-import RaftCore
-import StateMachine
 import Testing
 
-@testable import Peering
-@testable import Replica
+@testable import MoonraftPeering
+@testable import MoonraftReplica
 
 @Suite struct AdmissionRuleTests {
     /// What member 2, of release 0.2.0, says to member 1; nil if it lets it in. Member 7 was removed.

@@ -1,13 +1,13 @@
 import Glibc
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import RaftCore
-import Replica
-import StateMachine
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// A host that records everything it receives.
 final class RecordingInbox: PeerInbox {

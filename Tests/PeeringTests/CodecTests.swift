@@ -1,7 +1,7 @@
-import Peering
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftPeering
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import Testing
 
 /// Pseudo-random numbers that are the same in every run.

@@ -1,10 +1,10 @@
-import CSupport
+import CMoonraftSupport
+import MoonraftRaftCore
+import MoonraftStateMachine
 import NIOCore
-import RaftCore
-import StateMachine
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// The frames in `bytes`, as kind and payload; throws as the connection would close.
 private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(FrameKind, [UInt8])] {

@@ -1,11 +1,11 @@
 import Glibc
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import RaftCore
-import Replica
-import StateMachine
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// Input on the peer port from a process that is not a member, or from a faulty member.
 @Suite struct HostilePeerTests {

@@ -1,8 +1,8 @@
-import Replica
-import StateMachine
+import MoonraftReplica
+import MoonraftStateMachine
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// A member that was away meets members that were added in the meantime. Member 1 knows the membership up to index 5,
 /// the newcomers know it up to index 9.

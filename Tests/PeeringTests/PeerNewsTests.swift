@@ -1,13 +1,13 @@
 // What connected members tell each other besides messages, and what the transport counts and reports about snapshots.
+import MoonraftRaftCore
+import MoonraftStateMachine
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import RaftCore
-import StateMachine
 import Testing
 
-@testable import Peering
-@testable import Replica
+@testable import MoonraftPeering
+@testable import MoonraftReplica
 
 /// A host that lets everybody in and keeps whole values.
 private final class Host: PeerInbox {

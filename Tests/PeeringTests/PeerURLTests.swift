@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 @Suite struct PeerURLTests {
     @Test func theURLThatWorkedComesFirst() {

@@ -1,11 +1,11 @@
 // The numbers of docs/internals/peer-protocol.md. Both ends of a test share the code, so only fixed bytes show that a member
 // still understands those of other releases.
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 @Suite struct ProtocolNumberTests {
     private func expect(_ message: PeerMessage, _ kind: UInt8, _ fields: [UInt8]) throws {

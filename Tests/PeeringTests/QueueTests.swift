@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 @Suite struct PeerQueueTests {
     @Test func messagesThatWaitWhenTheConnectionEndsCountAsFailed() {

@@ -1,12 +1,12 @@
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftTLS
 import NIOConcurrencyHelpers
 import NIOCore
-import RaftCore
-import Replica
-import StateMachine
-import TLS
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// Members that connect with TLS. Their certificates sign themselves, and each member trusts a list of them.
 @Suite struct PeerSecurityTests {

@@ -1,9 +1,9 @@
+import MoonraftRaftCore
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import RaftCore
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// Accepts connections and answers the handshake as configured. After that it reads nothing.
 final class SilentPeer {

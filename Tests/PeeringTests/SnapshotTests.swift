@@ -1,13 +1,13 @@
-import CSupport
+import CMoonraftSupport
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import NIOConcurrencyHelpers
 import NIOCore
-import RaftCore
-import Replica
-import StateMachine
-import Storage
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 @Suite struct SnapshotTransferTests {
     private let metadata = SnapshotMetadata(index: 1000, term: 7, confState: ConfState(voters: [1, 2]))

@@ -1,12 +1,12 @@
-import CSupport
+import CMoonraftSupport
 import Glibc
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import RaftCore
-import Replica
-import StateMachine
 import Testing
 
-@testable import Peering
+@testable import MoonraftPeering
 
 @Suite struct PeerTransportTests {
     /// Two members that know each other.

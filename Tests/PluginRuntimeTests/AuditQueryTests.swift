@@ -2,10 +2,12 @@
 // into them; what people read is one line for each request.
 
 import Foundation
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
 
 @Suite struct AuditQueryTests {
     private let fixture: PluginFixture

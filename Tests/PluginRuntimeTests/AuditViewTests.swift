@@ -4,7 +4,8 @@
 import Foundation
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct AuditViewTests {
     private func record(_ fields: String, id: String = "r", stage: String = "completed", second: Int = 1) -> String {

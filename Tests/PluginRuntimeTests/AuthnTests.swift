@@ -2,13 +2,14 @@
 // token is accepted only with the right key, algorithm and claims. Method: hooks with fixed credentials; tokens of
 // every algorithm, made with fresh keys and then damaged one by one.
 
-import CSupport
+import CMoonraftSupport
 import Foundation
-import JWT
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct AuthnTests {
     @Test func anIdentityThatDependsOnMetadataHoldsForOneCall() throws {

@@ -4,7 +4,8 @@
 
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct BudgetTests {
     private func reason(_ body: String, budget: String) throws -> String {

@@ -1,10 +1,11 @@
 // Property: hooks run in their order for the requests they are bound to and no others; a denial, a failure, a mode and
 // a failure policy each have exactly the effect that docs/plugins/reference.md gives them. Method: small plugins on one loop.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftLogging
+@testable import MoonraftPluginRuntime
 
 @Suite struct ChainTests {
     @Test func denialsHaveTheirCodeAndText() throws {

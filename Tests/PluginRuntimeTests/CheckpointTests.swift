@@ -1,12 +1,14 @@
 // Property: the public key shows which records the node has signed, also after a restart; nobody without
 // the private key can change them, not even with a new chain.
 
-import Cryptography
 import Foundation
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
 
 @Suite struct CheckpointTests {
     private let fixture: PluginFixture

@@ -1,11 +1,12 @@
 // Property: hooks get the facts that a policy needs. json.set changes one field and keeps every other byte; time.date knows
 // time zones. Method: scripts in a hook, whose assertions name the line.
 
-import RPC
-import MVCC
+import MoonraftMVCC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
 
 @Suite struct FactsTests {
     private func run(_ body: String, capabilities: String = "") throws {

@@ -5,7 +5,8 @@
 import Foundation
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
 
 @Suite struct FeedTests {
     private let second: UInt64 = 1_000_000_000

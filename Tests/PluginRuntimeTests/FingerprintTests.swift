@@ -4,7 +4,7 @@
 
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct FingerprintTests {
     private let fixture: PluginFixture

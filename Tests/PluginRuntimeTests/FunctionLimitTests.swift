@@ -1,10 +1,10 @@
 // Property: the functions of the host do what docs/plugins/reference.md says, exactly up to their limits. Method: scripts that
 // try the values on both sides of each limit.
 
-import JWT
+import MoonraftCryptography
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct FunctionLimitTests {
     private let fixture: PluginFixture

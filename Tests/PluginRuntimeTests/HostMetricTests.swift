@@ -1,10 +1,11 @@
 // Property: each outcome of a hook is counted once, in the series of docs/plugins/reference.md, and is told in the log.
 // Method: a different number of each kind of event, and all series compared at once.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct HostMetricTests {
     private let fixture: PluginFixture

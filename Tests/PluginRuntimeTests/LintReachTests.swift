@@ -1,10 +1,10 @@
 // Property: the search for mistakes reads all of Lua's syntax, counts lines correctly, and knows what each hook gets.
 // Method: correct code of each kind, followed by one mistake that must still be found.
 
-import Configuration
+import MoonraftSettings
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct LintReachTests {
     private func mistakes(_ code: String, hook: String = "authz(req, id)") throws -> [String] {

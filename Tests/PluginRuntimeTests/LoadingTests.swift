@@ -4,7 +4,7 @@
 import Foundation
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct LoadingTests {
     private static let binding = "[[plugin]]\nname = \"p\"\n"

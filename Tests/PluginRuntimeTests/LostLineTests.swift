@@ -2,10 +2,10 @@
 // neighbours. Method: sinks that fail on demand, and values at the limits.
 
 import Foundation
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct LostLineTests {
     private let fixture: PluginFixture

@@ -1,8 +1,8 @@
 // Runs the same script in the sandbox and in plain Lua, to compare our string and table functions with Lua's own.
 // Tests/fuzz uses this file too.
 
-import CLua
-import CPlainLua
+import CMoonraftLua
+import CMoonraftPlainLua
 import Glibc
 
 final class LuaComparison {

@@ -1,10 +1,11 @@
 // Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/reference.md.
 // Method: tables, with the values on both sides of each limit.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftLogging
+@testable import MoonraftPluginRuntime
 
 @Suite struct PaceAndRequestTests {
     @Test(arguments: [(0.24, 64), (0.25, 32), (0.5, 32), (0.51, 10)])

@@ -1,12 +1,13 @@
 // Property: packages, manifests and bindings are accepted exactly up to the limits of docs/plugins/reference.md, and a binding
 // replaces what it names. Method: the values on both sides of each limit.
 
-import Cryptography
 import Foundation
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct PackageLimitTests {
     private let fixture: PluginFixture

@@ -1,8 +1,9 @@
-import RPC
+import MoonraftRPC
 import Synchronization
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
 
 /// Sinks in memory, which remember how they were opened and what was asked of them.
 final class SinkCapture: Sendable {

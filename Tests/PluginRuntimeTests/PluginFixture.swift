@@ -1,9 +1,10 @@
-import Configuration
 import Foundation
+import MoonraftSettings
 import Synchronization
 import Testing
 
-@testable import Plugins
+@testable import MoonraftLogging
+@testable import MoonraftPluginRuntime
 
 /// A plugin folder written for one test, and ways to load it.
 final class PluginFixture {

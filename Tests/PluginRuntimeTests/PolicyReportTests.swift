@@ -1,10 +1,11 @@
 // Property: what members compare and what a trial reports has each fact in its own place. Method: one change at a time,
 // and a different number of each kind of finding.
 
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct PolicyReportTests {
     private let fixture: PluginFixture

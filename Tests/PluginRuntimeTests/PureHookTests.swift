@@ -3,7 +3,8 @@
 
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct PureHookTests {
     /// Asks about everything that can be remembered.

@@ -4,7 +4,7 @@
 import Synchronization
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct RateTests {
     private let time = Time()

@@ -2,10 +2,10 @@
 // to wait. Method: hooks that read, hooks that do not, and hooks that have effects before they read, first without
 // and then with a read point.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct ReadPointTests {
     private static let reading = "hooks = [\"admit_validate\"]\ncapabilities = [\"kv.read\", \"store\"]"

@@ -1,11 +1,12 @@
 // Property: an audit record has each fact under its own name, and says no more than its level allows. Method: records
 // whose numbers all differ, written by plugins and compared with text written by hand.
 
-import Cryptography
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct RecordFormTests {
     private let fixture: PluginFixture

@@ -1,11 +1,12 @@
 // Property: no request makes a record or a syslog message larger than its limit, the line stays JSON, and it keeps the
 // outcome and the writes. Method: requests with long keys, texts and transactions, written to sinks in memory.
 
-import Cryptography
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct RecordSizeTests {
     private let fixture: PluginFixture

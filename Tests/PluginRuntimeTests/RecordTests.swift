@@ -1,10 +1,11 @@
 // Property: a record written directly into a buffer gives the same line as one written through strings; metrics
 // computed from records count what a script would count.
 
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
 
 @Suite struct RecordTests {
     private func filled() -> AuditRecord {

@@ -1,6 +1,6 @@
-import Configuration
+import MoonraftText
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 /// The lists in docs/plugins/reference.md that are generated from the code. Each is between `<!-- list NAME -->` and `<!-- end
 /// of list -->`.

@@ -1,10 +1,10 @@
 // Property: req:require sets exactly the condition that the script writes, and a wrong one is an error of the hook. Method:
 // hooks with one requirement each, judged by the store of the plugin tests.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct RequirementFunctionTests {
     private let fixture: PluginFixture

@@ -4,7 +4,7 @@
 
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct SandboxTests {
     /// Data for the scripts below: 128 and 64 KiB of text, a list, the list as JSON, a table with names, a long set.

@@ -4,7 +4,8 @@
 import Foundation
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct SetTests {
     private static var repository: String {

@@ -1,10 +1,10 @@
 // Property: a shadow judges the requests of the plugin that it follows and changes nothing, and each difference is
 // counted and logged once. Method: two versions of a small plugin on one loop.
 
-import RPC
+import MoonraftRPC
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct ShadowTests {
     private let store = FakeStore()

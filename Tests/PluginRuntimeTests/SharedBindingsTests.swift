@@ -1,10 +1,10 @@
 // Property: the plugins that the cluster shares run together with a member's own, and cannot do more than these. Method:
 // packages in memory, and the texts of bindings.
 
-import Configuration
+import MoonraftSettings
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 @Suite struct SharedBindingsTests {
     private static let manifest = """

@@ -1,12 +1,14 @@
 // Property: files of sinks rotate, are signed and are kept exactly when their options say so, and the small files
 // beside them survive damage. Method: real files, and times that the test chooses.
 
-import Cryptography
 import Foundation
+import MoonraftCryptography
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
 
 @Suite struct SinkFileTests {
     private let fixture: PluginFixture

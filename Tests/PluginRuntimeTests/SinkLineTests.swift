@@ -4,7 +4,9 @@
 import Foundation
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
 
 @Suite struct SinkLineTests {
     private let fixture: PluginFixture

@@ -1,10 +1,11 @@
 // Property: each option of sink.open arrives where it belongs, and has the default and the limits of
 // docs/plugins/reference.md. Method: sinks in memory that keep their options.
 
-import Cryptography
+import MoonraftCryptography
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
 
 @Suite struct SinkOptionTests {
     private let fixture: PluginFixture

@@ -3,10 +3,12 @@
 // damaged byte by byte.
 
 import Foundation
+import MoonraftText
 import Testing
-import Text
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
 
 @Suite struct SinkTests {
     private func write(_ sink: FileSink, _ line: String, now: Double = 0) throws {

@@ -3,7 +3,8 @@
 
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
 
 @Suite struct StoreFunctionTests {
     private let fixture: PluginFixture

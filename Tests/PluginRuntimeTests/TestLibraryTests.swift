@@ -3,7 +3,8 @@
 
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct TestLibraryTests {
     private func run(_ manifest: String, _ lua: String, tests: [String]) throws -> [String] {

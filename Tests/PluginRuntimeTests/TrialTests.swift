@@ -1,10 +1,11 @@
 // Property: a trial says what a policy would do to each request, from what is known about it, and nothing about requests
 // of which too little is known. Method: requests and audit files written here.
 
-import Configuration
+import MoonraftSettings
 import Testing
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginTools
 
 @Suite struct TrialTests {
     private let fixture: PluginFixture

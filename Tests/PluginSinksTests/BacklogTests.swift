@@ -1,8 +1,7 @@
 import Foundation
-import Plugins
 import Testing
 
-@testable import Outbound
+@testable import MoonraftPluginSinks
 
 /// Both kinds of backlog give their lines back in order, once, and whole.
 @Suite struct BacklogTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Outbound
+@testable import MoonraftPluginSinks
 
 @Suite struct CourierPaceTests {
     private func pace(most: Int = 100, patience: Double = 0) -> CourierPace {

@@ -4,11 +4,10 @@
 import Foundation
 import NIOCore
 import NIOPosix
-import Plugins
 import Synchronization
 import Testing
 
-@testable import Outbound
+@testable import MoonraftPluginSinks
 
 @Suite(.timeLimit(.minutes(2))) final class CourierTests {
     /// Unchecked: only the event loop of the courier uses `done`.

@@ -1,15 +1,14 @@
 // Property: waits, parcels, spools and requests have the sizes and forms of docs/plugins/reference.md. Method: the values on
 // both sides of each limit.
 
-import Cryptography
 import Foundation
+import MoonraftCryptography
+import MoonraftText
 import NIOCore
 import NIOHTTP1
 import Testing
-import Text
 
-@testable import Outbound
-@testable import Plugins
+@testable import MoonraftPluginSinks
 
 @Suite final class DeliveryLimitTests {
     private let directory = NSTemporaryDirectory() + "moonraft-delivery-" + UUID().uuidString

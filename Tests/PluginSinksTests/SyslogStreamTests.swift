@@ -3,10 +3,9 @@
 
 import NIOCore
 import NIOPosix
-import Plugins
 import Testing
 
-@testable import Outbound
+@testable import MoonraftPluginSinks
 
 @Suite(.timeLimit(.minutes(2))) struct SyslogStreamTests {
     @Test(arguments: [true, false])

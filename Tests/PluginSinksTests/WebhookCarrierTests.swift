@@ -4,11 +4,10 @@
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import Plugins
 import Synchronization
 import Testing
 
-@testable import Outbound
+@testable import MoonraftPluginSinks
 
 @Suite(.timeLimit(.minutes(2))) struct WebhookCarrierTests {
     private final class Script: Sendable {

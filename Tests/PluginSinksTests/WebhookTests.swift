@@ -1,11 +1,10 @@
-import Cryptography
+import MoonraftCryptography
+import MoonraftText
 import NIOCore
 import NIOHTTP1
-import Plugins
 import Testing
-import Text
 
-@testable import Outbound
+@testable import MoonraftPluginSinks
 
 @Suite struct WebhookTests {
     private func target(_ url: String = "https://hooks.example/in?x=1") throws -> WebhookTarget {

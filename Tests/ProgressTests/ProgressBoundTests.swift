@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Progress
+@testable import MoonraftProgress
 
 struct ProgressBoundTests {
     private let start = ContinuousClock.now

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Progress
+@testable import MoonraftProgress
 
 struct ProgressMeterTests {
     private let start = ContinuousClock.now

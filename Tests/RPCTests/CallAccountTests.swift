@@ -2,7 +2,7 @@
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct CallAccountTests {
     private func data(_ stream: UInt32, _ bytes: [UInt8]) -> RawFrame {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Both histograms are computed from one set of counters. They must be equal to histograms with counters of their
 /// own.

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Each test tells the story of one call to its state, and checks what the state asks for.
 @Suite struct CallStateTests {

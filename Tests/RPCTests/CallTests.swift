@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Calls between our own client and server behave as gRPC says: messages, statuses, metadata,
 /// deadlines, both streaming directions. Method: real sockets on loopback, one server per test.

@@ -2,7 +2,7 @@
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct ConnectionBoundTests {
     private let moment = TimeAmount.nanoseconds(1)

@@ -1,7 +1,7 @@
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Limits on what a peer may send without asking for any work, tested without a socket.
 @Suite struct ConnectionGuardTests {

@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// A drain refuses new work, finishes open calls and closes every connection.
 /// Method: one call of each kind open while the drain begins.

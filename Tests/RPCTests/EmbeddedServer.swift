@@ -3,7 +3,7 @@ import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 final class EmbeddedServer {
     static let unary = "/test.Service/Unary"

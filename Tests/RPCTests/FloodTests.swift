@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// A peer that exceeds a limit gets GOAWAY with the right code and is disconnected. Other clients are served in the
 /// meantime. Method: limits of ten or twenty, and a few more frames than that, written by hand.

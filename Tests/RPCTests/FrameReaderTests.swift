@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// The parts of HTTP/2 that need no socket.
 @Suite struct FrameReaderTests {

@@ -1,7 +1,7 @@
-import CZlib
+import CMoonraftZlib
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Messages compressed by a client are decompressed within the size limit, or refused with a reason.
 @Suite struct GzipTests {

@@ -2,7 +2,7 @@
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct HTTP1ExchangeTests {
     private let path = "/v3/x"

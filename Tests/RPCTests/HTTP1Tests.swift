@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// The same port serves HTTP/1.1: keep-alive, pipelining, bodies, streaming, and limits.
 /// Method: requests written by hand, answers compared as text.

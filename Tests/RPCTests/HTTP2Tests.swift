@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// The server follows RFC 9113 also where gRPC libraries never go. Method: frames written by hand.
 @Suite final class HTTP2Tests {

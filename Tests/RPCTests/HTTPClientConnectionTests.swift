@@ -1,9 +1,9 @@
 // Property: a request completes once, with a whole response or with the reason why there is none.
 
+import MoonraftRPC
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
-import RPC
 import Testing
 
 @Suite struct HTTPClientConnectionTests {

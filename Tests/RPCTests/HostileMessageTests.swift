@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Requests that break gRPC's rules get the status that grpc-go would send, and the connection continues to serve.
 /// Method: frames written by hand.

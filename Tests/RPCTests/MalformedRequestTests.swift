@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct MalformedRequestTests {
     private typealias Fields = [(String, String)]

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Plain HTTP requests on HTTP/2 connections, which clients send over TLS. A transport without handlers stands in for TLS.
 @Suite struct PageTests {

@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Pings are judged as grpc-go judges them with etcd's settings (grpc-go internal/transport/http2_server.go,
 /// handlePing; etcd server/embed/config.go, GRPCKeepAliveMinTime). Method: the policy with invented times, then one

@@ -2,7 +2,7 @@ import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct ProtocolSnifferTests {
     /// If the first answer cannot be written, NIO reads the rest of the input before that write returns. The sniffer once

@@ -3,7 +3,7 @@ import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Asks for logins, and knows one token.
 final class TokenIdentifier: ClientIdentifier {

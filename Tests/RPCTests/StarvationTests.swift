@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Peers that do not read, or send very slowly, use limited memory and time and do not affect others. Method:
 /// sockets that stall on purpose, with limits lowered to milliseconds.

@@ -1,10 +1,9 @@
 // Values that need no connection: gRPC's names and codes, addresses, the limits from the settings, sums of counters.
-import Limits
 import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct StatusAndLimitTests {
     /// The names are labels of metrics.

@@ -2,7 +2,7 @@
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 @Suite struct StrangerMemoryTests {
     private let rejected = "grpc-status=8 grpc-message=\(RPCStatus.strangerLimit.message)"

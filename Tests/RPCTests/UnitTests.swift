@@ -2,7 +2,7 @@ import NIOCore
 import NIOPosix
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// The parts that need no socket, compared with simple models.
 @Suite struct UnitTests {

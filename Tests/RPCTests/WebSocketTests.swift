@@ -1,7 +1,7 @@
 import NIOCore
 import Testing
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// The exact bytes and limits of WebSockets. The frames of the client are written by hand, after RFC 6455.
 @Suite struct WebSocketTests {

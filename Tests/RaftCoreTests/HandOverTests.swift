@@ -1,5 +1,5 @@
 import Foundation
-import RaftCore
+import MoonraftRaftCore
 import Testing
 
 /// Handing over leadership, and the limits on what a leader keeps for others and sends to them.

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import RaftCore
+@testable import MoonraftRaftCore
 
 /// The parts of the core that can be tested alone, each against a naive model or with every input of a small range.
 @Suite struct PartsTests {

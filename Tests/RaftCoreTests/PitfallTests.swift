@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 import Testing
 
 /// One test for each known way to get Raft wrong, in the order of a list made from published bug reports

@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// Runs the commands of a scenario file and returns what each of them prints.
 ///

@@ -1,4 +1,4 @@
-@testable import RaftCore
+@testable import MoonraftRaftCore
 
 /// Named probabilities and sizes of one simulated run, drawn from its seed.
 struct SimulationOptions {

@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// A message on its way, with the state machine's data if it announces a snapshot.
 struct Envelope {

@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 // Short forms for scenario traces.
 

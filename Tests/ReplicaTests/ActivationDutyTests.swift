@@ -1,9 +1,9 @@
 // The leader ends an activation of plugins when all members have answered, are away, or have had their time.
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct ActivationDutyTests {
     /// Three members that check set 1, of which `agreeing` have answered. They have five seconds.

@@ -1,11 +1,11 @@
 // A caller that wants the applied state to be in the backend gets it with the next commit, and is answered after
 // that commit.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct BackendCommitTests {
     private func asked(_ cluster: Cluster) throws -> Asked {

@@ -1,9 +1,9 @@
 // Short ways to start a cluster, to lose some of its messages, and to see effects that `Cluster` only carries out.
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 extension Cluster {
     /// A running cluster that member 1 leads. The facts of the start are removed.

@@ -1,15 +1,15 @@
 // A few replicas in one process, with the production code for recovery and the log, and with the simulator's disks
 // and backends. Nothing is random: a test decides which messages arrive and when time passes. Random runs belong to
-// the simulator (Sources/Tools/Simulation); these tests are for single sequences of events.
+// the simulator (Sources/Programs/Simulation); these tests are for single sequences of events.
 
-import MVCC
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Replica
-@testable import Simulation
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
 
 /// Records its answers; the cluster takes them from the effects.
 final class Asked: ReplyWaiter, @unchecked Sendable {

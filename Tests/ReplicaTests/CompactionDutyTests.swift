@@ -1,12 +1,12 @@
 // When the replica compacts, commits to the backend, lets the log go, and compares its data with the others.
-import MVCC
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 import Testing
 
-@testable import Replica
-@testable import Simulation
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
 
 @Suite struct CompactionDutyTests {
     private let minute: UInt64 = 60_000

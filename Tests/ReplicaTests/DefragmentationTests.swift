@@ -1,10 +1,10 @@
 // When the backend's file is rebuilt: not during a compaction, and never while a snapshot is being installed.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct DefragmentationTests {
     private func ask(_ cluster: Cluster, _ id: NodeID) throws -> Asked {

@@ -1,10 +1,10 @@
 // Members with different settings, as while an operator changes them one by one, apply every entry in the same way.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct DifferingSettingsTests {
     private func learner(_ id: NodeID) -> MembershipChange {

@@ -1,11 +1,11 @@
 // The facts that operators get: each event once, with its reason and its numbers.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
-@testable import Simulation
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
 
 @Suite struct FactsTests {
     private let second: UInt64 = 1_000_000_000

@@ -1,9 +1,9 @@
 // The counters for operators mean the same as in etcd.
 
-import RaftCore
+import MoonraftRaftCore
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct FigureTests {
     /// Alerts use the highest count of all members, and dashboards show each one.

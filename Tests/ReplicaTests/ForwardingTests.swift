@@ -1,11 +1,11 @@
 // A command that a member forwards to the leader becomes exactly one entry, whatever is lost, repeated or
 // restarted.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct ForwardingTests {
     private func request(_ message: PeerMessage) -> PeerRequest? {

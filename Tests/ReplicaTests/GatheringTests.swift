@@ -1,9 +1,9 @@
 // While commits are quick, a leader's new entries wait for the earlier ones, and then share one message and one sync.
 
-import RaftCore
+import MoonraftRaftCore
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct GatheringTests {
     /// A cluster whose leader has committed a write and gets no more answers to its appends.

@@ -1,11 +1,11 @@
 // Which members may take part. Each test shows in a few greetings what would happen to a cluster with real disks.
 // Longer sequences are left to the simulator, which loses disks at random.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 /// A cluster whose members greet each other only when the test says so.
 private struct Meeting {

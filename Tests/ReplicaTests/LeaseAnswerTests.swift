@@ -1,9 +1,9 @@
 // What members answer about leases, what they count, and the clock by which leases run.
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct LeaseAnswerTests {
     private let millisecond = Cluster.millisecond

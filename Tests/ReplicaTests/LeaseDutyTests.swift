@@ -1,10 +1,10 @@
 // The leader's work for leases: how fast they end, and the effect of pauses, restarts and changes of leader.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct LeaseDutyTests {
     private func grant(_ id: Int64, seconds: Int64, _ cluster: Cluster, by member: NodeID) throws {

@@ -1,10 +1,10 @@
 // What the replica tells operators and clients about leaders, members, users and leases, with all its numbers.
-@testable import RaftCore
-import StateMachine
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
-@testable import Simulation
+@testable import MoonraftRaftCore
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
 
 @Suite struct OperatorReportTests {
     private func name(_ id: NodeID) -> MemberName { MemberName(id: id, name: "m\(id)") }

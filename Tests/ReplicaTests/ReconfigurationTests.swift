@@ -1,9 +1,9 @@
 // Which changes of members and of the leader are refused, with etcd's errors, and how a member ends its work.
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct ReconfigurationTests {
     @Test(arguments: [1, 2] as [NodeID]) func eachWrongChangeHasItsOwnError(member: NodeID) throws {

@@ -1,9 +1,9 @@
 // Every queue of the replica has a limit. The last request that fits is served, and the next one is refused.
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct RequestLimitTests {
     /// Gives all requests to a member in one turn.

@@ -1,9 +1,9 @@
 // Every request gets one answer: when it is served, when its time of seven seconds is over, or when the member stops.
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct RequestTimeoutTests {
     /// A write, a read, two questions about a lease and a change of members.

@@ -1,12 +1,12 @@
 // Sending and installing snapshots, and recovery: which answers must not be wrong, and which errors must not stop a
 // member.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
-@testable import Simulation
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
 
 @Suite struct SnapshotTests {
     /// A cluster whose member 3 lags so far that it needs a snapshot.

@@ -1,9 +1,9 @@
 // Each client that asks to move the leader gets one answer, whatever becomes of the move.
 
-import RaftCore
+import MoonraftRaftCore
 import Testing
 
-@testable import Replica
+@testable import MoonraftReplica
 
 @Suite struct TransferTests {
     private func asksToCampaign(_ message: PeerMessage) -> Bool {

@@ -4,7 +4,7 @@
 import Foundation
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct ClusterFileTests {
     private let file = """

@@ -4,7 +4,7 @@
 import Foundation
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct EtcdFlagsTests {
     /// What a start line leads to: "silent", "noted", "warned" or "refused".

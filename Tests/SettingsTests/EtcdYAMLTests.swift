@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct EtcdYAMLTests {
     private func flags(_ text: String) throws -> [String] {

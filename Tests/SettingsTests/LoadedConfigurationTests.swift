@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 /// Loads from a file's text (nil: no file), variables and arguments.
 func load(

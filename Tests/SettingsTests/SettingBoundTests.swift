@@ -3,7 +3,9 @@ import Foundation
 import Logging
 import Testing
 
-@testable import Configuration
+@testable import MoonraftLogging
+@testable import MoonraftSettings
+@testable import MoonraftText
 
 @Suite struct SettingBoundTests {
     /// A value that is not the default.
@@ -173,7 +175,7 @@ import Testing
     @Test func eachLevelWritesItselfAndThoseAboveAndFilesArePrivateAndKept() throws {
         let path = FileManager.default.temporaryDirectory.appending(path: "moonraft-log-\(UUID())").path
         defer { try? FileManager.default.removeItem(atPath: path) }
-        for level in NodeConfiguration.Log.Level.allCases {
+        for level in LogLevel.allCases {
             let output = try LogOutput(outputs: [path])
             let logger = Logger(label: "node") {
                 StructuredLogHandler(label: $0, level: level, format: .console, output: output)

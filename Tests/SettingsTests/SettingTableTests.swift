@@ -3,11 +3,10 @@
 // survives being printed and read, and `config/moonraft.toml` is current.
 
 import Foundation
+import MoonraftRPC
 import Testing
 
-import Limits
-
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct SettingTableTests {
     @Test func namesAreUniqueAndWellFormed() {

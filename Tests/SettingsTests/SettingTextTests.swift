@@ -3,7 +3,8 @@
 
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
+@testable import MoonraftText
 
 @Suite struct SettingTextTests {
     private func duration(_ text: String) -> Duration? { try? SettingText.duration(text) }

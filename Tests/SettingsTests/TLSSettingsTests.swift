@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct TLSSettingsTests {
     private static let secure = [

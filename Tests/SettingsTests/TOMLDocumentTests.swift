@@ -4,7 +4,7 @@
 
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct TOMLDocumentTests {
     private func parse(_ text: String) throws -> TOMLTable {

@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import Configuration
+@testable import MoonraftSettings
 
 @Suite struct TOMLRulesTests {
     /// The document on one line, or the error without the name of the file.

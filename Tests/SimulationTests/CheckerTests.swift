@@ -1,11 +1,11 @@
 // The checker must detect violations.
 
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import Testing
 
-@testable import Simulation
+@testable import MoonraftSimulation
 
 @Suite struct CheckerTests {
     private func log(_ entries: [Entry], term: Term = 1, vote: NodeID = 0) -> LogMirror {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Simulation
+@testable import MoonraftSimulation
 
 @Suite struct EventQueueTests {
     @Test func eventsOfOneMomentKeepTheirOrder() {

@@ -1,11 +1,11 @@
 // Bugs of the replica that the simulator found, each reproduced with a few inputs.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 import Testing
 
-@testable import Replica
-@testable import Simulation
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
 
 /// One replica of a founding member, without a cluster around it.
 private struct Bench {

@@ -2,7 +2,7 @@
 
 import Testing
 
-@testable import Simulation
+@testable import MoonraftSimulation
 
 @Suite struct SeedTests {
     @Test(arguments: 1...6) func seedPasses(seed: Int) {

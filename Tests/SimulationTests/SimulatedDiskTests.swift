@@ -1,7 +1,7 @@
-import Storage
+import MoonraftStorage
 import Testing
 
-@testable import Simulation
+@testable import MoonraftSimulation
 
 @Suite struct SimulatedDiskTests {
     private var random = SimulationRandom(seed: 1)

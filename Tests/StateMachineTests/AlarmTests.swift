@@ -1,10 +1,10 @@
 // Property: alarms are raised, listed, cleared and kept as in etcd, and refuse exactly the commands that they must.
 // Method: a table of commands under each alarm.
 
-import MVCC
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct AlarmTests {
     @Test func alarmsAreRaisedListedAndTakenBack() throws {

@@ -1,10 +1,10 @@
 // Property: while authentication is on, a client's command is applied exactly when its caller may do it at that place in
 // the log. Method: scenarios for each kind of command.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct AuthApplyTests {
     /// Authentication is on. User `u` may write `a` to `m` and read `c` to `m`; `v` may read and write `x`.

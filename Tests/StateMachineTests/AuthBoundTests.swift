@@ -1,9 +1,9 @@
 // Property: each rule about users and roles holds exactly up to its bound, and no further. Method: a case on each side.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct AuthBoundTests {
     private let machine = Machine()

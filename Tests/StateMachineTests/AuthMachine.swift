@@ -1,6 +1,6 @@
 // Users, roles and their requests, for tests.
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 extension Machine {
     /// Switches authentication on, with user root.

@@ -1,10 +1,10 @@
 // Property: users and roles change by etcd's rules, with etcd's errors and auth revisions. Method: one scenario for each
 // rule.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct AuthRulesTests {
     @Test func enablingNeedsUserRootWithRoleRoot() {

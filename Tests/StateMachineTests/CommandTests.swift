@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct CommandTests {
     @Test func headerAndBodyHaveTheDocumentedBytes() {

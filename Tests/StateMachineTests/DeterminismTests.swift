@@ -2,10 +2,10 @@
 // leads, and however often the process restarts. Method: random logs applied by machines that differ in all of
 // these; every reply and the hash of the state are compared.
 
-import MVCC
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct DeterminismTests {
     @Test(arguments: [1, 2, 3, 4, 5, 6] as [UInt64])

@@ -1,9 +1,9 @@
 // The single steps of a migration from etcd: what each one checks, replaces and answers.
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct ImportStepTests {
     private let machine = Machine()

@@ -1,11 +1,11 @@
 // Property: after a migration the cluster is equal to the one that the data came from, whatever was sent twice. Until its
 // end nobody else changes anything. Method: one state machine takes the place of etcd.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct ImportTests {
     private static let etcd: UInt64 = 77

@@ -1,11 +1,11 @@
 // Property: put, delete and compaction give the same answers and make the same changes as etcd's. Method:
 // scenarios.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct KVTests {
     @Test func aKeyLivesThroughVersionsAndStartsAgainAfterADelete() throws {

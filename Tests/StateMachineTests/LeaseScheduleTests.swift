@@ -1,7 +1,7 @@
 // When the leader writes checkpoints of leases, to the millisecond, and what it tells about leases and their keys.
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct LeaseScheduleTests {
     private let machine = Machine()

@@ -1,11 +1,11 @@
 // Property: a lease holds its keys until it is revoked, never ends early, and does end. Method: scenarios with a
 // clock that the test moves.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct LeaseTests {
     /// A leader at time 0. Leases may be as short as a second and have no grace period.

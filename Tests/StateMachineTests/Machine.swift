@@ -1,9 +1,9 @@
 // A state machine with a backend in memory, driven as the replica drives it.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 /// Committed records and buckets, as LMDB would hold them.
 final class MemoryBackend: StateReader {

@@ -1,9 +1,9 @@
 // Property: members and the cluster version are published, and never with invalid values. Method: scenarios.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct MemberTests {
     private let one = Member(

@@ -1,10 +1,10 @@
 // Property: members are added, removed and changed by etcd's rules, the id of a removed member is never used again,
 // and all of this survives a restart and is part of a snapshot. Method: scenarios, bytes written by hand.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 private func member(
     _ id: UInt64, _ peerURLs: String..., isLearner: Bool = false

@@ -1,11 +1,11 @@
 // Property: a commit contains the whole state, and a process that starts from it continues as if nothing had
 // happened. Method: scenarios with a backend in memory.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct PersistenceTests {
     @Test func nothingToWriteMeansNoCommit() {

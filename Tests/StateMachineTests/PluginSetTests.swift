@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct PluginSetTests {
     private static let digest = "sha256:" + String(repeating: "a", count: 64)

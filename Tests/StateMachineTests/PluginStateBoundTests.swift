@@ -1,8 +1,8 @@
 // The limits of the cluster's plugins on both sides of their values, and all that an activation reports and stores.
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct PluginStateBoundTests {
     private let machine = Machine()

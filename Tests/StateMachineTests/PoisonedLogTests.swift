@@ -2,11 +2,11 @@
 // time. Method: valid commands cut at every length and with every byte changed, and random bytes after valid
 // headers; each log is applied by two machines.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct PoisonedLogTests {
     private static let wild: [Int64] = [.min, -1, 0, 1, .max]

@@ -1,9 +1,9 @@
 // Random but meaningful commands over a few keys and leases.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 struct RandomCommands {
     var random: SplitMix

@@ -1,11 +1,11 @@
 // A transaction whose reply would exceed its limit is executed and answered with an error, and reads no more data.
 // Checked with a limit of a few bytes.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Test func transactionRepliesAreBounded() throws {
     var configuration = StateMachineConfiguration()

@@ -2,10 +2,10 @@
 // Method: a table with one line for each condition of etcd's server/etcdserver/api/v3rpc/key.go; the overlap rules
 // are compared with a naive model for all operations on a few keys.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 private func verdict(_ txn: Txn, maxOps: Int = 128) -> ApplyError? {
     txn.message.withUnsafeBytes { bytes in

@@ -1,7 +1,7 @@
 // Requests as values that a test can read, their protobuf form, and replies as text.
 
-import KVCodec
-import StateMachine
+import MoonraftKVCodec
+import MoonraftStateMachine
 
 func bytes(_ text: String) -> [UInt8] { [UInt8](text.utf8) }
 func text(_ bytes: some Sequence<UInt8>) -> String { String(decoding: Array(bytes), as: UTF8.self) }

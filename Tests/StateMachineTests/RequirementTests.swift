@@ -1,11 +1,11 @@
 // Property: a command whose requirement is not met changes nothing, and all others change what they would change without
 // requirements. Totals after a command are compared with what the store has after random commands.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 extension Machine {
     /// Applies a command with requirements.

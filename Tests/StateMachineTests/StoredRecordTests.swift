@@ -1,8 +1,8 @@
 // Single records of the backend, as the tools for backups and migrations read, check and write them.
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct StoredRecordTests {
     private func message(_ write: (inout ByteWriter) -> Void) -> [UInt8] {

@@ -2,11 +2,11 @@
 // naive store. Method: random commands against a model that keeps every state of all keys in a dictionary and uses
 // the request values, not their bytes.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 private struct Pair {
     var value: String

@@ -2,12 +2,12 @@
 // same transaction in both ways.
 
 import Glibc
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Synchronization
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct TxnReaderTests {
     private func read(_ machine: Machine, _ txn: Txn) throws -> String {

@@ -1,11 +1,11 @@
 // Property: a transaction compares, checks and executes as etcd's does. Method: scenarios with replies as text; `@`
 // is the revision in an inner header.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct TxnTests {
     /// a=1 at 2, b=2 at 3, b=3 at 4, c=4 with lease 7 at 5.

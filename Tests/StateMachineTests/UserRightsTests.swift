@@ -1,10 +1,10 @@
 // Property: a user may use a range exactly when the ranges of all roles together cover it. Method: examples of each form
 // of a range, and random roles against a model that looks at every key.
 
-import KVCodec
+import MoonraftKVCodec
 import Testing
 
-@testable import StateMachine
+@testable import MoonraftStateMachine
 
 @Suite struct UserRightsTests {
     private func rights(_ permissions: AuthPermission...) -> UserRights {

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import Storage
+@testable import MoonraftStorage
 
 /// The page walker reads the same data as LMDB from any file, and no damage stops the process.
 @Suite struct BackendFileTests {

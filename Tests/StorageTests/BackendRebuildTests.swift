@@ -1,5 +1,5 @@
 import Foundation
-import Storage
+import MoonraftStorage
 import Testing
 
 /// A new file without free pages replaces one that is in use.

@@ -1,5 +1,5 @@
 import Foundation
-import Storage
+import MoonraftStorage
 import Testing
 
 extension BackendTransaction {

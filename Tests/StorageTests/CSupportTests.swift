@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 import Testing
 
 /// The C helpers compared with published values, and their two versions with each other.

@@ -1,5 +1,5 @@
 import Glibc
-import Storage
+import MoonraftStorage
 import Testing
 
 /// A directory of its own under /tmp, removed with the value.

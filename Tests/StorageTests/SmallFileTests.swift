@@ -1,6 +1,6 @@
 // A crash at any point leaves the old or the new content, and a file that can be replaced again.
 
-import Storage
+import MoonraftStorage
 import Testing
 
 @Suite struct SmallFileTests {

@@ -1,4 +1,4 @@
-import Storage
+import MoonraftStorage
 import Testing
 
 /// A power cut at any moment loses no write for which `flush` has returned, and the log can always be recovered,

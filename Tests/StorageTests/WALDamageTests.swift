@@ -1,4 +1,4 @@
-import Storage
+import MoonraftStorage
 import Testing
 
 /// A damaged log never returns an entry that was not written, and never silently loses data that later records

@@ -1,5 +1,5 @@
-import CSupport
-import Storage
+import CMoonraftSupport
+import MoonraftStorage
 
 /// An entry that owns its bytes, so that logs can be compared as values.
 struct TestEntry: Equatable {

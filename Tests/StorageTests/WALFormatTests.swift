@@ -1,4 +1,4 @@
-import Storage
+import MoonraftStorage
 import Testing
 
 /// Format version 1 does not change: a log written by today's code equals the bytes recorded here, and those bytes

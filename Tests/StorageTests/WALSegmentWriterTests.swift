@@ -1,7 +1,7 @@
 import Glibc
 import Testing
 
-@testable import Storage
+@testable import MoonraftStorage
 
 /// A segment is written in whole blocks. Its content must be the same as after plain appends.
 @Suite struct WALSegmentWriterTests {

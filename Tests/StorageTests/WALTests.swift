@@ -1,4 +1,4 @@
-import Storage
+import MoonraftStorage
 import Testing
 
 /// A log returns what was appended, across segment boundaries, overwritten suffixes and snapshots. The same batches

@@ -1,7 +1,7 @@
 import NIOCore
 import Testing
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// Who is let in: each certificate differs from a good one in one property.
 @Suite struct CertificateTests {

@@ -2,7 +2,7 @@ import Foundation
 import Synchronization
 import Testing
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// Files are replaced while the node runs.
 @Suite struct CredentialTests {

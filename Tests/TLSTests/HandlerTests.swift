@@ -1,11 +1,11 @@
 import Glibc
+import MoonraftRPC
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import RPC
 import Testing
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// The handler between real sockets, with gRPC calls and HTTP pages above it.
 @Suite struct HandlerTests {

@@ -1,7 +1,7 @@
 import NIOCore
 import Testing
 
-@testable import TLS
+@testable import MoonraftTLS
 
 @Suite struct SessionTests {
     private let authority = TestAuthority.shared

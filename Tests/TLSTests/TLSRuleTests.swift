@@ -2,7 +2,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// Versions, ciphers, files and clients without TLS.
 @Suite struct TLSRuleTests {

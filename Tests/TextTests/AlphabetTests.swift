@@ -1,8 +1,8 @@
 // Property: each encoding knows exactly the characters of its alphabet. Method: all 256 bytes.
 
 import Foundation
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct AlphabetTests {
     private func decoded(_ text: [UInt8]) -> [UInt8]? { Base64.decode(text) }

@@ -3,7 +3,7 @@
 
 import Testing
 
-@testable import Text
+@testable import MoonraftText
 
 @Suite struct CalendarTests {
     @Test func everyDayOfThreeCenturiesHasItsNumber() {

@@ -1,8 +1,8 @@
 // Hexadecimal, Base64 and percent-encoded texts read back as the bytes that they were made from.
 
 import Foundation
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct EncodingTests {
     /// The first bytes of a fixed sequence without a pattern.

@@ -1,5 +1,5 @@
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct JSONValidityTests {
     private func isValue(_ text: String) -> Bool { Array(text.utf8).withUnsafeBytes { JSONValue.isValid($0) } }

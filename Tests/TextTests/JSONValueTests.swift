@@ -1,8 +1,8 @@
 // Property: both readers of JSON accept what RFC 8259 allows, up to their limits, and the one that builds values says
 // what is wrong and where. Method: tables of texts.
 
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct JSONValueTests {
     private func shown(_ value: JSONValue) -> String {

@@ -1,5 +1,5 @@
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct TextBufferTests {
     private func text(_ write: (TextBuffer) -> Void) -> [UInt8] {

@@ -4,7 +4,7 @@
 import Foundation
 import Testing
 
-@testable import Text
+@testable import MoonraftText
 
 @Suite struct TimeZoneTests {
     private static let times: [Int64] = [

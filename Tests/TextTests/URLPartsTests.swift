@@ -1,7 +1,7 @@
 // Property: every form of address that etcd takes is split as Go splits it, and the rest of a URL stays as written.
 
+import MoonraftText
 import Testing
-import Text
 
 @Suite struct URLPartsTests {
     @Test(arguments: [

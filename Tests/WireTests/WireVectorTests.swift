@@ -5,7 +5,7 @@ import Foundation
 import SwiftProtobuf
 import Testing
 
-@testable import Wire
+@testable import MoonraftWire
 
 @Suite struct WireVectorTests {
     private func hex(_ bytes: Data) -> String {

@@ -4,18 +4,13 @@ import itertools
 import re
 import shutil
 import signal
-import sys
-from pathlib import Path
 
 import pytest
 
-HERE = Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "torture")]
-
-import clusters  # noqa: E402  (these need the path above)
-import harness  # noqa: E402
-from cluster import Cluster  # noqa: E402
-from production import Production  # noqa: E402
+import clusters
+import harness
+from cluster import Cluster
+from production import Production
 
 
 def pytest_configure(config):

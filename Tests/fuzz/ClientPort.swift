@@ -1,21 +1,22 @@
 // Requests to a running member with plugins. It keeps its data between inputs, so a find may need the inputs before it.
 
-import Configuration
 import Foundation
 import Logging
-import Node
-import Plugins
-import RPC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftSettings
 
-@testable import API
+@testable import MoonraftAPI
+@testable import MoonraftPluginHost
 
 func clientHarnesses() throws -> [Harness] {
     let member = try ServedMember()
     // These would lock out later inputs, or take long. The fuzzer `commands` applies their log entries.
-    let leftOut: [API.Method] = [.authEnable, .memberAdd, .alarm, .importData, .defragment, .snapshot]
-    let methods = API.Method.allCases.filter { !leftOut.contains($0) }
+    let leftOut: [MoonraftAPI.Method] = [.authEnable, .memberAdd, .alarm, .importData, .defragment, .snapshot]
+    let methods = MoonraftAPI.Method.allCases.filter { !leftOut.contains($0) }
     let paths = GatewayRoute.all.filter { methods.contains($0.value.method) }.keys.sorted()
-    let samples: [API.Method: [UInt8]] = [
+    let samples: [MoonraftAPI.Method: [UInt8]] = [
         .put: Put("a", "1", prevKV: true).message, .range: Get("a", "z", limit: 2).message, .txn: sampleTxn,
         .rangeStream: Get("a", "z").message, .watch: sampleWatch, .leaseGrant: [8, 60, 16, 5],
     ]
@@ -94,7 +95,7 @@ private final class ServedMember {
     }
 
     /// Waits only briefly for a response, because locks and watches may have none.
-    func call(_ method: API.Method, _ messages: [[UInt8]]) throws {
+    func call(_ method: MoonraftAPI.Method, _ messages: [[UInt8]]) throws {
         let stream = try client.openStream(method.path)
         for message in method.flow == .bidirectional ? messages[...] : messages.prefix(1) { stream.send(message) }
         stream.closeSend()

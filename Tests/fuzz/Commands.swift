@@ -1,10 +1,10 @@
 // Entries of the log, and the records that applying them leaves in the database.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
-@testable import Node
-@testable import StateMachine
+@testable import MoonraftBackup
+@testable import MoonraftStateMachine
 
 func commandHarnesses() -> [Harness] {
     let logs = (1...24).map { (seed: UInt64) in

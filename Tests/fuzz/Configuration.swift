@@ -1,9 +1,12 @@
 // What operators write.
 
-import Configuration
+import MoonraftSettings
+import MoonraftText
 
-@testable import JWT
-@testable import Plugins
+@testable import MoonraftCryptography
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
 @testable import moonctl
 
 func configurationHarnesses() -> [Harness] {

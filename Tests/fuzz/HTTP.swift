@@ -3,8 +3,8 @@
 import NIOCore
 import NIOEmbedded
 
-@testable import RPC
-@testable import TLS
+@testable import MoonraftRPC
+@testable import MoonraftTLS
 
 func httpHarnesses() -> [Harness] {
     let preface = bytes("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n") + frame(4, [])

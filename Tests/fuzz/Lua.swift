@@ -1,6 +1,6 @@
 // The functions of the sandbox that are written in C, and the reader of `plugin check`.
 
-@testable import Plugins
+@testable import MoonraftPluginRuntime
 
 func luaHarnesses() throws -> [Harness] {
     let comparison = LuaComparison()

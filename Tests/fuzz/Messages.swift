@@ -1,13 +1,13 @@
 // Binary messages from clients, members and name servers.
 
-import KVCodec
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftStateMachine
 import NIOCore
-import RaftCore
-import StateMachine
 
-@testable import API
-@testable import Peering
-@testable import Replica
+@testable import MoonraftAPI
+@testable import MoonraftPeering
+@testable import MoonraftReplica
 @testable import moonctl
 
 var sampleTxn: [UInt8] {

@@ -1,14 +1,14 @@
 // Connections to the peer port: handshakes, messages, snapshots and lookups.
 
 import Glibc
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
 import NIOPosix
-import RaftCore
-import Replica
-import StateMachine
 import Synchronization
 
-@testable import Peering
+@testable import MoonraftPeering
 
 /// Each part of an input is one frame: its kind, then its payload.
 func peerHarness() throws -> Harness {

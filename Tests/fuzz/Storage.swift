@@ -1,13 +1,14 @@
 // The files of a data directory, and backups.
 
 import Foundation
-import Storage
+import MoonraftStorage
 
-@testable import Node
-@testable import Outbound
-@testable import Plugins
-@testable import Replica
-@testable import StateMachine
+@testable import MoonraftBackup
+@testable import MoonraftNode
+@testable import MoonraftPluginRuntime
+@testable import MoonraftPluginSinks
+@testable import MoonraftReplica
+@testable import MoonraftStateMachine
 
 func storageHarnesses() throws -> [Harness] {
     let directory = try emptyDirectory("files")

@@ -1,5 +1,5 @@
 import Foundation
-import KVCodec
+import MoonraftKVCodec
 
 struct Rejected: Error {}
 

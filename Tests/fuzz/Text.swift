@@ -4,11 +4,12 @@ import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 
-@testable import JWT
-@testable import Node
-@testable import Plugins
-@testable import RPC
-@testable import Text
+@testable import MoonraftBackup
+@testable import MoonraftCryptography
+@testable import MoonraftPluginSinks
+@testable import MoonraftPluginTools
+@testable import MoonraftRPC
+@testable import MoonraftText
 @testable import moonctl
 
 func textHarnesses() throws -> [Harness] {
@@ -20,8 +21,8 @@ func textHarnesses() throws -> [Harness] {
     let times: [Int64] = [-1 << 40, 0, 1_700_000_000, 1 << 40]
     return [
         Harness("JSON", seeds: [bytes(#"{"a":[1,-2.5e3,"\u00e9\n",true,null],"b":{}}"#)]) {
-            _ = try Text.JSONValue.parse($0, .lenient)
-            _ = try Text.JSONValue.parse($0)
+            _ = try MoonraftText.JSONValue.parse($0, .lenient)
+            _ = try MoonraftText.JSONValue.parse($0)
         },
         Harness("key set", seeds: [bytes(keySet)]) { _ = try JWTKeySet(file: $0, algorithms: nil) },
         Harness(
@@ -93,7 +94,7 @@ private func auditHarness() throws -> Harness {
         for query in queries { try? AuditSearch(query).search([path]) { _ in } }
         let lines = input.split(separator: 0x0A).map(Array.init)
         for row in AuditView.rows(lines) { _ = (AuditView.line(row), AuditView.details(row)) }
-        for line in lines { _ = try? RecordedRequest(audit: Text.JSONValue.parse(line), place: "file") }
+        for line in lines { _ = try? RecordedRequest(audit: MoonraftText.JSONValue.parse(line), place: "file") }
         _ = try? lastLine(path)
         _ = try HashChain.verify([path], key: nil)
     }

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// A change before it is encoded as an event. `record` points into the record buffer or a reader and must stay
 /// valid until the batch has been built.

@@ -8,7 +8,7 @@
 // Numbers are varints. The key is the first `shared` bytes of the previous key, followed by the tail. Of an older
 // version the index knows only the revision and whether it is a tombstone, so its version is 0 or 1.
 
-import KVCodec
+import MoonraftKVCodec
 
 extension KeyIndex {
     /// Eight varints of at most ten bytes.

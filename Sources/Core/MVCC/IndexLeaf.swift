@@ -20,7 +20,7 @@
 // Bit i of `live` is set if entry i is not a tombstone. Bit i of `dirty` is set if compaction may find work in entry i.
 // Counting and compaction therefore need not read the entries.
 
-import CSupport
+import CMoonraftSupport
 
 /// A view of a leaf. The index owns the memory.
 struct IndexLeaf: Equatable {

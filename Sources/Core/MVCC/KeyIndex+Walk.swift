@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 extension KeyIndex {
     /// Visits the keys of a range that exist at `revision`, in key order.

@@ -8,7 +8,7 @@
 // Deleted keys stay in the tree until compaction removes them, because reads at older revisions still need them.
 // The totals only include live keys.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The ordered index of all keys.
 final class KeyIndex {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// The number of live keys in some part of the store, and the bytes of these keys and their values.
 package struct LiveTotal: Equatable, Sendable {

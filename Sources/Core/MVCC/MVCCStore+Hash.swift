@@ -1,8 +1,8 @@
 // The consistency hash of all keys. It is equal to etcd's HashKV for the same history: CRC32C over the bucket name
 // "key" and then, for every record, its backend key and its bytes (etcd server/storage/mvcc/hash.go).
 
-import CSupport
-import KVCodec
+import CMoonraftSupport
+import MoonraftKVCodec
 
 extension MVCCStore {
     /// Hashes what every member must have at `revision` (0: the newest), regardless of the progress of its physical

@@ -1,7 +1,7 @@
 // Reads history in revision order: events for watchers that catch up, and the merged scan that history and hash
 // share.
 
-import KVCodec
+import MoonraftKVCodec
 
 extension MVCCStore {
     /// Visits committed and pending records with a revision >= `from` in ascending order, until `body` returns

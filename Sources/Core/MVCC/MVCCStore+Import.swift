@@ -1,6 +1,6 @@
 // Imports the records of another cluster. They keep their revisions, so clients can resume where they stopped.
 
-import KVCodec
+import MoonraftKVCodec
 
 extension KeyIndex {
     /// Adds the version of a key that a record holds. It must be newer than all others in the index.

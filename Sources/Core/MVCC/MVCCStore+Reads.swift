@@ -1,6 +1,6 @@
 // Reads from any thread. Each call takes the read lock itself.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The result of a step that ran under the read lock.
 enum ChunkOutcome {

@@ -1,5 +1,5 @@
-import CSupport
-import KVCodec
+import CMoonraftSupport
+import MoonraftKVCodec
 
 /// An index of committed records that does not belong to a store yet. A store with readers can adopt it at once.
 /// Unchecked: one thread builds it and hands it to the thread that owns the store.

@@ -1,6 +1,6 @@
 // Writes. The replica makes them between `beginBatch` and `endBatch`. A transaction has one main revision.
 
-import KVCodec
+import MoonraftKVCodec
 
 extension MVCCStore {
     /// Opens a transaction at `currentRevision + 1`. `reader` provides the records that are not in memory; its read

@@ -4,7 +4,7 @@
 // lock. The store uses no clocks, tasks or disks. It gets committed records through a `RecordReader` and hands out
 // new records through `freezePending`.
 
-import KVCodec
+import MoonraftKVCodec
 import Synchronization
 
 /// All keys with all their versions since the last compaction.

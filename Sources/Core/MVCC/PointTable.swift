@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// A hash table with open addressing and linear probing. Removing an element closes the gap, so there are no
 /// markers for deleted cells.

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// A validated range request. Its slices point into the request's bytes.
 package struct RangeQuery {

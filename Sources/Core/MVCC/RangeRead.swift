@@ -1,7 +1,7 @@
 // A range read in progress. It either streams keys in key order, or collects, filters and sorts them before
 // writing.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The state of a range read between two holds of the lock.
 struct RangeRead {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// A treap ordered by begin, then end. Every node stores the greatest end in its subtree. A search for the ranges
 /// that contain a key therefore skips subtrees that end before it.

@@ -1,9 +1,9 @@
 // Applies log entries to the state, in batches under the store's write lock, and completes the requests that wait for
 // them.
 
-import MVCC
-import RaftCore
-import StateMachine
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     func apply(_ entries: [Entry], now: UInt64) {

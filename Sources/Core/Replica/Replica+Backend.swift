@@ -1,10 +1,10 @@
 // Decides what is committed to the backend and when, what the log may delete afterwards, and when a compaction
 // continues.
 
-import MVCC
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension Replica {
     /// Bytes that are applied but not committed to the backend.

@@ -1,8 +1,8 @@
 // The replica's part in the comparison of hashes. It sends its own hash to the leader, and repeats it in case a
 // message was lost. The leader raises a CORRUPT alarm for members that differ.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     func compactionHashed(_ revision: Int64, _ hash: UInt32, now: UInt64) {

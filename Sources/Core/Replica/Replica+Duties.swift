@@ -1,8 +1,8 @@
 // Everything that is triggered by time: Raft's ticks, request timeouts, the leader's work on leases and compaction,
 // resigning over a stalled disk, and leaving after removal.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     /// Does everything that is due at `now`. May be called at any time and must be called at `nextWake`.

@@ -1,7 +1,7 @@
 // Turns applied entries into log events for the operator.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     func name(_ id: NodeID) -> MemberName {

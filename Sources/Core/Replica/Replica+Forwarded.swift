@@ -1,7 +1,7 @@
 // The leader handles the requests that followers forward. Replica+Proposals.swift has the follower's side.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     /// Handles a follower's request. The leader accepts each request number of a run at most once.

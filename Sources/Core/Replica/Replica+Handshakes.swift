@@ -7,8 +7,8 @@
 // was added as a voter. A member that was added as a learner need not wait, because commits do not depend on its
 // acknowledgements.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     /// What this member sends to its peers in its Hello.

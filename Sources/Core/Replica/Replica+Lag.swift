@@ -1,7 +1,7 @@
 // What a leader reports about its followers: how far each one is behind, in entries and in time, and whether
 // heartbeats were sent late.
 
-import RaftCore
+import MoonraftRaftCore
 
 extension Replica {
     /// Runs at each tick.

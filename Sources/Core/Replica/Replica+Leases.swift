@@ -3,7 +3,7 @@
 // The number of revocations in progress is limited. When some have been applied, the next ones are proposed at once.
 // The number of leases that can expire per second therefore depends on the log's speed, not on the heartbeat interval.
 
-import StateMachine
+import MoonraftStateMachine
 
 extension Replica {
     /// Shortest time between two turns for leases. Leases that expire shortly after each other share a turn.

@@ -2,8 +2,8 @@
 // and take effect when they are applied (thesis, chapter 4). A change that cannot be proposed yet waits in a queue;
 // every change gets a response.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     /// Queues a change if this member is the leader. Otherwise forwards it to the leader.

@@ -1,8 +1,8 @@
 // The leader's part in an activation of plugins: it ends the activation when all members have responded. A member that
 // cannot be reached does not block it, and loads the set when it returns.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// The activation that this member last saw in progress. A new leader restarts the timeout.
 struct ActivationWatch {

@@ -11,8 +11,8 @@
 //
 // Until then the outcome is unknown. If the request times out first, the client gets a timeout error.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     /// Proposes or forwards the commands of this turn.

@@ -8,8 +8,8 @@
 // the moment it was requested. If the confirmation took so long that another leader may have started its own count
 // of the lease, the renewal is confirmed again.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     /// Whether requests wait for a confirmation and none is in flight.

@@ -10,8 +10,8 @@
 // in memory. After a crash after the first step, the next start finds that the marker is ahead of the backend, and
 // installs the file (Recovery.swift).
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension Replica {
     // MARK: Sending

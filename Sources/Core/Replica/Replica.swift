@@ -10,9 +10,9 @@
 // +Divergence, +Lag and +Facts (reports for the operator). Interface holds the inputs, responses and effects, State the
 // parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.
 
-import MVCC
-import RaftCore
-import StateMachine
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// A member's Raft core, state machine and waiting requests. One thread at a time owns it.
 package final class Replica {

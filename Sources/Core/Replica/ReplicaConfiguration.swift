@@ -1,5 +1,5 @@
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Times and limits of a replica. Times are in the host's monotonic clock.
 package struct ReplicaConfiguration: Sendable {

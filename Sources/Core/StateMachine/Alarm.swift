@@ -1,6 +1,6 @@
 // Active alarms. An alarm concerns the whole cluster, and an operator must clear it.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// etcdserverpb.AlarmType without NONE.
 package enum AlarmType: Int32, CaseIterable, Sendable {

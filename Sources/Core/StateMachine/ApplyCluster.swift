@@ -1,7 +1,7 @@
 // Alarms and the cluster version.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     /// Active alarms, sorted by member and type.

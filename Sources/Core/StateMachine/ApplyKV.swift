@@ -1,7 +1,7 @@
 // Put, delete and compaction (etcd server/etcdserver/txn/put.go, txn/delete.go, apply/backend.go).
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     func applyPut(

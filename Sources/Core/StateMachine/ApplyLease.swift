@@ -1,7 +1,7 @@
 // Lease commands (etcd server/lease/lessor.go, server/etcdserver/apply/backend.go).
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     /// - Parameter owner: the user who requests the lease; empty while authentication is off.

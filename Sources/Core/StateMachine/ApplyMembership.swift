@@ -5,8 +5,8 @@
 // The rules in this file only use replicated state, so every member reaches the same decision. The leader checks before
 // it proposes a change whether that would put the quorum at risk.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     /// All members, sorted by id.

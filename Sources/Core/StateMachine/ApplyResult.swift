@@ -1,4 +1,4 @@
-import MVCC
+import MoonraftMVCC
 
 /// The effect of one log entry, and the response to its request.
 package struct ApplyResult: Sendable {

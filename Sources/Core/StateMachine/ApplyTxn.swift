@@ -7,8 +7,8 @@
 //    expects to exist. A range at a compacted revision fails here, before any write (etcd issue 18667).
 // 3. Run the operations in order. Each one sees the writes before it, and all of them share one revision.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     func applyTxn(

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 // Builds the commands that the core itself proposes, and those of requests that are not on the hot path.
 extension Command {

@@ -52,7 +52,7 @@
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
 // the same one on every member and after every restart. It never stops the process.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The format of replicated commands.
 package enum Command {

@@ -1,5 +1,5 @@
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// Evaluates a comparison of a transaction for one key (etcd server/etcdserver/txn/txn.go, compareKV).
 ///

@@ -1,6 +1,6 @@
 // Decodes messages of log entries and of the backend. Every decoding error becomes `malformed`.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// Decodes a request from an entry. Any decoding error becomes `malformed`.
 func decode<Request>(

@@ -1,6 +1,6 @@
 // Records whose bytes differ between our buckets and those of etcd's database. All others are equal.
 
-import KVCodec
+import MoonraftKVCodec
 
 package enum EtcdRecords {
     /// A lease for etcd, which has no lease clock: the remaining time is counted at this moment.

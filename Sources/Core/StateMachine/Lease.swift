@@ -1,7 +1,7 @@
 // A lease. Its id, TTL, last checkpoint and keys are replicated. Only the leader uses the rest: when the lease
 // expires, and what was proposed about it.
 
-import KVCodec
+import MoonraftKVCodec
 
 final class Lease {
     let id: Int64

@@ -7,7 +7,7 @@
 // whatever the clocks did.
 
 import HeapModule
-import KVCodec
+import MoonraftKVCodec
 
 /// All leases of a member.
 final class Lessor {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// A member: etcdserverpb.Member {1 ID, 2 name, 3 peerURLs*, 4 clientURLs*, 5 isLearner}.
 package struct Member: Hashable, Sendable {

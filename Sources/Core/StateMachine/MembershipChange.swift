@@ -6,7 +6,7 @@
 //   byte 2…  add: etcdserverpb.Member {1 ID, 3 peerURLs*, 5 isLearner}
 //            remove, promote: the member id, 8 bytes little endian
 
-import KVCodec
+import MoonraftKVCodec
 
 /// A change of the cluster's members (etcd api/etcdserverpb/rpc.proto, service Cluster).
 package enum MembershipChange: Equatable, Sendable {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// Reads integer fields 1 to 3 of a message. Missing fields are 0.
 struct NumberFields {

@@ -2,8 +2,8 @@
 // buckets and the applied index, so a crash can never separate an index from the state that belongs to it (etcd
 // issue 13766).
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// What the backend must write in one transaction: first the records, then the deletions, then the bucket changes.
 package struct PendingCommit: Sendable {

@@ -1,4 +1,4 @@
-import MVCC
+import MoonraftMVCC
 
 /// Changes since the last freeze.
 struct PersistenceState {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// How much a request counts towards the backend quota, in bytes (etcd server/storage/quota.go).
 package enum QuotaCost {

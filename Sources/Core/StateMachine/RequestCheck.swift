@@ -2,7 +2,7 @@
 // except for the number of operations, so an invalid entry gets the same error. Order and conditions are etcd's
 // (server/etcdserver/api/v3rpc/key.go).
 
-import KVCodec
+import MoonraftKVCodec
 
 /// Static checks of KV requests, in etcd's order.
 package enum RequestCheck {

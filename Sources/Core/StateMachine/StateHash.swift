@@ -1,5 +1,5 @@
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     /// A hash of all replicated state. It is equal on members that have applied the same entries. For tests and the

@@ -1,7 +1,7 @@
 // Loads the state machine from the backend, at a start or from the snapshot of another member.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// Why the state cannot be restored: the backend holds something that this version does not write.
 package enum RestoreError: Error, Equatable, Sendable {

@@ -4,8 +4,8 @@
 // restart. Time is an argument. It only decides when the leader *proposes* a revocation or a checkpoint, never what an
 // entry does.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// The replicated state. The replica owns it and calls all methods in its turns. Entries are applied between
 /// `store.beginBatch()` and `store.endBatch()`.

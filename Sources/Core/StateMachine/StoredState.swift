@@ -1,7 +1,7 @@
 // Access to the buckets for tools that work on a backend without running it: restoring a backup, checking one,
 // `--force-new-cluster`. The encodings are those of StateBucket.swift and Persistence.swift.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The contents of bucket `meta`.
 package struct StoredMeta: Equatable, Sendable {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// Whether a transaction needs no log entry, because both branches hold only ranges. As in etcd, a nested
 /// transaction makes it a write (server/etcdserver/txn/txn.go, IsTxnReadonly).

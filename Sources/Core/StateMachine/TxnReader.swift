@@ -1,7 +1,7 @@
 // Runs read-only transactions on a reading thread, without a log entry.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// Runs transactions of ranges at one pinned revision. Comparisons and ranges therefore see the same state,
 /// whatever is applied meanwhile.

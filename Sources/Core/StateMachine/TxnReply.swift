@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 // Writes the parts of a transaction's response. As in etcd, an inner header holds only the revision, and the header of
 // a nested transaction's response is empty.

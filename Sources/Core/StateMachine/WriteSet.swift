@@ -9,7 +9,7 @@
 // - A delete with an open end (range_end is one zero byte) overlaps nothing. etcd compares the zero byte as a key
 //   here, so the interval is empty. Clients can therefore clear the store and put keys in one transaction.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// Bytes of a request as an element of a set. Must not outlive the request.
 struct KeySlice: Hashable, Comparable {

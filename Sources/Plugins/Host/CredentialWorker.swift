@@ -1,12 +1,12 @@
 // Checks passwords on a separate thread, because bcrypt is slow by design.
 
-import Node
-import Plugins
-import RPC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
 import Synchronization
 
 /// A thread with its own Lua VMs for `authn` hooks that check passwords.
-final class CredentialWorker: Sendable {
+package final class CredentialWorker: Sendable {
     private enum Job: Sendable {
         /// A login has entered `logins`.
         case login
@@ -22,7 +22,7 @@ final class CredentialWorker: Sendable {
 
     /// Starts the thread. Its hooks read the store of `node`, so callers of ``authenticate(_:for:_:drop:)`` must wait
     /// for a read index first.
-    func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
+    package func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
         let box = Handover(PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
         let handle = OwnedThread(name: "credentials") { [self] in run(set, box.value) }
@@ -30,7 +30,7 @@ final class CredentialWorker: Sendable {
     }
 
     /// Calls `done` on the worker's thread, or `drop` on any thread if too many logins wait.
-    func authenticate(
+    package func authenticate(
         _ request: AuthnRequest, for call: ServerCall, _ done: @escaping @Sendable (AuthnOutcome) -> Void,
         drop: @escaping @Sendable () -> Void
     ) {
@@ -42,7 +42,7 @@ final class CredentialWorker: Sendable {
     /// Runs the `shutdown` hooks of an event loop's old VMs, because they may be slow, too.
     func retire(_ chain: HookChain) { jobs.post(.retire(Handover(chain))) }
 
-    func stop() {
+    package func stop() {
         jobs.post(.stop)
         thread.withLock { $0 }?.join()
     }

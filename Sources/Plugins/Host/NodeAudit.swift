@@ -1,11 +1,11 @@
 // Audit records that the node creates itself: about changes of its plugins, and summaries.
 
-import Node
-import Plugins
-import RPC
-import StateMachine
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftText
 import Synchronization
-import Text
 
 /// Why the plugins of this member are replaced.
 package enum PolicyChange: Sendable {
@@ -16,7 +16,7 @@ package enum PolicyChange: Sendable {
 }
 
 /// Creates the node's own records. All threads share it; the plugin thread writes the records.
-final class NodeAudit: Sendable {
+package final class NodeAudit: Sendable {
     private let node: Node
     private let startID: String
     private let number = Atomic<UInt64>(0)
@@ -28,7 +28,7 @@ final class NodeAudit: Sendable {
     /// Dropped records that a summary has reported.
     private let reportedLosses = Atomic<UInt64>(0)
 
-    init(_ node: Node, startID: String) {
+    package init(_ node: Node, startID: String) {
         self.node = node
         self.startID = startID
     }
@@ -52,10 +52,10 @@ final class NodeAudit: Sendable {
     // MARK: Summaries
 
     /// Whether an unauthenticated request gets its own records.
-    func admitsStranger() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
+    package func admitsStranger() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
 
     /// Counts a request that gets no records.
-    func sum(_ record: AuditRecord) { strangers.withLock { $0.add(record, now: Self.now) } }
+    package func sum(_ record: AuditRecord) { strangers.withLock { $0.add(record, now: Self.now) } }
 
     /// The summaries that are due.
     ///
@@ -74,7 +74,7 @@ final class NodeAudit: Sendable {
 
     // MARK: Changes of plugins
 
-    func remember(_ activation: UInt64, by identity: PluginIdentity) {
+    package func remember(_ activation: UInt64, by identity: PluginIdentity) {
         requested.withLock { $0 = $0.suffix(Self.maxRequested - 1) + [(activation, identity)] }
     }
 
@@ -83,7 +83,7 @@ final class NodeAudit: Sendable {
     }
 
     /// The number and the packages of a cluster plugin set.
-    func details(ofSet number: UInt64) -> AuditRecord.Details {
+    package func details(ofSet number: UInt64) -> AuditRecord.Details {
         Self.details(ofSet: number, in: node.status.plugins.withLock { $0 })
     }
 
@@ -115,12 +115,12 @@ final class NodeAudit: Sendable {
     }
 
     /// The record of a reload whose plugins did not load.
-    func record(ofFailedReload how: String, by identity: PluginIdentity, _ problem: String) -> AuditRecord {
+    package func record(ofFailedReload how: String, by identity: PluginIdentity, _ problem: String) -> AuditRecord {
         record(.pluginReload, how, by: identity, []).completed(problem)
     }
 
     /// The record of an activation that a member has rejected.
-    func record(ofFailed activation: PluginActivation, _ cluster: PluginState) -> AuditRecord {
+    package func record(ofFailed activation: PluginActivation, _ cluster: PluginState) -> AuditRecord {
         let details =
             Self.details(ofSet: activation.set, in: cluster)
             + [("activation", .counter(activation.id)), ("rejected_by", .id(activation.member))]
@@ -133,7 +133,7 @@ extension AuditRecord {
     /// The last stage of a change of plugins.
     ///
     /// - Parameter problem: why the old plugins stay; nil if the new ones are in use.
-    func completed(_ problem: String?) -> AuditRecord {
+    package func completed(_ problem: String?) -> AuditRecord {
         var record = self
         record.stage = .completed
         record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)
@@ -144,8 +144,8 @@ extension AuditRecord {
 
 extension JSONValue {
     /// A number that counts from 0, so it stays far below the limit of a double.
-    static func counter(_ number: UInt64) -> JSONValue { .integer(Int64(clamping: number)) }
+    package static func counter(_ number: UInt64) -> JSONValue { .integer(Int64(clamping: number)) }
 
     /// The id of a member or cluster, as `moonctl` prints it.
-    static func id(_ id: UInt64) -> JSONValue { .string(String(id, radix: 16)) }
+    package static func id(_ id: UInt64) -> JSONValue { .string(String(id, radix: 16)) }
 }

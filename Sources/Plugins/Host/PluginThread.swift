@@ -1,27 +1,28 @@
 // The thread for hooks that run outside of requests: audit, on_event, metrics_collect, health.
 
-import Events
 import Glibc
 import Logging
-import MVCC
-import Node
-import Plugins
-import StateMachine
+import MoonraftLogging
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftStateMachine
 import Synchronization
 
 /// Statistics of the plugin thread, for metrics.
-struct PluginThreadStatistics: Sendable {
+package struct PluginThreadStatistics: Sendable {
     var auditDropped: UInt64 = 0
     var auditGaps: UInt64 = 0
     var auditRefusals: UInt64 = 0
     var droppedFacts: UInt64 = 0
-    var feeds: [FeedStatistics] = []
+    package var feeds: [FeedStatistics] = []
     var isAuditFailing = false
     var stallSeconds = 0.0
 }
 
 /// Runs the ``EventHooks`` of all plugins on one thread.
-final class PluginThread: Sendable {
+package final class PluginThread: Sendable {
     private enum Job: Sendable {
         /// Records for which no request waits.
         case records([AuditRecord], bytes: Int)
@@ -42,8 +43,8 @@ final class PluginThread: Sendable {
     /// Waiting jobs. ``maxQueuedBytes`` limits their size, too. At a limit, best-effort audit records are dropped and
     /// counted, and requests that need a required record are refused.
     private let jobs = Mailbox<Job>(capacity: 65_536)
-    let nodeAudit: NodeAudit
-    let watchdog: PluginWatchdog
+    package let nodeAudit: NodeAudit
+    package let watchdog: PluginWatchdog
     private let node: Node
     private let sharedFeeds: SharedFeeds
     private let sinkDirectory: String
@@ -71,7 +72,7 @@ final class PluginThread: Sendable {
     /// How long a stop waits for other systems to receive events.
     private static let finishNanoseconds: UInt64 = 2_000_000_000
 
-    init(
+    package init(
         node: Node, sharedFeeds: SharedFeeds, sinkDirectory: String, times: WriteTimes, idPrefix: String,
         startID: String, watchdog: PluginWatchdog, logger: Logger, fatal: @escaping FatalHandler
     ) {
@@ -97,7 +98,7 @@ final class PluginThread: Sendable {
     }
 
     /// Builds the VMs on the calling thread, so that an error stops the start of the node, then starts the thread.
-    func start(_ set: PluginSet) throws {
+    package func start(_ set: PluginSet) throws {
         let view = PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written)
         let plugins = try prepare(set).value
         try plugins.start(storeView: view)
@@ -119,7 +120,7 @@ final class PluginThread: Sendable {
     }
 
     /// Returns false if the thread is stalled. The records that wait for it are then lost.
-    func stop() -> Bool {
+    package func stop() -> Bool {
         jobs.post(.stop)
         return thread.withLock { $0 }?.join(until: { watchdog.stall != nil }) ?? true
     }
@@ -127,14 +128,14 @@ final class PluginThread: Sendable {
     // MARK: From other threads
 
     /// Queues records for which no request waits.
-    func audit(_ records: [AuditRecord], bytes: Int) {
+    package func audit(_ records: [AuditRecord], bytes: Int) {
         if !offer(.records(records, bytes: bytes), bytes: bytes, urgent: false) {
             counters.withLock { $0.auditDropped += UInt64(records.count) }
         }
     }
 
     /// Queues lines of records for which no request waits.
-    func audit(_ lines: AuditLines) {
+    package func audit(_ lines: AuditLines) {
         if !offer(.lines(lines), bytes: lines.heldBytes, urgent: false) {
             counters.withLock { $0.auditDropped += UInt64(lines.count) }
         }
@@ -147,12 +148,12 @@ final class PluginThread: Sendable {
 
     /// Queues a record for which a request waits. `done` runs on the plugin thread. It gets nil once the record is
     /// written, or an error message.
-    func audit(_ record: AuditRecord, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
+    package func audit(_ record: AuditRecord, _ done: @escaping @Sendable (String?) -> Void) -> Bool {
         offer(.record(record, done), bytes: record.byteCount, urgent: true)
     }
 
     /// Counts and logs a request that is refused because its audit record could not be written.
-    func noteRefusal(_ record: AuditRecord, _ reason: String) {
+    package func noteRefusal(_ record: AuditRecord, _ reason: String) {
         counters.withLock { $0.auditRefusals += 1 }
         let now = Double(monotonicNanoseconds()) / 1e9
         guard let dropped = refusalLines.withLock({ $0.take(now: now) }) else { return }
@@ -223,8 +224,8 @@ final class PluginThread: Sendable {
     }
 
     /// The problem that a critical plugin reports; nil if there is none.
-    var criticalProblem: String? { problem.withLock { $0 } }
-    var statistics: PluginThreadStatistics { counters.withLock { $0 } }
+    package var criticalProblem: String? { problem.withLock { $0 } }
+    package var statistics: PluginThreadStatistics { counters.withLock { $0 } }
 
     // MARK: The thread
 

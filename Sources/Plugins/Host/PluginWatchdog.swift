@@ -3,15 +3,15 @@
 // The plugin thread writes files, and a system call on a broken disk can block for any length of time. The thread cannot
 // report that itself. So it announces each step here, and other threads ask how long the step has taken.
 
-import Configuration
 import Logging
-import Node
+import MoonraftNode
+import MoonraftSettings
 import Synchronization
 
 /// Knows whether the plugin thread can write audit records. No method waits for that thread or for a disk.
-final class PluginWatchdog: Sendable {
+package final class PluginWatchdog: Sendable {
     /// What the plugin thread does. The value is the description for operators.
-    enum Step: String {
+    package enum Step: String {
         case audit = "writing audit records"
         case events = "delivering events"
         case metrics = "collecting metrics"
@@ -43,7 +43,7 @@ final class PluginWatchdog: Sendable {
     }
 
     /// `plugins.audit-timeout`. A longer step is a stall.
-    let timeoutNanoseconds: UInt64
+    package let timeoutNanoseconds: UInt64
     private let sinkDirectory: String
     private let logger: Logger
     private let progress = Mutex(Progress())
@@ -59,7 +59,7 @@ final class PluginWatchdog: Sendable {
 
     // MARK: From the plugin thread
 
-    func begin(_ step: Step) {
+    package func begin(_ step: Step) {
         let now = monotonicNanoseconds()
         progress.withLock { $0.running = (step, now) }
     }
@@ -82,7 +82,7 @@ final class PluginWatchdog: Sendable {
     }
 
     /// Describes the stall; nil if there is none.
-    var stall: String? {
+    package var stall: String? {
         stalledStep.map {
             "the plugin thread has been \($0.rawValue) for \(busyNanoseconds / 1_000_000_000) s; "
                 + "check the disk of \(sinkDirectory)"
@@ -90,14 +90,14 @@ final class PluginWatchdog: Sendable {
     }
 
     /// Why required audit records cannot be written; nil if they can.
-    var auditProblem: String? { stall ?? progress.withLock { $0 }.recentFailure(now: monotonicNanoseconds()) }
+    package var auditProblem: String? { stall ?? progress.withLock { $0 }.recentFailure(now: monotonicNanoseconds()) }
 
     // MARK: The thread
 
     /// Starts the thread that logs stalls.
     ///
     /// - Parameter tick: called once a second, for work that must continue during a stall.
-    func start(tick: @escaping @Sendable () -> Void) {
+    package func start(tick: @escaping @Sendable () -> Void) {
         let handle = OwnedThread(name: "plugin-watchdog") { [self] in
             var wasStalled = false
             while true {
@@ -112,7 +112,7 @@ final class PluginWatchdog: Sendable {
         thread.withLock { $0 = handle }
     }
 
-    func stop() {
+    package func stop() {
         stopRequests.post(())
         thread.withLock { $0 }?.join()
     }

@@ -1,18 +1,18 @@
 // The plugins of a node: the loaded set, the plugin thread, the thread that checks passwords, and the tokens.
 
-import Configuration
 import Logging
-import MVCC
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftSettings
+import MoonraftText
 import NIOCore
-import Node
-import Plugins
-import RPC
 import Synchronization
-import Text
 
 /// All plugins of one node: those in its own configuration, and those that the cluster shares.
 package final class PolicyEngine: Sendable {
-    enum LoadFailure: UInt8, AtomicRepresentable {
+    package enum LoadFailure: UInt8, AtomicRepresentable {
         case none
         /// No plugin of the missing set checks credentials, so the member can still identify administrators.
         case ofPolicies
@@ -20,25 +20,25 @@ package final class PolicyEngine: Sendable {
         case ofAuthentication
     }
 
-    let holder: PluginSetHolder
-    let thread: PluginThread
-    let worker: CredentialWorker
-    let tokens = TokenTable()
-    let decisions = RecentDecisions()
+    package let holder: PluginSetHolder
+    package let thread: PluginThread
+    package let worker: CredentialWorker
+    package let tokens = TokenTable()
+    package let decisions = RecentDecisions()
     /// The activation whose plugins evaluate requests on this member. If it is not loaded yet, requests wait.
-    let required = Atomic<UInt64>(0)
+    package let required = Atomic<UInt64>(0)
     /// Whether the required plugins cannot be loaded. Requests are then refused at once.
-    let loadFailure = Atomic(LoadFailure.none)
+    package let loadFailure = Atomic(LoadFailure.none)
     /// Requests that were evaluated again because the cluster changed its plugins.
-    let judgedAgain = Atomic<UInt64>(0)
+    package let judgedAgain = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.
-    let gateCount = Atomic(0)
+    package let gateCount = Atomic(0)
     /// VMs of the current set that their event loops have not taken yet.
     private let spareChains = Mutex([Handover<HookChain>]())
     /// When revisions were written.
-    let times: WriteTimes
+    package let times: WriteTimes
     /// Identifies this run of the process in audit records.
-    let startID: String
+    package let startID: String
     private let environment: PluginEnvironment
     private let folder: String
     private let logger: Logger
@@ -66,7 +66,7 @@ package final class PolicyEngine: Sendable {
     }
 
     /// The folder with the files that plugins write.
-    var sinkDirectory: String { environment.sinkDirectory }
+    package var sinkDirectory: String { environment.sinkDirectory }
 
     /// Starts the threads; throws when a plugin's sink or a reader of the store cannot be opened.
     package func start() throws {
@@ -126,17 +126,17 @@ package final class PolicyEngine: Sendable {
     }
 
     /// A checked set that is not in use yet. Its VMs have run `init`, so the switch keeps no request waiting.
-    struct Loaded: Sendable {
-        let set: PluginSet
+    package struct Loaded: Sendable {
+        package let set: PluginSet
         /// The generation of the set that it can replace.
-        let generation: UInt64
+        package let generation: UInt64
         /// The VMs for the plugin thread, and for each event loop.
-        let events: Handover<EventHooks>
+        package let events: Handover<EventHooks>
         let chains: [Handover<HookChain>]
     }
 
     /// Loads and checks a set without replacing the current one.
-    func load(_ own: [PluginBinding]? = nil, shared: SharedBindings? = nil) throws -> Loaded {
+    package func load(_ own: [PluginBinding]? = nil, shared: SharedBindings? = nil) throws -> Loaded {
         let generation = holder.generation
         let old = holder.current
         var newest = old.shared
@@ -180,7 +180,7 @@ package final class PolicyEngine: Sendable {
     }
 
     /// Takes the VMs of an event loop and returns those of the current set. Usually the loop runs no Lua for this.
-    func exchange(_ old: HookChain) -> HookChain {
+    package func exchange(_ old: HookChain) -> HookChain {
         let set = holder.current
         if old.set === set { return old }
         worker.retire(old)
@@ -212,7 +212,7 @@ package final class PolicyEngine: Sendable {
     package var hasOwnBindings: Bool { !holder.current.own.isEmpty }
 
     /// Why requests that need an audit record are rejected; nil if they are not.
-    var auditProblem: String? { holder.current.holdsRequestsForRecords ? thread.watchdog.auditProblem : nil }
+    package var auditProblem: String? { holder.current.holdsRequestsForRecords ? thread.watchdog.auditProblem : nil }
 
     // MARK: Metrics
 
@@ -220,7 +220,7 @@ package final class PolicyEngine: Sendable {
     private static let collectNanoseconds: UInt64 = 250_000_000
 
     /// Runs the `metrics_collect` hooks, then returns the metrics of the plugins and of their host as text.
-    func metricsText(on loop: any EventLoop) -> EventLoopFuture<String> {
+    package func metricsText(on loop: any EventLoop) -> EventLoopFuture<String> {
         let collected = loop.makePromise(of: Void.self)
         if thread.watchdog.busyNanoseconds < Self.collectNanoseconds, thread.collectMetrics({ collected.succeed() }) {
             // A promise ignores its second result.
@@ -242,7 +242,7 @@ package final class PolicyEngine: Sendable {
 
 extension WriteTimes {
     /// When a revision was written, as ``PolicyStoreView`` reports it.
-    func written(_ revision: Int64) -> (after: Double?, before: Double) {
+    package func written(_ revision: Int64) -> (after: Double?, before: Double) {
         written(revision, now: Double(wallClockNanoseconds()) / 1e9)
     }
 }

@@ -1,7 +1,7 @@
 // Writes the metrics of plugins and of their host (docs/plugins/reference.md#host-metrics).
 
-import Metrics
-import Plugins
+import MoonraftMetrics
+import MoonraftPluginRuntime
 
 /// Builds the plugins' part of a scrape.
 enum PolicyMetrics {

@@ -1,18 +1,20 @@
 // The decisions of plugins as they are made, for the console.
 
 import FoundationEssentials
-import Node
-import Plugins
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftWire
 import Synchronization
-import Wire
 
 /// Collects decisions from all event loops while a console is open. Otherwise it costs one atomic load for each
 /// evaluated request.
-final class RecentDecisions: Sendable {
-    struct Batch {
-        var decisions: [Moonraftpb_ConsoleDecision] = []
+package final class RecentDecisions: Sendable {
+    package struct Batch {
+        package var decisions: [Moonraftpb_ConsoleDecision] = []
         /// The number of decisions that were omitted.
-        var more: UInt64 = 0
+        package var more: UInt64 = 0
+
+        package init() {}
     }
 
     /// A busy member decides thousands of times a second, which nobody can read. Rejections have a separate limit,
@@ -30,14 +32,14 @@ final class RecentDecisions: Sendable {
     private let state = Mutex(State())
 
     /// Starts or ends the collection.
-    func watch(_ isOn: Bool) {
+    package func watch(_ isOn: Bool) {
         isWatched.store(isOn, ordering: .relaxed)
         if !isOn { state.withLock { $0 = State() } }
     }
 
-    var isCollecting: Bool { isWatched.load(ordering: .relaxed) }
+    package var isCollecting: Bool { isWatched.load(ordering: .relaxed) }
 
-    func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
+    package func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
         if isCollecting, !decisions.isEmpty { add(decisions, request, identity) }
     }
 
@@ -70,7 +72,7 @@ final class RecentDecisions: Sendable {
     }
 
     /// The decisions since the last call.
-    func take() -> Batch {
+    package func take() -> Batch {
         state.withLock { state in
             defer { state = State() }
             return state.batch

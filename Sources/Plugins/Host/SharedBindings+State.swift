@@ -1,8 +1,8 @@
 // Unpacks the cluster's plugins from the replicated state.
 
-import Plugins
-import StateMachine
-import Wire
+import MoonraftPluginRuntime
+import MoonraftStateMachine
+import MoonraftWire
 
 extension SharedBindings {
     /// - Parameter set: the number of a set in `cluster`; 0 for no plugins.

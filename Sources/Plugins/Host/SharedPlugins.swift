@@ -6,9 +6,10 @@
 
 import Glibc
 import Logging
-import Node
-import Plugins
-import StateMachine
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftPluginTools
+import MoonraftStateMachine
 import Synchronization
 
 /// Keeps the plugins of this member in sync with those of the cluster.

@@ -1,7 +1,9 @@
 // Turns stored keys into the requests that would write them, for trials of a policy.
 
-import Node
-import Plugins
+import MoonraftBackup
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftPluginTools
 
 extension StoredHistory {
     /// The store as plugins read it: its current state. The write times of its revisions are unknown.

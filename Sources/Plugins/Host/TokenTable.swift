@@ -1,11 +1,11 @@
 // Tokens issued by Authenticate. Like etcd's simple tokens, they are kept in memory and lost at a restart.
 
-import Node
-import Plugins
+import MoonraftNode
+import MoonraftPluginRuntime
 import Synchronization
 
 /// The tokens in use. Shared by all loops.
-final class TokenTable: Sendable {
+package final class TokenTable: Sendable {
     private struct Entry {
         let identity: PluginIdentity
         var expires: UInt64
@@ -18,7 +18,7 @@ final class TokenTable: Sendable {
     private static let maxTokens = 65_536
 
     /// Issues a token in etcd's format: 16 letters, a dot and the revision.
-    func issue(_ identity: PluginIdentity, revision: Int64) -> String {
+    package func issue(_ identity: PluginIdentity, revision: Int64) -> String {
         let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8)
         var token: [UInt8] = []
         var random = SystemRandomNumberGenerator()
@@ -33,7 +33,7 @@ final class TokenTable: Sendable {
     }
 
     /// Returns the owner of a token and extends its lifetime.
-    func find(_ token: [UInt8]) -> PluginIdentity? {
+    package func find(_ token: [UInt8]) -> PluginIdentity? {
         let now = monotonicNanoseconds()
         return entries.withLock { entries in
             guard let entry = entries[token] else { return nil }

@@ -1,13 +1,13 @@
-import Cryptography
-import Text
+import MoonraftCryptography
+import MoonraftText
 
 /// The size limit for sink lines.
-enum LineLimit {
+package enum LineLimit {
     /// Room for the largest value of a key, written as base64 in JSON.
-    static let bytes = 4 << 20
+    package static let bytes = 4 << 20
 
     /// A JSON object of at most `limit` bytes that replaces a longer line. A truncated line would not be valid JSON.
-    static func substitute(for line: UnsafeRawBufferPointer, within limit: Int) -> [UInt8] {
+    package static func substitute(for line: UnsafeRawBufferPointer, within limit: Int) -> [UInt8] {
         let out = TextBuffer()
         out.add("{\"truncated\":true,\"size\":\(line.count),\"hash\":\"")
         HashFunction.sha256.hash(line).withUnsafeBytes { out.add(hex: $0) }
@@ -19,7 +19,7 @@ enum LineLimit {
     }
 
     /// Whether text takes less room as base64 than as a JSON string, in which a control character has six bytes.
-    static func prefersBase64(_ text: [UInt8]) -> Bool {
+    package static func prefersBase64(_ text: [UInt8]) -> Bool {
         var added = 0
         for byte in text {
             switch byte {

@@ -1,5 +1,5 @@
+import MoonraftText
 import Synchronization
-import Text
 
 /// A sink in memory, for tests of plugins.
 package final class MemorySink: PluginSink {
@@ -14,7 +14,7 @@ package final class MemorySink: PluginSink {
             get { state.withLock { $0.failure } }
             set { state.withLock { $0.failure = newValue } }
         }
-        func append(_ lines: [String]) { state.withLock { $0.lines.append(contentsOf: lines) } }
+        package func append(_ lines: [String]) { state.withLock { $0.lines.append(contentsOf: lines) } }
     }
 
     private let options: SinkOptions

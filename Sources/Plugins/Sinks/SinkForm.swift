@@ -1,31 +1,35 @@
-import Cryptography
-import Text
+import MoonraftCryptography
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc
 #endif
 
 /// Attributes of a line, set by the plugin or derived from the running hook.
-struct LineAttributes {
-    var id: String?
-    var type: String?
-    var source: String?
-    var subject: String?
+package struct LineAttributes {
+    package var id: String?
+    package var type: String?
+    package var source: String?
+    package var subject: String?
     /// Seconds since 1970.
-    var time: Double
+    package var time: Double
     /// From 0, emergency, to 7, debug.
-    var severity: Int64?
+    package var severity: Int64?
+
+    package init(time: Double) {
+        self.time = time
+    }
 }
 
 /// Formats lines for their receiver. The result has no newline inside.
-enum SinkForm {
+package enum SinkForm {
     case plain
     case json
     /// CloudEvents 1.0 in JSON.
     case cloudEvent(source: String)
     case syslog(SyslogForm)
 
-    var isPlain: Bool {
+    package var isPlain: Bool {
         if case .plain = self { return true }
         return false
     }
@@ -33,7 +37,7 @@ enum SinkForm {
     /// Adds a line to `out`, or returns an error message.
     ///
     /// - Parameter isJSON: whether the line is known to be JSON.
-    func add(
+    package func add(
         _ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, to out: TextBuffer, isJSON: Bool = false
     ) -> String? {
         switch self {
@@ -83,30 +87,31 @@ enum SinkForm {
 
 /// Writes syslog messages: as RFC 5424 for the network, and as syslog(3) does for a local socket. On their sockets,
 /// rsyslog and journald do not parse RFC 5424.
-struct SyslogForm {
-    static let facilities = [
+package struct SyslogForm {
+    package static let facilities = [
         "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp",
         "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
     ]
-    static let severities = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"]
+    package static let severities = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"]
 
     /// The default size limit. Receivers should accept 8,192 bytes (RFC 5425), but rsyslog truncates messages after
     /// 8,096.
-    static let standardBytes = 8000
-    static let sizes = Int64(2 << 10)...Int64(LineLimit.bytes)
+    package static let standardBytes = 8000
+    package static let sizes = Int64(2 << 10)...Int64(LineLimit.bytes)
     /// The longest priority, version and time.
     private static let startBytes = "<191>1 2026-01-01T00:00:00.000000Z".utf8.count
 
     let facility: Int64
-    let severity: Int64
+    package let severity: Int64
     private let isLocal: Bool
     /// The part of the header that follows the time.
     private let origin: String
     /// The longest line that fits into a message.
-    let room: Int
+    package let room: Int
 
     /// - Parameter maximumBytes: the limit for a message including its header.
-    init(facility: Int64, severity: Int64, program: String, messageID: String, isLocal: Bool, maximumBytes: Int) {
+    package init(facility: Int64, severity: Int64, program: String, messageID: String, isLocal: Bool, maximumBytes: Int)
+    {
         self.facility = facility
         self.severity = severity
         self.isLocal = isLocal
@@ -119,7 +124,7 @@ struct SyslogForm {
         room = maximumBytes - Self.startBytes - origin.utf8.count
     }
 
-    func add(_ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, to out: TextBuffer) {
+    package func add(_ line: UnsafeRawBufferPointer, _ attributes: LineAttributes, to out: TextBuffer) {
         out.add(byte: UInt8(ascii: "<"))
         out.add(decimal: facility * 8 + (attributes.severity ?? severity))
         if isLocal {

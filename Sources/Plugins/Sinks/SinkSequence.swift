@@ -1,5 +1,5 @@
-import CSupport
-import Text
+import CMoonraftSupport
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc
@@ -9,9 +9,9 @@ import Text
 /// number even if it is lost afterwards. Confined to the sink's thread.
 ///
 /// The file holds the last number as 20 digits and a newline. It is overwritten in place, within one sector.
-final class SinkSequence {
+package final class SinkSequence {
     /// What ``add(_:to:)`` adds to a line, at most.
-    static let addedBytes = ",\"seq\":".utf8.count + digits
+    package static let addedBytes = ",\"seq\":".utf8.count + digits
     private static let digits = 20
 
     private let path: String
@@ -21,7 +21,7 @@ final class SinkSequence {
     private var saved: Int64 = 0
 
     /// - Parameter file: nil if the numbers need not survive a restart.
-    init(_ file: AtomicFile?) throws(SinkError) {
+    package init(_ file: AtomicFile?) throws(SinkError) {
         path = file?.path ?? ""
         guard let file else { return }
         if let text = try file.read(maximum: 64) {
@@ -39,7 +39,7 @@ final class SinkSequence {
     deinit { if descriptor >= 0 { close(descriptor) } }
 
     /// Adds a JSON object with at least one field to `out`, with the next number as its last field.
-    func add(_ line: UnsafeRawBufferPointer, to out: TextBuffer) {
+    package func add(_ line: UnsafeRawBufferPointer, to out: TextBuffer) {
         last += 1
         out.add(UnsafeRawBufferPointer(rebasing: line.dropLast()))
         out.add(",\"seq\":")
@@ -49,7 +49,7 @@ final class SinkSequence {
 
     /// Syncs the last number. Call it before the lines can be sent, or a crash would give their numbers to other
     /// records.
-    func save() throws(SinkError) {
+    package func save() throws(SinkError) {
         guard descriptor >= 0, saved != last else { return }
         let text = Self.text(last)
         guard pwrite(descriptor, text, text.count, 0) == text.count, fdatasync(descriptor) == 0 else {

@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// The address of a receiver: `http://HOST[:PORT][/PATH]` or `https://…`.
 ///
@@ -32,7 +32,7 @@ package struct SinkURL: Sendable, Equatable {
     }
 
     /// Where to connect for a webhook or a syslog server.
-    static func hostAndPort(_ url: URLParts, defaultPort: Int) throws(Problem) -> (String, Int) {
+    package static func hostAndPort(_ url: URLParts, defaultPort: Int) throws(Problem) -> (String, Int) {
         guard let authority = url.authority, !authority.hasUser else {
             throw Problem(message: "must have HOST or HOST:PORT after ://, with an IPv6 address in brackets")
         }

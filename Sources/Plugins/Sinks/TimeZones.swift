@@ -1,9 +1,9 @@
+import MoonraftText
 import Synchronization
-import Text
 
 /// The time zones of the system, each read once.
-final class TimeZones: Sendable {
-    static let shared = TimeZones(directory: "/usr/share/zoneinfo")
+package final class TimeZones: Sendable {
+    package static let shared = TimeZones(directory: "/usr/share/zoneinfo")
 
     private static let maximumZones = 64
     private static let maximumFileBytes = 256 << 10
@@ -13,7 +13,7 @@ final class TimeZones: Sendable {
     init(directory: String) { self.directory = directory }
 
     /// The rules of a zone like `Europe/Berlin`, or nil if the system has none of this name. `UTC` always exists.
-    func rules(_ name: String) -> TimeZoneRules? {
+    package func rules(_ name: String) -> TimeZoneRules? {
         if name == "UTC" { return .utc }
         if let rules = known.withLock({ $0[name] }) { return rules }
         guard Self.isName(name),

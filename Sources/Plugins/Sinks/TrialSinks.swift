@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 import Synchronization
 
 #if canImport(Glibc)
@@ -7,14 +7,14 @@ import Synchronization
 
 /// Sinks that write nothing. They only check whether the sinks of a set could be opened together, while another set may
 /// still write to them.
-final class TrialSinks: Sendable {
+package final class TrialSinks: Sendable {
     private let directory: String?
     private let paths = Mutex([String]())
 
     /// - Parameter directory: nil if it is on another machine.
-    init(directory: String?) { self.directory = directory }
+    package init(directory: String?) { self.directory = directory }
 
-    func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
+    package func open(_ options: SinkOptions) throws(SinkError) -> any PluginSink {
         // The name of a sink to another system belongs to its binding, so it cannot clash with that of another binding.
         if options.target == .file {
             try claim(options.path)

@@ -1,3 +1,5 @@
+import MoonraftPluginRuntime
+
 /// Writes Lua values as TOML and JSON, for the bindings and tokens of tests.
 enum LuaText {
     /// Inline TOML, or nil if TOML has no such value. The schema decides whether an empty table is an array.

@@ -1,3 +1,6 @@
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+
 /// The lines of a file with their numbers. A last line without a newline is still being written, so it is skipped.
 final class NumberedLines {
     let path: String

@@ -1,4 +1,7 @@
-import Configuration
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftSettings
+import MoonraftText
 
 /// The output of `plugin check`, `plugin digest` and `audit verify`.
 package enum PluginReports {

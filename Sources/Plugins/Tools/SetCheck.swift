@@ -1,4 +1,5 @@
-import Configuration
+import MoonraftPluginRuntime
+import MoonraftSettings
 import Synchronization
 
 /// Finds errors in a new set for the cluster before it is stored, because later sets would inherit them.

@@ -1,7 +1,7 @@
 // Users and roles in the simulation: an administrator who changes them at random, and the check that each member makes
 // before it proposes a client's command (as Sources/Server/API does).
 
-import StateMachine
+import MoonraftStateMachine
 
 extension Simulation {
     private static let users: [AuthName] = ["u1", "u2"]

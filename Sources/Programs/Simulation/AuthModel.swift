@@ -2,8 +2,8 @@
 // as it is committed, and says for every command whether its caller may issue it. A member may only apply what the
 // model allows.
 
-import KVCodec
-import StateMachine
+import MoonraftKVCodec
+import MoonraftStateMachine
 
 /// A change of users and roles.
 enum UserChange {

@@ -1,10 +1,10 @@
 // Compares the responses to clients with what really happened.
 
-import KVCodec
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension Checker {
     /// Rounding of times to milliseconds, on both sides.

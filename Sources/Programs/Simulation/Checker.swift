@@ -3,11 +3,11 @@
 //
 // This file checks consensus; Checker+Clients.swift checks the responses to clients.
 
-import KVCodec
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// Checks one run. The first violation ends the run.
 final class Checker {

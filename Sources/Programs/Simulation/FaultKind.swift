@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// Faults that are started one at a time. The knobs control loss, delay, duplication and slow disks.
 enum FaultKind: CaseIterable {

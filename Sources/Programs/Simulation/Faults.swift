@@ -1,9 +1,9 @@
 // Which faults occur, when, and for how long.
 
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension Simulation {
     func scheduleFault() {

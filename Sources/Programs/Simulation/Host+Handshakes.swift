@@ -1,9 +1,9 @@
 // Connects the members' processes. Each process sends a Hello to every other one, and its messages are accepted once
-// the other replica has admitted it. The transport does the same on its connections (Sources/Server/Peering).
+// the other replica has admitted it. The transport does the same on its connections (Sources/Transport/Peering).
 
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension Simulation {
     /// Tells a process which members to connect to.

@@ -1,10 +1,10 @@
 // Everything that a member's process sends to others: messages, snapshots and events.
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension Simulation {
     // MARK: Messages

@@ -1,11 +1,11 @@
 // A member's log and backend. The node runs them on separate threads; here they are jobs that take time and can be
 // interrupted at any point.
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension Simulation {
     // MARK: The log

@@ -1,10 +1,10 @@
 // A turn feeds the replica and carries out its effects, as the node does with threads and files.
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension Simulation {
     /// Far more rounds than a turn can need: all entries of a run, one per round.

@@ -1,10 +1,10 @@
 // Starts and stops a member's process.
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension Simulation {
     static let walDirectory = "/wal"

@@ -1,8 +1,8 @@
 // The contents of the key space at every revision. They are built from the first member's events for each revision
 // and used to check all reads.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// All versions of all keys since the start of the run.
 struct KeyHistory {

@@ -1,6 +1,6 @@
 // The log that a member should have, built from what its replica handed out for writing.
 
-import RaftCore
+import MoonraftRaftCore
 
 /// The entries of one member, written or being written, and how far they are durable.
 struct LogMirror {

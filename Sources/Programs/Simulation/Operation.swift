@@ -3,9 +3,9 @@
 // Every command ends with an unknown protobuf field (number 1000, fixed64) that contains the operation's number.
 // The state machine ignores it, and the checker uses it to find duplicates in the log.
 
-import KVCodec
-import RaftCore
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// One request of a client.
 struct Operation {

@@ -2,8 +2,8 @@
 // No Lua runs here. The checks are that all members switch at the same position in the log, and that no write passes
 // unless it was evaluated by the plugins that are active at its position.
 
-import Replica
-import StateMachine
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension Simulation {
     func pluginTurn() {

@@ -1,4 +1,4 @@
-import StateMachine
+import MoonraftStateMachine
 
 /// A request to the cluster's plugins.
 enum PluginRequest {

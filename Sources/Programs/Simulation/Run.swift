@@ -2,9 +2,9 @@
 // are no faults, and the cluster must settle: one leader, equal members, no leases left, and new writes accepted.
 // The second phase finds what the first cannot: a cluster that is safe only because it makes no progress.
 
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The result of one seed.
 package struct SimulationResult: Sendable {

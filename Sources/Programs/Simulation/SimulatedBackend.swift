@@ -2,8 +2,8 @@
 // transaction at a time, which is either complete or absent after a crash. It is a value, so a copy for a snapshot
 // or a reader costs nothing.
 
-import MVCC
-import StateMachine
+import MoonraftMVCC
+import MoonraftStateMachine
 
 /// A record whose bytes stay in place while anything refers to them.
 final class BackendRecord: @unchecked Sendable {

@@ -2,11 +2,11 @@
 // runs. This file holds only data; Host.swift and Host+Turns.swift contain the behaviour.
 
 import DequeModule
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// A job of the log writer. Jobs run in order.
 enum LogJob {

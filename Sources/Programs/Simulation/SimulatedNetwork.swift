@@ -1,6 +1,6 @@
 // The network between members. It decides whether and when a message arrives.
 
-import RaftCore
+import MoonraftRaftCore
 
 /// The state of all links. Each direction is a separate link.
 struct SimulatedNetwork {

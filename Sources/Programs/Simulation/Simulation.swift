@@ -4,10 +4,10 @@
 // therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Run
 // (the two phases and the result).
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The events of the simulation.
 enum SimulationEvent {

@@ -1,11 +1,11 @@
 // The clients and the operator. Each makes one request at a time, to any member, and stops waiting after a while
 // without knowing the outcome.
 
-import KVCodec
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension Simulation {
     private static let allKeys: [UInt8] = [0]

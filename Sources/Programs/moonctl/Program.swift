@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 
 /// How this program names itself.
 enum Program {

@@ -2,7 +2,7 @@
 
 import ArgumentParser
 import Glibc
-import Simulation
+import MoonraftSimulation
 
 @main
 struct SimulatorCommand: ParsableCommand {

@@ -1,9 +1,10 @@
 // `moonraft audit`: works on the files of audit sinks, including those of a running member.
 
 import ArgumentParser
-import Configuration
 import FoundationEssentials
-import Plugins
+import MoonraftPluginSinks
+import MoonraftPluginTools
+import MoonraftSettings
 
 struct AuditCommand: CommandGroup {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,8 @@
 import ArgumentParser
-import Configuration
 import FoundationEssentials
-import Plugins
+import MoonraftPluginRuntime
+import MoonraftPluginTools
+import MoonraftSettings
 
 #if canImport(Glibc)
     import Glibc

@@ -1,6 +1,6 @@
-import Configuration
 import FoundationEssentials
-import TLS
+import MoonraftSettings
+import MoonraftTLS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,10 +1,10 @@
-import Configuration
 import Logging
-import Metrics
+import MoonraftMetrics
+import MoonraftRPC
+import MoonraftSettings
+import MoonraftTLS
 import NIOCore
-import RPC
 import Synchronization
-import TLS
 
 /// TLS on the client port: certificates, handshake threads and handshake counters.
 final class ClientTLS: Sendable {

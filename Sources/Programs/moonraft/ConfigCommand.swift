@@ -1,5 +1,5 @@
 import ArgumentParser
-import Configuration
+import MoonraftSettings
 
 struct ConfigCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

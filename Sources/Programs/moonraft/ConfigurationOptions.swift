@@ -1,6 +1,6 @@
 import ArgumentParser
-import Configuration
 import FoundationEssentials
+import MoonraftSettings
 
 /// The options that select a configuration file and a member of it.
 ///

@@ -1,7 +1,7 @@
-import Configuration
 import FoundationEssentials
+import MoonraftRPC
+import MoonraftSettings
 import NIOCore
-import RPC
 
 #if canImport(Glibc)
     import Glibc

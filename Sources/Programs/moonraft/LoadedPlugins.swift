@@ -1,9 +1,10 @@
 // Loads and checks the plugins that a configuration binds.
 
-import Configuration
 import FoundationEssentials
-import Outbound
-import Plugins
+import MoonraftLogging
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftSettings
 
 #if canImport(Glibc)
     import Glibc

@@ -1,6 +1,6 @@
 import Logging
-import Node
-import Replica
+import MoonraftNode
+import MoonraftReplica
 
 extension Logger {
     /// Writes the log line of an event.

@@ -1,6 +1,7 @@
 import ArgumentParser
-import CSupport
-import Configuration
+import CMoonraftSupport
+import MoonraftSettings
+import MoonraftText
 
 @main
 struct Moonraft: ParsableCommand {

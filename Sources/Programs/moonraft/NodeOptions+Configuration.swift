@@ -1,13 +1,14 @@
 // Converts the settings to the options of the node, the API and the RPC server. They are all in this file, so it is
 // easy to see that every setting is used.
 
-import API
-import Configuration
+import MoonraftAPI
+import MoonraftBackup
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftSettings
+import MoonraftStateMachine
 import NIOCore
-import Node
-import RPC
-import Replica
-import StateMachine
 
 extension NodeOptions {
     init(_ settings: NodeConfiguration) {

@@ -1,8 +1,8 @@
-import Configuration
 import Logging
+import MoonraftPeering
+import MoonraftSettings
+import MoonraftTLS
 import NIOCore
-import Peering
-import TLS
 
 /// TLS between members: certificates, their verification rules, and the handshake thread.
 final class PeerTLS: Sendable {

@@ -1,18 +1,20 @@
 // Connects the node with the transport to its peers.
 
-import API
-import Configuration
 import Glibc
 import Logging
+import MoonraftAPI
+import MoonraftBackup
+import MoonraftNode
+import MoonraftPeering
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftSettings
+import MoonraftStateMachine
+import MoonraftStorage
 import NIOCore
 import NIOPosix
-import Node
-import Peering
-import Plugins
-import RaftCore
-import Replica
-import StateMachine
-import Storage
 import Synchronization
 
 /// Implements the transport's interface for the node, and the node's interface for the transport.

@@ -1,7 +1,7 @@
 // `moonraft plugin`: works on plugin packages without a running member.
 
 import ArgumentParser
-import Plugins
+import MoonraftPluginTools
 
 struct PluginCommand: CommandGroup {
     static let configuration = CommandConfiguration(

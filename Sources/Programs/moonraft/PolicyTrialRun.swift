@@ -1,10 +1,12 @@
 // `moonraft plugin replay|scan`: evaluates past requests, or the current keys, against a policy without a node.
 
-import API
 import ArgumentParser
-import Configuration
-import Node
-import Plugins
+import MoonraftAPI
+import MoonraftBackup
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftPluginTools
+import MoonraftSettings
 
 #if canImport(Glibc)
     import Glibc

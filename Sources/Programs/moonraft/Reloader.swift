@@ -1,11 +1,12 @@
 // Reloads plugins while the node runs.
 
-import API
-import Configuration
-import Events
 import FoundationEssentials
 import Logging
-import Plugins
+import MoonraftAPI
+import MoonraftNode
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftSettings
 import Synchronization
 
 #if canImport(Glibc)

@@ -1,15 +1,16 @@
 // Builds the parts of a member, starts them, and stops them in order.
 
-import API
-import Configuration
-import CSupport
+import CMoonraftSupport
 import FoundationEssentials
 import Logging
-import Events
-import Node
-import Plugins
-import RPC
-import Storage
+import MoonraftAPI
+import MoonraftBackup
+import MoonraftLogging
+import MoonraftNode
+import MoonraftPluginHost
+import MoonraftRPC
+import MoonraftSettings
+import MoonraftStorage
 import Synchronization
 
 #if canImport(Glibc)
@@ -52,7 +53,12 @@ final class RunningNode {
         peerTLS = try PeerTLS(loaded, logger: logger)
         var options = NodeOptions(settings)
         options.askOthers(settings, plugins: plugins.set, tls: peerTLS)
-        node = try Node(options: options, report: facts.report, fatal: fatal)
+        do {
+            node = try Node(options: options, report: facts.report, fatal: fatal)
+        } catch {
+            guard error.foundEtcdData, let directory = EtcdDataFolder(options.dataDirectory) else { throw error }
+            throw ConfigurationError(message: directory.advice(options))
+        }
         peers = try PeerWiring(
             node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger
         ) { [expelled] text in

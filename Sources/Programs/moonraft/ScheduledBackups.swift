@@ -1,8 +1,9 @@
 // Backups on a schedule, with their metrics.
 
-import Configuration
-import Metrics
-import Node
+import MoonraftBackup
+import MoonraftMetrics
+import MoonraftNode
+import MoonraftSettings
 
 /// The backups of this member. Nil without `backup.folder`.
 struct ScheduledBackups: Sendable {

@@ -1,14 +1,15 @@
 // Runs a node until it receives a signal to stop.
 
-import API
 import ArgumentParser
-import Configuration
-import CSupport
+import CMoonraftSupport
 import FoundationEssentials
 import Logging
-import Node
-import Plugins
-import Storage
+import MoonraftAPI
+import MoonraftLogging
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftSettings
+import MoonraftStorage
 
 #if canImport(Glibc)
     import Glibc

@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 import Logging
 
 /// Reports the node's state to systemd or another service manager (sd_notify(3)). A unit with `Type=notify`, like

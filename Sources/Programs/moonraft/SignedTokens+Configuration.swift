@@ -1,10 +1,10 @@
 // Signed tokens for users: etcd's `--auth-token jwt,…`.
 
-import API
-import Configuration
 import FoundationEssentials
-import JWT
-import Node
+import MoonraftAPI
+import MoonraftCryptography
+import MoonraftNode
+import MoonraftSettings
 
 extension SignedTokens {
     /// Nil if the setting asks for simple tokens.

@@ -2,9 +2,10 @@
 // are those of etcdutl.
 
 import ArgumentParser
-import Configuration
-import Node
-import Progress
+import MoonraftBackup
+import MoonraftNode
+import MoonraftProgress
+import MoonraftSettings
 
 struct SnapshotCommand: CommandGroup {
     static let configuration = CommandConfiguration(

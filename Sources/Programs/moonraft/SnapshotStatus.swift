@@ -1,6 +1,6 @@
 // The output of `snapshot status`, in etcdutl's formats.
 
-import Node
+import MoonraftBackup
 
 /// A format of `--write-out`.
 enum SnapshotStatus: String, CaseIterable {

@@ -1,8 +1,8 @@
 // Builds TLS credentials and options from the settings. Errors name the setting and the file.
 
-import Configuration
 import Logging
-import TLS
+import MoonraftSettings
+import MoonraftTLS
 
 /// The two sections of the settings with certificates.
 enum TLSUse: String, Sendable {

@@ -1,5 +1,5 @@
-import Metrics
-import TLS
+import MoonraftMetrics
+import MoonraftTLS
 
 /// Metrics for alerts: expiring certificates, and new files that cannot be used.
 enum TLSMetrics {

@@ -1,11 +1,11 @@
 // `moonraft version`: the version, and the formats that decide which releases can read and understand each other.
 
 import ArgumentParser
-import CBuild
-import Node
-import Peering
-import StateMachine
-import Storage
+import CMoonraftBuild
+import MoonraftNode
+import MoonraftPeering
+import MoonraftStateMachine
+import MoonraftStorage
 
 struct VersionCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

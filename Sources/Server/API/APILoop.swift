@@ -1,6 +1,6 @@
 // The services of one event loop, and the routes to them.
 
-import RPC
+import MoonraftRPC
 
 /// All services for the clients of one event loop. Confined to that loop.
 final class APILoop {

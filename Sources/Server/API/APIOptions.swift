@@ -1,6 +1,6 @@
 // Settings of the API.
 
-import Metrics
+import MoonraftMetrics
 import NIOCore
 
 /// Limits and options of the API. Names in brackets are the settings that replace a value in a running server; their

@@ -2,12 +2,13 @@
 
 import Glibc
 import Logging
+import MoonraftNode
+import MoonraftPeering
+import MoonraftPluginHost
+import MoonraftRPC
+import MoonraftReplica
 import NIOCore
 import NIOPosix
-import Node
-import Peering
-import RPC
-import Replica
 import Synchronization
 
 /// The gRPC and HTTP server of a node.

@@ -1,4 +1,4 @@
-import Storage
+import MoonraftStorage
 
 /// The part of a file that is in memory. It grows to the largest read requested so far. Used by one thread.
 package final class FileWindow {

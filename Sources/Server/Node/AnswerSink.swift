@@ -1,6 +1,6 @@
 // Where the replica's responses go.
 
-import Replica
+import MoonraftReplica
 
 /// Receives the replica's responses for one event loop. A turn calls it once with all responses of that loop, on any
 /// thread.

@@ -1,6 +1,6 @@
-import Metrics
-import Replica
-import StateMachine
+import MoonraftMetrics
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// How long log entries took to apply, by kind and by success (`etcd_server_apply_duration_seconds`). Only the
 /// thread that runs the replica's turn writes here.

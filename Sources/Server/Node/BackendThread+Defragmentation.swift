@@ -5,9 +5,9 @@
 // same disk. The backend thread does the last steps: commits wait for them, clients do not.
 
 import Glibc
-import MVCC
-import Replica
-import Storage
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStorage
 
 /// What the backend thread records during a rebuild.
 struct RebuildNotes {

@@ -1,11 +1,11 @@
 // Snapshots of the backend. An outgoing snapshot is streamed from the live file; a received file replaces the
 // backend's file. Neither is copied on this disk, because the log waits for the same disk.
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension BackendThread {
     /// Streams the state to all members in `requests`. It includes every commit queued before this call, and stays

@@ -3,12 +3,12 @@
 // One transaction carries the records, the bucket changes, the deletions of a compaction and the applied index.
 // After a crash the backend therefore holds exactly the state after some log entry.
 
-import CSupport
-import Metrics
-import MVCC
-import Replica
-import StateMachine
-import Storage
+import CMoonraftSupport
+import MoonraftMVCC
+import MoonraftMetrics
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 
 /// Commits the changes that the replica has frozen, one set at a time.

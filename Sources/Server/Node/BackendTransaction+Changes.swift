@@ -1,12 +1,12 @@
 // Writes the changes of the state machine to the backend.
 
-import MVCC
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftStateMachine
+import MoonraftStorage
 
 extension BackendTransaction {
     /// Writes everything that belongs to one commit of the state machine.
-    func write(_ pending: PendingCommit) throws(BackendError) {
+    package func write(_ pending: PendingCommit) throws(BackendError) {
         try pending.records?.forEach { revision, isTombstone, bytes throws(BackendError) in
             try RevisionKey(main: revision.main, sub: revision.sub, isTombstone: isTombstone)
                 .withBytes { key throws(BackendError) in try put(.key, key: key, value: bytes, append: true) }
@@ -16,7 +16,7 @@ extension BackendTransaction {
     }
 
     /// Writes one change to its bucket.
-    func write(_ change: BucketChange) throws(BackendError) {
+    package func write(_ change: BucketChange) throws(BackendError) {
         try change.key.withUnsafeBufferPointer { key throws(BackendError) in
             let key = UnsafeRawBufferPointer(key)
             guard let value = change.value else {

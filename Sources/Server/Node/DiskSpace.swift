@@ -6,7 +6,7 @@ package enum DiskSpace {
     static let reserveBytes: UInt64 = 128 << 20
 
     package struct Missing: Error, CustomStringConvertible {
-        let directory: String
+        package let directory: String
         let free: UInt64
         let needed: UInt64
 
@@ -16,7 +16,7 @@ package enum DiskSpace {
     }
 
     /// - Throws: `Missing` when writing `bytes` would leave less than the reserve.
-    static func check(_ directory: String, for bytes: UInt64) throws(Missing) {
+    package static func check(_ directory: String, for bytes: UInt64) throws(Missing) {
         let free = freeBytes(directory)
         let needed = bytes + reserveBytes
         if free < needed { throw Missing(directory: directory, free: free, needed: needed) }

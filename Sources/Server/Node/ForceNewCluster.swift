@@ -19,10 +19,10 @@
 // which has a higher index. Other entries may update the names and client URLs of old members; the state machine
 // refuses those, because these ids are no longer members.
 
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 package enum ForceNewCluster {
     /// The result of `run`.

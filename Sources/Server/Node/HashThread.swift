@@ -1,8 +1,8 @@
 // Hashes the store after each compaction. Nothing else should wait for these long reads.
 
-import MVCC
-import Replica
-import Storage
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStorage
 import Synchronization
 
 /// One thread that computes one hash after the other.

@@ -1,7 +1,7 @@
 // Cluster and member ids, computed as in etcd: the same flags give the same ids (etcd
 // server/etcdserver/api/membership: computeMemberID, genID).
 
-import Cryptography
+import MoonraftCryptography
 
 /// The ids of a cluster's initial members.
 package enum Identity {

@@ -1,8 +1,8 @@
 // Reads committed records from bucket `key` of the backend.
 
 import Glibc
-import MVCC
-import Storage
+import MoonraftMVCC
+import MoonraftStorage
 
 /// Reads records for one thread. A read error stops the process: the mapping is then damaged, and no response from it
 /// can be trusted.

@@ -4,10 +4,10 @@
 // log itself when it can afford to wait (`TurnLoops.mayWaitForDisk`). It does so only while the disk is quick: after
 // a slow sync, batches go to the log thread, so a stalled disk cannot stop ticks and reads.
 
-import Metrics
-import RaftCore
-import Replica
-import Storage
+import MoonraftMetrics
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStorage
 import Synchronization
 
 /// The write-ahead log behind a queue of ordered batches.

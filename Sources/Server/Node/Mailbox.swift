@@ -1,6 +1,6 @@
 // A bounded queue with many producers and one consumer.
 
-import CSupport
+import CMoonraftSupport
 import Glibc
 import Synchronization
 

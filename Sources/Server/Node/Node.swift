@@ -1,13 +1,12 @@
 // The running node: opens the data directory, starts the threads in order and stops them in reverse.
 
-import Events
 import Glibc
-import MVCC
-import Metrics
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftMetrics
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 
 /// A node. Call `open`, then `start`, then `stop`. All other methods may be called from any thread.
@@ -143,7 +142,7 @@ package final class Node: Sendable {
                         took: took, entries: replayedEntries, revision: store.currentRevision))
             }
         } catch {
-            throw NodeStartError(description: "\(error)")
+            throw NodeStartError(description: "\(error)", foundEtcdData: (error as? DiskError)?.reason == .etcd)
         }
     }
 

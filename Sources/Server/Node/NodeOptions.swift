@@ -1,7 +1,7 @@
-import MVCC
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// Everything that is needed to open a node.
 package struct NodeOptions: Sendable {
@@ -41,8 +41,13 @@ package struct NodeOptions: Sendable {
 /// Why a node could not be opened. The message names the file and the position where there is one.
 package struct NodeStartError: Error, CustomStringConvertible {
     package let description: String
+    /// Whether the data directory is one of etcd. The program then explains how to import it.
+    package let foundEtcdData: Bool
 
-    package init(description: String) { self.description = description }
+    package init(description: String, foundEtcdData: Bool = false) {
+        self.description = description
+        self.foundEtcdData = foundEtcdData
+    }
 }
 
 extension NodeOptions {

@@ -1,8 +1,8 @@
 // Statistics that the replica publishes for other threads. Each is one word and is read without a lock.
 
-import Metrics
-import Replica
-import StateMachine
+import MoonraftMetrics
+import MoonraftReplica
+import MoonraftStateMachine
 import Synchronization
 
 /// The node's state as other threads see it. The replica's turn and the backend thread write it.

@@ -1,12 +1,12 @@
 // Opens directory, backend, store, log and replica, in the order in which they need each other.
 
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
-import enum StateMachine.RestoreError
+import enum MoonraftStateMachine.RestoreError
 
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
@@ -24,7 +24,7 @@ struct OpenedData {
 
     init(options: NodeOptions, fatal: @escaping FatalHandler) throws {
         let disk = PosixDisk()
-        directory = try Self.open(options, disk)
+        directory = try DataDirectory(root: options.dataDirectory, disk: disk)
         savedIndex = SavedIndex(directory, options)
         let contents: StoreContents?
         (backend, contents) = try savedIndex.load { [directory] checksRecords in
@@ -54,15 +54,6 @@ struct OpenedData {
                     member \(String(recovered.wal.metadata.memberID, radix: 16)) has been removed from the cluster and \
                     cannot return with this id; remove "\(options.dataDirectory)" and add the member again
                     """)
-        }
-    }
-
-    private static func open(_ options: NodeOptions, _ disk: PosixDisk) throws -> DataDirectory {
-        do throws(DiskError) {
-            return try DataDirectory(root: options.dataDirectory, disk: disk)
-        } catch {
-            guard error.reason == .etcd, let folder = EtcdDataFolder(options.dataDirectory) else { throw error }
-            throw NodeStartError(description: folder.advice(options))
         }
     }
 

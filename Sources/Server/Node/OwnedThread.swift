@@ -1,6 +1,6 @@
 // A named POSIX thread that can be joined, for example the replica, WAL, backend and plugin threads.
 
-import CSupport
+import CMoonraftSupport
 import Glibc
 import Synchronization
 

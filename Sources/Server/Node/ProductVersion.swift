@@ -1,6 +1,6 @@
 // The versions that this node reports.
 
-import CSupport
+import CMoonraftSupport
 
 /// Versions shown to clients and operators.
 package enum ProductVersion {

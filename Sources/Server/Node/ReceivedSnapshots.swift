@@ -4,11 +4,11 @@
 // (Storage/Backend/BackendReplacement.swift). The next start removes files that a crash left behind, after recovery
 // has used them.
 
-import KVCodec
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// The snapshot directory of one member. Stateless; any thread.
 struct ReceivedSnapshots: Sendable {

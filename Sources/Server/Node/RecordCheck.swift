@@ -1,8 +1,8 @@
 // A start from a saved index reads neither records nor their pages. Ranges return records without decoding them, so
 // nothing else would notice that one has been damaged on the disk.
 
-import MVCC
-import Storage
+import MoonraftMVCC
+import MoonraftStorage
 import Synchronization
 
 /// Checks all pages and decodes all records once, on a thread of low priority. Any damage stops the process.

@@ -5,12 +5,11 @@
 // responds, with one wake-up per event loop and one call to the transport. The driver's only decision is which thread
 // writes the log.
 
-import Events
-import MVCC
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// The parts around the replica that the driver hands work to.
 struct ReplicaParts {

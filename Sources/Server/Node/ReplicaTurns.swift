@@ -8,7 +8,7 @@
 // before it returns. The replica's own thread runs turns that are due by the clock, inputs that take long, and
 // turns that would keep a helping thread too long from its own work.
 
-import Replica
+import MoonraftReplica
 import Synchronization
 
 /// Makes the calling event loop run a turn at the end of its current round. One turn then handles everything that

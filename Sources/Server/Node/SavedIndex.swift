@@ -2,11 +2,11 @@
 //
 // The file is only a cache. It is not synced, and the member indexes its records again if anything about it is in doubt.
 
-import CSupport
+import CMoonraftSupport
 import Glibc
-import MVCC
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 
 /// Writes and reads `DATA/member/index`.

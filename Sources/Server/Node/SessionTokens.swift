@@ -2,7 +2,7 @@
 // the `authenticate` command is applied. They are kept in memory only: after a restart, clients log in again, as with
 // etcd's simple tokens.
 
-import StateMachine
+import MoonraftStateMachine
 import Synchronization
 
 /// The valid tokens. Any thread.
@@ -34,7 +34,7 @@ package final class SessionTokens: Sendable {
         }
     }
 
-    func add(_ token: String, user: AuthName, now: UInt64 = monotonicNanoseconds()) {
+    package func add(_ token: String, user: AuthName, now: UInt64 = monotonicNanoseconds()) {
         sessions.withLock { sessions in
             if sessions.count >= Self.maximumCount { Self.shrink(&sessions, now) }
             sessions[[UInt8](token.utf8)] = Session(user: user, expires: now &+ lifetimeNanoseconds)
@@ -48,7 +48,7 @@ package final class SessionTokens: Sendable {
         }
     }
 
-    func removeAll() { sessions.withLock { $0.removeAll() } }
+    package func removeAll() { sessions.withLock { $0.removeAll() } }
 
     package var count: Int { sessions.withLock { $0.count } }
 

@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// An event loop that can run turns. Any thread.
 package protocol TurnLoop: AnyObject, Sendable {

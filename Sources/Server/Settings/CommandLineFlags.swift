@@ -1,3 +1,5 @@
+import MoonraftText
+
 /// The flags of `moonraft`, with the syntax of Go's flag package, which etcd uses: one dash or two, and `--flag value`
 /// or `--flag=value`. A Boolean flag without a value means true. If a flag is repeated, the last value wins.
 ///

@@ -72,7 +72,7 @@ package enum ConfigurationPage {
             """, width: width - 2
         ).map { "# " + $0 }
         lines.append("#")
-        lines.append("# The settings are generated from the table in Sources/Server/Configuration by `make docs`.")
+        lines.append("# The settings are generated from the table in Sources/Server/Settings by `make docs`.")
         for section in Setting.sections {
             lines += ["", "# \(section.summary)", "[\(section.name)]"]
             for setting in section.settings {

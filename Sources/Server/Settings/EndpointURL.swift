@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc

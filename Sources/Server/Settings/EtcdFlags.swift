@@ -1,3 +1,5 @@
+import MoonraftText
+
 /// The flags of etcd 3.4 to 3.7 that have no setting here. Each is accepted or rejected by its value. The same applies
 /// to the `ETCD_` variable of a flag and to its key in etcd's configuration file.
 ///

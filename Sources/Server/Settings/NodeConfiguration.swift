@@ -1,4 +1,5 @@
-import Limits
+import MoonraftLogging
+import MoonraftRPC
 
 /// All settings of a node, typed and grouped like the sections of the TOML file.
 ///
@@ -192,19 +193,8 @@ package struct NodeConfiguration: Equatable, Sendable {
 
     /// The log's level, format and outputs.
     package struct Log: Equatable, Sendable {
-        package enum Level: String, CaseIterable, Sendable {
-            case debug, info, warn, error, panic, fatal
-        }
-
-        package enum Format: String, CaseIterable, Sendable {
-            /// One JSON object per line.
-            case json
-            /// One `key=value` line.
-            case console
-        }
-
-        package var level = Level.info
-        package var format = Format.json
+        package var level = LogLevel.info
+        package var format = LogFormat.json
         package var outputs = ["default"]
         /// Zero disables the slow-request log.
         package var slowRequest = Duration.milliseconds(300)

@@ -1,5 +1,7 @@
 // How a setting's value is read from TOML and from text, checked against its bounds, and printed.
 
+import MoonraftText
+
 extension Setting {
     typealias Problem = SettingText.Problem
 

@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// A secret key for HMAC (RFC 2104). It is prepared once, and all threads may use it.
 package final class HMACKey: Sendable {

@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// The hash functions that the server uses. SHA-1 is only for the ids of members, which are computed as in etcd.
 package enum HashFunction: Int32, Sendable {

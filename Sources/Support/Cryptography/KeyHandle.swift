@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// Owns a key of libcrypto. Public and private keys use it; it is not a key by itself.
 final class KeyHandle: Sendable {

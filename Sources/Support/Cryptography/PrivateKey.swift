@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// A key that signs. All threads may use it. OpenSSL wipes its memory at the end.
 package struct PrivateKey: Sendable {

@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// A key that verifies signatures. All threads may use it.
 package struct PublicKey: Sendable {

@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// Helpers for secrets: comparison, random bytes and wiping.
 package enum Secret {

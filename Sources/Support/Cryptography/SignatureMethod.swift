@@ -1,4 +1,4 @@
-import CCrypto
+import CMoonraftCrypto
 
 /// How a signature is made. Each kind of key has its own methods.
 package enum SignatureMethod: Equatable, Sendable {

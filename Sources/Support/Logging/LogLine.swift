@@ -1,5 +1,5 @@
 import Logging
-import Text
+import MoonraftText
 
 /// One log record as it is being written.
 ///

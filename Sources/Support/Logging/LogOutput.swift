@@ -11,6 +11,10 @@ import Synchronization
 /// written (a full disk, a closed pipe) is dropped and counted, so logging never grows memory. Thread-safe; lines never
 /// interleave.
 package final class LogOutput: Sendable {
+    package struct OpenError: Error, Equatable, CustomStringConvertible {
+        package let description: String
+    }
+
     /// The longest line that is written, in bytes, including its newline.
     package static let maximumRecordBytes = 16 << 10
 
@@ -24,7 +28,7 @@ package final class LogOutput: Sendable {
     /// Opens the outputs named in the configuration: "default" and "stderr", "stdout", or paths to append to.
     ///
     /// - Throws: an error that names the file and the system error.
-    package init(outputs: [String]) throws(ConfigurationError) {
+    package init(outputs: [String]) throws(OpenError) {
         var descriptors: [Int32] = []
         var owned: [Int32] = []
         for output in outputs {
@@ -37,7 +41,7 @@ package final class LogOutput: Sendable {
                 guard file >= 0 else {
                     let reason = String(cString: strerror(errno))
                     for descriptor in owned { close(descriptor) }
-                    throw ConfigurationError(message: "log.outputs: cannot open \(output): \(reason)")
+                    throw OpenError(description: "log.outputs: cannot open \(output): \(reason)")
                 }
                 descriptors.append(file)
                 owned.append(file)
@@ -85,13 +89,13 @@ package struct StructuredLogHandler: LogHandler {
     package var metadataProvider: Logger.MetadataProvider?
 
     private let label: String
-    private let format: NodeConfiguration.Log.Format
+    private let format: LogFormat
     private let output: LogOutput
     private let now: @Sendable () -> timespec
 
     /// - Parameter now: the wall clock; replaced by tests.
     package init(
-        label: String, level: NodeConfiguration.Log.Level, format: NodeConfiguration.Log.Format, output: LogOutput,
+        label: String, level: LogLevel, format: LogFormat, output: LogOutput,
         now: @escaping @Sendable () -> timespec = StructuredLogHandler.wallClock
     ) {
         self.label = label
@@ -144,19 +148,6 @@ package struct StructuredLogHandler: LogHandler {
         let date = "\(pad(parts.tm_year + 1900, 4))-\(pad(parts.tm_mon + 1, 2))-\(pad(parts.tm_mday, 2))"
         let clock = "\(pad(parts.tm_hour, 2)):\(pad(parts.tm_min, 2)):\(pad(parts.tm_sec, 2))"
         return "\(date)T\(clock).\(pad(time.tv_nsec / 1000, 6))Z"
-    }
-}
-
-extension NodeConfiguration.Log.Level {
-    /// The lowest swift-log level that is written.
-    package var loggerLevel: Logger.Level {
-        switch self {
-        case .debug: .debug
-        case .info: .info
-        case .warn: .warning
-        case .error: .error
-        case .panic, .fatal: .critical
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-import CTerminal
+import CMoonraftTerminal
 import Glibc
 import Synchronization
 

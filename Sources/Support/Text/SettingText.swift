@@ -7,6 +7,10 @@ package enum SettingText {
     /// Why a string is not a valid value. The caller adds the name of the setting.
     package struct Problem: Error, Equatable, Sendable {
         package let message: String
+
+        package init(message: String) {
+            self.message = message
+        }
     }
 
     // MARK: - Durations
@@ -83,7 +87,7 @@ package enum SettingText {
     }
 
     /// The text without leading and trailing white space, which folded YAML lines leave behind.
-    static func trimmed(_ text: String) -> String {
+    package static func trimmed(_ text: String) -> String {
         var text = text.drop(while: \.isWhitespace)
         while text.last?.isWhitespace == true { text.removeLast() }
         return String(text)

@@ -1,8 +1,8 @@
 // A connection that a peer has dialled. After the handshake it carries messages or a snapshot.
 
+import MoonraftRaftCore
+import MoonraftReplica
 import NIOCore
-import RaftCore
-import Replica
 
 /// Checks the peer, then passes its messages to the inbox or its snapshot to a receiver. Used only on the event
 /// loop.

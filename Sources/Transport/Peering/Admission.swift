@@ -1,9 +1,9 @@
 // Decides who may connect. It is a pure function. Both sides check: the acceptor checks the hello, and the dialler
 // checks the welcome. A foreign process at a member's URL therefore does no harm.
 
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The other members that a member knows.
 struct PeerDirectory {

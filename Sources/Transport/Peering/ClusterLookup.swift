@@ -1,8 +1,8 @@
 // Lets a member without data ask an existing cluster for its members, before anything else runs.
 
+import MoonraftRaftCore
 import NIOCore
 import NIOPosix
-import RaftCore
 
 /// Why no member could be asked about its cluster.
 package struct ClusterLookupError: Error, CustomStringConvertible, Sendable {

@@ -8,7 +8,7 @@
 // A wrong checksum, an invalid length or an unexpected kind closes the connection. TCP's own checksum misses one
 // corrupted segment in several million, and the received data is written to the log.
 
-import CSupport
+import CMoonraftSupport
 import NIOCore
 
 /// The kind of a frame, which determines its payload.

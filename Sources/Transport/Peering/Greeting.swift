@@ -14,10 +14,10 @@
 //              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
 //              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
 
-import KVCodec
-import RaftCore
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The purpose of a connection.
 enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup }

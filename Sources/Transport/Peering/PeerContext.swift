@@ -1,10 +1,10 @@
 // What all connections of the transport share: settings, this member's identity, the membership, and the host's
 // callbacks.
 
+import MoonraftRaftCore
+import MoonraftReplica
 import NIOCore
 import NIOPosix
-import RaftCore
-import Replica
 
 /// Used only on `loop`. It is Sendable only so that closures can carry it to that loop.
 final class PeerContext: @unchecked Sendable {

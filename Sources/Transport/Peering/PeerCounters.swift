@@ -1,8 +1,8 @@
 // Counters for one peer, used by the metrics `etcd_network_*`. Two threads write, each to its own cells. Any thread
 // reads.
 
-import Metrics
-import RaftCore
+import MoonraftMetrics
+import MoonraftRaftCore
 
 /// The counters of one peer.
 package final class PeerCounters: Sendable {

@@ -1,10 +1,10 @@
 // The parts of the transport that run on its event loop: links, accepted connections, running snapshot transfers,
 // the membership, and the timer that ends operations that take too long.
 
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import RaftCore
-import Replica
-import StateMachine
 
 /// Used only on `loop`. It is Sendable only so that closures can carry it to that loop.
 final class PeerHub: @unchecked Sendable {

@@ -1,9 +1,9 @@
 // How a member identifies itself. Pure values.
 
-import RaftCore
-import Replica
-import StateMachine
-import Text
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftText
 
 /// What a member says about itself in the handshake.
 package struct PeerIdentity: Sendable, Equatable {

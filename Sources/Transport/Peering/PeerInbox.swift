@@ -1,7 +1,7 @@
 // The calls from the transport to its host.
 
-import RaftCore
-import Replica
+import MoonraftRaftCore
+import MoonraftReplica
 
 /// The severity of a note.
 package enum PeerNoteLevel: Sendable, Equatable { case info, warning, error }

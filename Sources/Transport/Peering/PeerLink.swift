@@ -1,9 +1,9 @@
 // The connection that this member dials to a peer and uses for its own messages.
 
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import RaftCore
-import Replica
-import StateMachine
 
 /// Keeps a connection to one peer open: dials its URLs in turn, sends the Hello, sends, measures the round trip, and
 /// dials again. Used only on the event loop.

@@ -1,8 +1,8 @@
 // Messages that wait for the peers' sockets. The replica's turns add them, and the event loop removes them.
 
+import MoonraftRaftCore
+import MoonraftReplica
 import NIOConcurrencyHelpers
-import RaftCore
-import Replica
 
 /// A bounded queue for each peer. One lock guards all of them, so a turn takes it only once.
 final class PeerQueues: Sendable {

@@ -1,13 +1,13 @@
 // The interface of the peer transport, for any thread. The work is done on one event loop (PeerHub.swift).
 // docs/internals/peer-protocol.md describes the protocol.
 
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import RaftCore
-import Replica
-import StateMachine
-import Storage
 
 /// Carries messages and snapshots between this member and its peers.
 ///

@@ -1,8 +1,8 @@
 // Receives one snapshot into a file. The disk thread makes the file durable before the sender gets its response.
 
+import MoonraftRaftCore
+import MoonraftReplica
 import NIOCore
-import RaftCore
-import Replica
 
 /// One incoming transfer, after the handshake. Used only on the event loop, except for `file`.
 final class SnapshotReceiver: @unchecked Sendable {

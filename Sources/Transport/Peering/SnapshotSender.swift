@@ -1,8 +1,8 @@
 // Sends one snapshot file. It uses a separate connection, so heartbeats need not wait behind it.
 
+import MoonraftRaftCore
+import MoonraftStorage
 import NIOCore
-import RaftCore
-import Storage
 
 /// The arguments of `PeerTransport.sendSnapshot`.
 struct OutgoingSnapshot: Sendable {

@@ -1,11 +1,11 @@
 // The files of running snapshot transfers. Only the disk thread uses them, because a sync may take seconds and must
 // not block an event loop.
 
-import CSupport
+import CMoonraftSupport
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStorage
 import NIOCore
-import RaftCore
-import Replica
-import Storage
 
 /// The names of received snapshots in their directory. They are built only from numbers, never from text that a
 /// peer sent.

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 
 #if canImport(Glibc)
     import Glibc

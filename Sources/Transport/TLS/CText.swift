@@ -1,6 +1,6 @@
 // Converts strings and bytes to and from C.
 
-import CTLS
+import CMoonraftTLS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 import NIOConcurrencyHelpers
 import NIOCore
 

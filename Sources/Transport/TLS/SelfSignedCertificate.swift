@@ -1,4 +1,4 @@
-import CTLS
+import CMoonraftTLS
 
 #if canImport(Glibc)
     import Glibc

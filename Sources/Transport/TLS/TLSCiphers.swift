@@ -1,4 +1,4 @@
-import CTLS
+import CMoonraftTLS
 
 /// The cipher suites that a connection may use. Empty lists stand for the defaults.
 package struct TLSCiphers: Sendable, Equatable {

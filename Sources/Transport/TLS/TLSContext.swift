@@ -1,4 +1,4 @@
-import CTLS
+import CMoonraftTLS
 
 /// The certificates and rules of one side of many connections. It never changes: when files change, a new context
 /// replaces it for later connections.

@@ -1,5 +1,5 @@
-import CSupport
-import CTLS
+import CMoonraftSupport
+import CMoonraftTLS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,4 +1,4 @@
-import CTLS
+import CMoonraftTLS
 import NIOCore
 
 /// One TLS connection without its socket.

@@ -1,7 +1,7 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 import Foundation
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// A hand-made HTTP/2 frame.
 struct RawFrame {

@@ -3,7 +3,7 @@ import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 
-@testable import RPC
+@testable import MoonraftRPC
 
 /// Method numbers of the test routes.
 enum TestMethod: Int {

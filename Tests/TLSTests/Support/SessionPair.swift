@@ -1,6 +1,6 @@
 import NIOCore
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// A client and a server session that exchange bytes in memory.
 struct SessionPair {

@@ -1,7 +1,7 @@
 import Foundation
 import Synchronization
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// A certificate authority of the `openssl` command, in a folder of its own.
 final class TestAuthority: Sendable {

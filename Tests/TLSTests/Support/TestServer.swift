@@ -1,10 +1,10 @@
 import Foundation
+import MoonraftRPC
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import RPC
 
-@testable import TLS
+@testable import MoonraftTLS
 
 /// A server with TLS. Its call `/test.Echo/Say` answers with the client's certificate name and the message, and its
 /// pages say `page`.

@@ -114,7 +114,7 @@ def test_it_is_off_unless_configured(tmp_path, binary):
 def test_pages_load_nothing_from_elsewhere(server):
     status, _, headers = ask(server, "/console", method="GET")
     assert (status, headers["Location"]) == (308, "console/")
-    folder = ROOT / "Sources/System/CConsole/pages"
+    folder = ROOT / "Sources/Server/Console/pages"
     for file in folder.iterdir():
         name = "" if file.name == "index.html" else file.name
         status, text, headers = ask(server, "/console/" + name, method="GET")

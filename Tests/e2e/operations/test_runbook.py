@@ -16,7 +16,7 @@ from harness import eventually, moonctl_binary, refused
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120),
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
-RUNBOOK = Path(__file__).resolve().parents[2] / "docs/operating/runbook.md"
+RUNBOOK = Path(__file__).resolve().parents[3] / "docs/operating/runbook.md"
 QUOTA = 16 << 20
 
 

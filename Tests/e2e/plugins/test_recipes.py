@@ -19,7 +19,7 @@ import pytest
 from clusters import leader_and_followers
 from cookbook import install, members_with, recipes
 from harness import (
-    ETCDCTL_35, HERE, SERVER_BINARY, eventually, failure, prefix_end, put_op, range_op, run, txn_op, without_id)
+    ETCDCTL_35, ROOT, SERVER_BINARY, eventually, failure, prefix_end, put_op, range_op, run, txn_op, without_id)
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
@@ -46,7 +46,7 @@ def test_every_recipe_has_a_test():
     def is_tested(title):
         name = "test_" + re.sub(r"\W+", "_", title.lower().replace("'", ""))
         files, name = TESTED_ELSEWHERE.get(title, ("test_recipes*.py", name))
-        texts = [file.read_text() for file in HERE.glob(files)]
+        texts = [file.read_text() for file in (ROOT / "Tests/e2e").rglob(files)]
         return any("\ndef %s(" % name in text and (title in TESTED_ELSEWHERE or '"%s"' % title in text) for text in texts)
 
     assert set(TESTED_ELSEWHERE) <= set(recipes())

@@ -18,7 +18,7 @@ from test_runbook import QUOTA, commands, paste, start_and_fill
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120),
               pytest.mark.skipif(moonctl_binary() is None, reason="moonctl is not built; set MOONCTL_BIN")]
-PLUGINS = Path(__file__).resolve().parents[2] / "plugins"
+PLUGINS = Path(__file__).resolve().parents[3] / "plugins"
 FULL = ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
 LARGE = b"x" * 1_000_000
 

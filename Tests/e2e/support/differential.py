@@ -6,8 +6,8 @@ compared. Left out are only what names a server (cluster, member, term) and what
 The first difference ends a run, since what follows it proves nothing. Deliberate differences (docs/reference/divergence.md, and what
 3.5.1 does otherwise than its successors) are not asked.
 
-    Tests/e2e/differential.py --seed 7            one seed, verbose enough to see what differed
-    Tests/e2e/differential.py --seed 1 --count 50 --steps 600 [--rounds kv,watch]
+    Tests/e2e/support/differential.py --seed 7            one seed, verbose enough to see what differed
+    Tests/e2e/support/differential.py --seed 1 --count 50 --steps 600 [--rounds kv,watch]
 """
 
 import argparse

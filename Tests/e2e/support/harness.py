@@ -21,8 +21,7 @@ import grpc
 
 from wire import M, METHODS
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
+ROOT = Path(__file__).resolve().parents[3]
 TARGET = os.environ.get("E2E_TARGET", "moonraft")
 IS_ETCD = TARGET == "etcd"
 

@@ -1,1 +1,1 @@
-../../PluginsTests/LuaComparison.swift
+../../PluginRuntimeTests/LuaComparison.swift

@@ -7,10 +7,10 @@
 // file still holds that state.
 
 import DequeModule
-import MVCC
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// What recovery needs from the host.
 package protocol RecoveryHost {

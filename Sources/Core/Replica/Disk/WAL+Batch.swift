@@ -1,7 +1,7 @@
 // Writes the replica's batches to the log. The node's log thread and the simulator share this code.
 
-import RaftCore
-import Storage
+import MoonraftRaftCore
+import MoonraftStorage
 
 extension WAL {
     /// Appends one batch. `flush` makes it durable.

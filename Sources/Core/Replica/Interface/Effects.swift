@@ -9,10 +9,10 @@
 // - `restoredRevision` is published before `applied`, because the applied entries come on top of the snapshot.
 //   Otherwise watchers would not look for the events before them.
 
-import MVCC
-import RaftCore
-import StateMachine
-import Storage
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// An applied log entry.
 package struct AppliedEntry: Sendable {

@@ -1,4 +1,4 @@
-import StateMachine
+import MoonraftStateMachine
 
 /// Why the node refused a request. The API turns each case into etcd's message and code (etcd
 /// api/v3rpc/rpctypes/error.go). The raw values are part of the peer protocol.

@@ -4,8 +4,8 @@
 // `FactLine` turns them into log lines (Node/Facts/FactLine.swift), and metrics may count them. Durations are in
 // nanoseconds.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Something that happened on this member or in its cluster.
 package enum NodeFact: Sendable, Equatable {

@@ -1,5 +1,5 @@
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Receives the replica's response to a request. Called exactly once, on the event loop with `loopIndex`.
 package protocol ReplyWaiter: AnyObject, Sendable {

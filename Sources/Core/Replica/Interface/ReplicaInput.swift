@@ -1,8 +1,8 @@
 // The replica's inputs and responses. The node feeds them from its mailbox, the simulator from its event queue.
 
-import MVCC
-import RaftCore
-import StateMachine
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// One input of the replica.
 package enum ReplicaInput: Sendable {

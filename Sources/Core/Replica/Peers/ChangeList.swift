@@ -2,8 +2,8 @@
 // each change its length (two bytes, little endian) and its bytes. In the log, the requester's tag comes first
 // (EntryTag.swift).
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Changes that take effect together.
 package struct ChangeList: Sendable, Equatable {

@@ -4,8 +4,8 @@
 // A protobuf message: 1 voters*, 2 votersOutgoing*, 3 learners*, 4 learnersNext* (repeated uint64, not packed), 5
 // autoLeave.
 
-import KVCodec
-import RaftCore
+import MoonraftKVCodec
+import MoonraftRaftCore
 
 extension ConfState {
     /// The stored form.

@@ -5,7 +5,7 @@
 // change always begins with the same 16 bytes. The state machine ignores them. Every run has a random number, so a
 // tag identifies its sender.
 
-import StateMachine
+import MoonraftStateMachine
 
 /// The requester of an entry: request `number` of run `run`.
 package struct EntryTag: Sendable, Hashable {

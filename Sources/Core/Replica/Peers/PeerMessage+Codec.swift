@@ -39,8 +39,8 @@
 //
 //   32 compaction report  n compact revision, n hash
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension PeerMessage {
     /// An upper bound for the number of bytes that `encode` writes. It is close, because payloads are counted

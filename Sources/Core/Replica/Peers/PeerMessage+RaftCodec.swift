@@ -1,7 +1,7 @@
 // The bodies of Raft's messages. PeerMessage+Codec.swift lists their bytes.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension PeerMessage {
     static func encode(_ body: Message.Body, _ writer: inout PeerWriter) {

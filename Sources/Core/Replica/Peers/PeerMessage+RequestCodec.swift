@@ -1,7 +1,7 @@
 // The bodies of a follower's requests and the leader's responses. PeerMessage+Codec.swift lists their bytes.
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 extension PeerMessage {
     static func encode(_ request: PeerRequest, _ writer: inout PeerWriter) {

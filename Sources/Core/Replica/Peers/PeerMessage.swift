@@ -5,8 +5,8 @@
 // only with rejections. The sender learns that a forwarded proposal succeeded when it applies the entry itself
 // (EntryTag.swift).
 
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// A message from one member to another.
 package enum PeerMessage: Sendable, Equatable {

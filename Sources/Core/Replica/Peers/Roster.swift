@@ -6,9 +6,9 @@
 // the handshake, and a peer is in the table before its first message reaches Raft. An incarnation never changes: a
 // member that has lost its disk gets a new id.
 
-import KVCodec
-import RaftCore
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// The known incarnations, by member.
 package struct Roster: Equatable, Sendable {

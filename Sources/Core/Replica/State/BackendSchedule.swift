@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// Tracks what the store in memory holds and the backend on disk does not have yet.
 struct BackendSchedule {

@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// Measures whether a leader's entries are committed quickly. Only then may new entries wait for earlier ones
 /// (`RaftCore.gathersEntries`). Over a slow network or with slow disks they must be pipelined.

@@ -2,7 +2,7 @@
 // members reach at the same log index. The leader compares the hashes.
 
 import DequeModule
-import RaftCore
+import MoonraftRaftCore
 
 /// The hashes that the leader has received, by compaction. A pure value.
 struct DivergenceCheck {

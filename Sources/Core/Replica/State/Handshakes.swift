@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// The replica's state for handshakes.
 struct Handshakes {

@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 
 /// A snapshot that this member is installing.
 struct Installation {

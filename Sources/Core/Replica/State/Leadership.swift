@@ -1,6 +1,6 @@
 // Reports each change of leaders once, with the reason.
 
-import RaftCore
+import MoonraftRaftCore
 
 /// The leader as this member last knew it. Only the log for the operator depends on it.
 struct Leadership {

@@ -1,4 +1,4 @@
-import StateMachine
+import MoonraftStateMachine
 
 /// The clock for leases: the host's monotonic time without the pauses of this process. During a pause (SIGSTOP, a
 /// suspended machine, a host short of CPU) the process receives no renewals, so that time must not count against a

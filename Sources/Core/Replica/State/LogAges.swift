@@ -1,5 +1,5 @@
 import DequeModule
-import RaftCore
+import MoonraftRaftCore
 
 /// The length of the log at past ticks. It gives the age of an entry to within about one tick.
 struct LogAges {

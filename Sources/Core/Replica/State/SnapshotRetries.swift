@@ -1,7 +1,7 @@
 // Decides when to repeat a failed snapshot transfer. A transfer may cost as much disk and network as the whole
 // database, so repeated failures must not lead to immediate retries.
 
-import RaftCore
+import MoonraftRaftCore
 
 /// The failed transfers, at most one per member. Until a retry is due, Raft believes that the transfer is still in
 /// progress and does not ask for another.

@@ -1,7 +1,7 @@
 // The requests that wait for log entries.
 
 import DequeModule
-import RaftCore
+import MoonraftRaftCore
 
 /// A command and its time of arrival in nanoseconds.
 package struct QueuedProposal: Sendable {

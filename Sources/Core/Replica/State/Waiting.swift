@@ -2,8 +2,8 @@
 // gets a response: when the event it waits for happens, or when it times out.
 
 import DequeModule
-import RaftCore
-import StateMachine
+import MoonraftRaftCore
+import MoonraftStateMachine
 
 /// Who sent a request: a client of this member, or another member on behalf of its own client.
 enum Requester {

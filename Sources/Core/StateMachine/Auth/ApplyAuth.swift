@@ -1,6 +1,6 @@
 // Users and roles in the state machine: who may do what when a command is applied, and the commands that change it.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// A user whose command is applied, or who asks about a lease.
 struct Requester {

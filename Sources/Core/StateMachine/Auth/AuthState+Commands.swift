@@ -1,6 +1,6 @@
 // The rules for changing users and roles, with etcd's errors (server/auth/store.go).
 
-import KVCodec
+import MoonraftKVCodec
 
 extension AuthState {
     /// The longest name of a user or role in bytes. The backend does not accept longer keys.

@@ -1,6 +1,6 @@
 // Users and roles in the backend. Names and values of the buckets are etcd's (server/storage/schema/auth*.go).
 
-import KVCodec
+import MoonraftKVCodec
 
 extension AuthState {
     /// The changes of the backend that lead from `old` to this state, in order.

@@ -1,7 +1,7 @@
 // Users and roles. The rules and their errors are etcd's (server/auth/store.go). The state only changes when commands
 // are applied, so all members have the same.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// All users and roles, and whether requests are checked against them. An immutable copy can be read on any thread.
 package struct AuthState: Sendable, Equatable {

@@ -6,7 +6,7 @@
 //   varint   the length of the name
 //   bytes    the name of the user
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The user who issues a command.
 package struct Caller: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 // Builds the commands for users and roles. `caller` is nil while authentication is off.
 extension Command {

@@ -2,7 +2,7 @@
 // belongs to the set if the number of bounds at or before it is odd. The last range has no end if the number of bounds
 // is odd. All bounds are in one block of memory, so a lookup allocates nothing.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// A set of keys, made of ranges.
 struct KeySpans: Equatable, Sendable {

@@ -1,7 +1,7 @@
 // What a user may do. The API checks every request with it before it serves or proposes it, and apply checks a command
 // again if users or roles have changed since.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// The permissions of a user: the union of all roles.
 package struct UserRights: Sendable, Equatable {

@@ -1,6 +1,6 @@
 // Users and roles, and their encodings in the backend and in commands. The messages are etcd's (api/authpb/auth.proto).
 
-import KVCodec
+import MoonraftKVCodec
 
 /// authpb.User {1 name, 2 password, 3 roles*, 4 options {1 no_password}}, and `sessionsSince` as field 5.
 package struct AuthUser: Hashable, Sendable {

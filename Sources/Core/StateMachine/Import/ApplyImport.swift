@@ -3,8 +3,8 @@
 // `moonctl migrate` sends the steps: users and roles come before the records, and from then on only a user with role
 // root can send more.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     /// - Throws: without changing anything.

@@ -1,5 +1,5 @@
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// A migration from etcd that is in progress. While there is one, the cluster serves no clients.
 package struct ImportState: Equatable, Sendable {

@@ -16,8 +16,8 @@
 // The response: 2 main and 3 sub of the newest record, 4 source, 5 the number of keys; 0 when no migration is in
 // progress.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// A decoded step. The slices point into the command.
 package struct ImportStep {

@@ -1,6 +1,6 @@
 // The commands that change the cluster's plugins, and the check that a write was evaluated by the active ones.
 
-import KVCodec
+import MoonraftKVCodec
 
 extension Command.Kind {
     /// Whether a request must have been evaluated by the plugins that are active at its position in the log. The body

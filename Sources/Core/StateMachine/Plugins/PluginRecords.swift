@@ -1,7 +1,7 @@
 // What the cluster stores about its plugins, and the encodings in the backend and in commands. The messages are those of
 // proto/plugins.proto.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// A package that a set of plugins uses: moonraftpb.PluginPackage {1 name, 2 version, 3 digest}.
 package struct PluginPackageRecord: Hashable, Sendable {

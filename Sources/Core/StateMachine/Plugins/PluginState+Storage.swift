@@ -5,7 +5,7 @@
 //   set/NUMBER                 moonraftpb.PluginSet; 16 hexadecimal digits
 //   chunk/DIGEST/INDEX/COUNT   {1 order, 2 data}; two hexadecimal digits each
 
-import KVCodec
+import MoonraftKVCodec
 
 extension PluginState {
     private static let numbersKey = "numbers"

@@ -5,7 +5,7 @@
 // refuse it alike, and the member that proposed it evaluates it again.
 
 import DequeModule
-import KVCodec
+import MoonraftKVCodec
 
 /// The packages and sets of the cluster. An immutable copy can be read on any thread.
 package struct PluginState: Sendable {

@@ -1,7 +1,7 @@
 // Evaluates the requirements of a command before it is applied.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 extension StateMachine {
     /// Evaluates requirements against the state before the command, and against its totals after it.

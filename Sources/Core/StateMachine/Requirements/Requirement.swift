@@ -10,7 +10,7 @@
 // The messages for clients are not in the log. The result says which requirements failed, and the member that proposed
 // the command has the message for its client.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// One thing that a plugin requires for a command.
 package struct Requirement: Equatable, Sendable {

@@ -1,8 +1,8 @@
 // What a command will do to the number and the bytes of keys. Requirements need it before the first write, because
 // nothing can be rolled back afterwards.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// The keys that a command puts and deletes, computed inside an open transaction of the store before its first write.
 struct WriteForecast {

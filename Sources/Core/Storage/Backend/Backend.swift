@@ -1,5 +1,5 @@
-import CLMDB
-import CSupport
+import CMoonraftLMDB
+import CMoonraftSupport
 import Glibc
 import Synchronization
 

@@ -1,4 +1,4 @@
-import CLMDB
+import CMoonraftLMDB
 
 /// An open LMDB environment with its buckets. It closes when the backend and all readers have been released.
 ///

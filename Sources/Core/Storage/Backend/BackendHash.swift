@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 
 /// Computes `Backend.hash` from single pairs: CRC32C over each bucket's name, keys and values. The name of an empty
 /// bucket counts too.

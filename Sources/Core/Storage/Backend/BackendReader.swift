@@ -1,4 +1,4 @@
-import CLMDB
+import CMoonraftLMDB
 import Glibc
 import Synchronization
 

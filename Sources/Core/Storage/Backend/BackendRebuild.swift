@@ -7,7 +7,7 @@
 // Then a rename puts the new file in the old one's place, as with a received snapshot. It holds exactly the last
 // commit. After a crash before that, the next start removes the new file.
 
-import CLMDB
+import CMoonraftLMDB
 
 /// One rebuild. Used by one thread at a time; the writer's thread does the last steps.
 package final class BackendRebuild: @unchecked Sendable {

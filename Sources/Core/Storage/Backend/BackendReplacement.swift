@@ -1,7 +1,7 @@
 // Replaces the backend's data file by a received snapshot or by a rebuilt file. This is a rename, so nothing is
 // written twice, and a crash leaves either the old or the new file.
 
-import CLMDB
+import CMoonraftLMDB
 
 /// A new file that is in place on disk but not active: until `activate`, readers still see the old state. Nothing
 /// may be written in that time.

@@ -5,7 +5,7 @@
 // pages change. They are saved at the beginning, and the copy gets this commit's meta page twice (format:
 // BackendFile.swift). Other pages may be read in the middle of a write, but nothing in the copy refers to them.
 
-import CLMDB
+import CMoonraftLMDB
 
 /// A consistent data file. Its pages cannot be reused until it is released.
 package final class BackendSnapshot: ByteSource {

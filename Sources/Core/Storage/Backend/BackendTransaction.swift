@@ -1,4 +1,4 @@
-import CLMDB
+import CMoonraftLMDB
 
 /// A write transaction. It is valid inside the `Backend.update` call that provides it, on the same thread.
 package final class BackendTransaction {

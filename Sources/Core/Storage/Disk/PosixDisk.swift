@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 import Glibc
 
 /// Files of the operating system. It has no state, so one instance serves all threads.

@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 
 /// A small file that is always replaced as a whole. After a crash it holds either the new or the previous content.
 ///

@@ -34,7 +34,7 @@
 // Payloads: hard state {term u64, vote u64, commit u64}; entry {index u64, term u64, data};
 // snapshot {index u64, term u64}; end {last index u64}.
 
-import CSupport
+import CMoonraftSupport
 
 enum WALFormat {
     static let version: UInt32 = 1

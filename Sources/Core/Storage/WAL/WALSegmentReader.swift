@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 
 /// A valid record: tag, offset and bytes match its checksum.
 struct WALRecord {

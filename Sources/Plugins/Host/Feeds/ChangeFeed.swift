@@ -1,21 +1,22 @@
-import Plugins
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
 
 /// Statistics of one feed, for metrics and `/readyz`.
-struct FeedStatistics: Sendable {
-    let id: String
+package struct FeedStatistics: Sendable {
+    package let id: String
     let isCritical: Bool
     /// Revisions that the plugin has not received yet.
-    var behind: Int64 = 0
+    package var behind: Int64 = 0
     /// For how many seconds the feed has been behind.
     var secondsBehind = 0.0
     var skipped: UInt64 = 0
     var gaps: UInt64 = 0
     var retries: UInt64 = 0
     /// Why the feed is stuck; nil if it is not.
-    var problem: String?
+    package var problem: String?
 
     /// The feed's line in `/readyz?verbose`.
-    var line: String {
+    package var line: String {
         let lag = behind == 0 ? "up to date" : "\(behind) revisions and \(Int(secondsBehind)) s behind"
         return "    feed \(id): \(lag)\(problem.map { ": \($0)" } ?? "")\n"
     }

@@ -6,11 +6,11 @@
 // for it, only the leader delivers, and the others follow its positions (SharedFeeds.swift).
 
 import DequeModule
-import Events
 import Logging
-import Node
-import Plugins
-import StateMachine
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftStateMachine
 
 #if canImport(Glibc)
     import Glibc

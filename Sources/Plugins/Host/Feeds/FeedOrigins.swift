@@ -3,8 +3,8 @@
 // A member starts such a feed some time after the activation: a moment later, or when it returns or joins. All members
 // must deliver the same changes, so the feed begins at the revision of the activation.
 
-import Plugins
-import StateMachine
+import MoonraftPluginRuntime
+import MoonraftStateMachine
 
 /// The activations that a member has not started yet. A pure value.
 struct FeedOrigins {

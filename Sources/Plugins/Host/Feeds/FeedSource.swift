@@ -1,11 +1,10 @@
 // Provides the events for `on_event` hooks: from the event bus, or from the store's history if a feed is behind.
 
 import DequeModule
-import Events
-import KVCodec
-import MVCC
-import Node
-import Plugins
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftPluginRuntime
 
 /// The position of a feed.
 struct FeedPosition: Equatable {

@@ -1,12 +1,12 @@
 // Converts node events into events for `on_event` (docs/plugins/reference.md#events).
 
-import Events
-import MVCC
-import Plugins
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftPluginRuntime
 
 extension HookEvent {
     /// Sets type and fields from a node event. Returns false for key changes, which are delivered with their revision.
-    mutating func describe(_ event: NodeEvent) -> Bool {
+    package mutating func describe(_ event: NodeEvent) -> Bool {
         switch event {
         case .revision, .restored, .auth: return false
         case .lease(let lease):

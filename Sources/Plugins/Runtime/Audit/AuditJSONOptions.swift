@@ -1,3 +1,5 @@
+import MoonraftPluginSinks
+
 /// Options for the JSON of a record.
 package struct AuditJSONOptions: Sendable {
     package enum Level: String, Sendable {

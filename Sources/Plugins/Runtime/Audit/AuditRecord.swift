@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// One stage of one request, as the `audit` hooks see it (docs/plugins/reference.md). The caller never adds a password or
 /// a token.

@@ -1,6 +1,7 @@
 // The operations of a record: `ops`, and under `skipped` those of a transaction that did not run.
 
-import Text
+import MoonraftPluginSinks
+import MoonraftText
 
 extension AuditRecordJSON {
     /// Room for what follows the last operation: the counts of omitted ones, and the mark of a truncated record.
@@ -9,7 +10,7 @@ extension AuditRecordJSON {
     private static let prefixBytes = 256
 
     /// - Returns: false if a shorter form must be tried.
-    func add(_ ops: [PluginOp], _ choice: AuditLevels.Choice, before end: Int) -> Bool {
+    package func add(_ ops: [PluginOp], _ choice: AuditLevels.Choice, before end: Int) -> Bool {
         if ops.isEmpty { return true }
         func level(_ i: Int) -> AuditJSONOptions.Level { choice.each.isEmpty ? choice.level : choice.each[i] }
         let mayOmit = form >= .short

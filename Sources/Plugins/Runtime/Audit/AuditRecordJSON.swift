@@ -1,5 +1,5 @@
-import Cryptography
-import Text
+import MoonraftCryptography
+import MoonraftText
 
 /// Writes records as lines of JSON. The fields have a fixed order, and empty ones are omitted: first the outcome, then
 /// the caller, and last the operations. So the beginning of a line says the most.
@@ -13,7 +13,7 @@ package final class AuditRecordJSON {
     private static let keptBytes = 256 << 10
 
     let options: AuditJSONOptions
-    let key: HMACKey?
+    package let key: HMACKey?
     let out = TextBuffer()
     /// `"extra":{…}` with its comma, or nothing: the same for all records.
     private let extra: [UInt8]
@@ -30,7 +30,7 @@ package final class AuditRecordJSON {
     /// The record's line. Its bytes are valid until the next call.
     ///
     /// - Parameter choice: the levels; nil for the level of the options.
-    func encode(_ record: AuditRecord, _ choice: AuditLevels.Choice? = nil) -> UnsafeRawBufferPointer {
+    package func encode(_ record: AuditRecord, _ choice: AuditLevels.Choice? = nil) -> UnsafeRawBufferPointer {
         out.clear(keeping: Self.keptBytes)
         add(record, choice ?? AuditLevels.Choice(level: options.level))
         return out.bytes()
@@ -228,7 +228,7 @@ package final class AuditRecordJSON {
     }
 
     /// Writes a field unless it is empty. A truncated string is followed by its size and hash.
-    func text(_ name: StaticString, _ value: String) {
+    package func text(_ name: StaticString, _ value: String) {
         guard !value.isEmpty else { return }
         field(name, "")
         if !string(value) { sizeAndHash(name, Array(value.utf8)) }
@@ -240,7 +240,7 @@ package final class AuditRecordJSON {
         hash(name, bytes)
     }
 
-    func hash(_ name: StaticString, _ bytes: [UInt8]) {
+    package func hash(_ name: StaticString, _ bytes: [UInt8]) {
         field(name, "_hash")
         out.add("\"")
         (key?.code(bytes) ?? HashFunction.sha256.hash(bytes)).withUnsafeBytes { out.add(hex: $0) }
@@ -257,16 +257,16 @@ package final class AuditRecordJSON {
     }
 
     /// Writes a number unless it is 0.
-    func integer(_ name: StaticString, _ value: Int64) { if value != 0 { count(name, value) } }
+    package func integer(_ name: StaticString, _ value: Int64) { if value != 0 { count(name, value) } }
 
     /// Writes a number if it is known.
-    func count(_ name: StaticString, _ value: Int64?) {
+    package func count(_ name: StaticString, _ value: Int64?) {
         guard let value else { return }
         out.add(name)
         out.add(decimal: value)
     }
 
-    func lease(_ name: StaticString, _ id: Int64) {
+    package func lease(_ name: StaticString, _ id: Int64) {
         guard id != 0 else { return }
         out.add(name)
         out.add(json: LeaseText.encode(id))

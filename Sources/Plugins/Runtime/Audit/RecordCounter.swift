@@ -2,12 +2,12 @@
 // (docs/plugins/reference.md#functions).
 
 /// How one metric is computed from records.
-struct RecordRule: Sendable {
+package struct RecordRule: Sendable {
     enum Label: String {
         case prefix, kind, result, rpc, stage
     }
 
-    enum Value: String {
+    package enum Value: String {
         /// One for each operation.
         case operations
         /// Bytes of keys and values of puts that succeeded.
@@ -16,9 +16,9 @@ struct RecordRule: Sendable {
         case seconds
     }
 
-    let metric: Int
+    package let metric: Int
     let update: MetricRegistry.Update
-    let value: Value
+    package let value: Value
     let labels: [Label]
     /// Index of the list of prefixes. The label is the longest one that contains all keys of the operation.
     fileprivate(set) var list = 0
@@ -48,7 +48,7 @@ package struct RecordCounter: Sendable {
 
     package init() {}
 
-    var isEmpty: Bool { rules.isEmpty }
+    package var isEmpty: Bool { rules.isEmpty }
     var isFull: Bool { rules.count >= Self.maximumRules }
     /// Lists of prefixes, longest first. Rules with the same prefixes share a list.
     private var lists: [[[UInt8]]] = []
@@ -58,7 +58,7 @@ package struct RecordCounter: Sendable {
     private var timed: [UInt64] = []
 
     /// Adds a rule. Rules with the same prefixes share a list.
-    mutating func add(_ rule: RecordRule, prefixes: [[UInt8]]) {
+    package mutating func add(_ rule: RecordRule, prefixes: [[UInt8]]) {
         let prefixes = prefixes.sorted { $0.count > $1.count }
         var rule = rule
         rule.list = lists.firstIndex(of: prefixes) ?? lists.count
@@ -79,7 +79,7 @@ package struct RecordCounter: Sendable {
     /// Counts a record. ``flush(into:)`` makes the result visible.
     ///
     /// - Returns: the work done, in comparisons and updates.
-    mutating func count(_ record: AuditRecord, into registry: MetricRegistry) -> Int {
+    package mutating func count(_ record: AuditRecord, into registry: MetricRegistry) -> Int {
         let ops = record.request.ops.count
         timed.removeAll(keepingCapacity: true)
         var work = 0

@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// Limits the rate of records for unauthenticated callers, and summarizes the excess. Without it, anybody who reaches
 /// the port could push all other records out of the audit files. A pure value; times are monotonic seconds.

@@ -1,5 +1,5 @@
-import Configuration
-import Text
+import MoonraftSettings
+import MoonraftText
 
 /// TOML documents that contain only `[[plugin]]` tables. A plugin set keeps them as the operator wrote them.
 package enum BindingText {

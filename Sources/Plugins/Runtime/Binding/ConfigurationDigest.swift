@@ -1,6 +1,7 @@
-import CLua
-import Cryptography
-import Text
+import CMoonraftLua
+import MoonraftCryptography
+import MoonraftPluginSinks
+import MoonraftText
 
 /// Digests of a checked configuration. They depend on the contents of files, not on their paths, and not on the order
 /// of keys.

@@ -7,8 +7,9 @@
 // KEY is Base64. TYPE is `string` (VALUE is Base64), `integer`, `number` or `boolean`. The file is replaced as a whole, so
 // after a crash it has the values of one moment.
 
+import MoonraftPluginSinks
+import MoonraftText
 import Synchronization
-import Text
 
 /// A small table with a file behind it. Changes are written by ``save()``.
 package final class DurableState: Sendable {

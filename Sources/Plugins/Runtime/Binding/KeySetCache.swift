@@ -1,4 +1,5 @@
-import JWT
+import MoonraftCryptography
+import MoonraftPluginSinks
 
 /// Key sets by file and algorithms. The VMs of a binding share them, so each file is parsed once.
 struct KeySetCache {

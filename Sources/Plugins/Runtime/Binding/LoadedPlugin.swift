@@ -1,5 +1,8 @@
-import CLua
-import Configuration
+import CMoonraftLua
+import MoonraftLogging
+import MoonraftPluginSinks
+import MoonraftSettings
+import MoonraftText
 import Synchronization
 
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
@@ -10,7 +13,7 @@ import Synchronization
 package final class LoadedPlugin: @unchecked Sendable {
     package let id: String
     /// Names the plugin in records.
-    let label: PluginLabel
+    package let label: PluginLabel
     package let manifest: PluginManifest
     package let binding: PluginBinding
     package let package: PluginPackage
@@ -43,10 +46,10 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// The encoded configuration for `init`.
     let configuration: [UInt8]
     let configurationDigest: ConfigurationDigest
-    let secrets: [[UInt8]]
+    package let secrets: [[UInt8]]
     /// The numbers of the secrets that are placeholders, because only the members can read them.
     let placeholders: Set<Int>
-    let files: [ConfiguredFile]
+    package let files: [ConfiguredFile]
     let keySets: Mutex<KeySetCache>
     let sources: OpaquePointer
     let prefixes: [[UInt8]]
@@ -56,14 +59,14 @@ package final class LoadedPlugin: @unchecked Sendable {
 
     package var version: String { manifest.version }
     /// Whether its hooks may read the store.
-    let readsStore: Bool
+    package let readsStore: Bool
 
     /// Checks a binding against its package.
     ///
     /// - Parameter previous: the binding with this id in the set that is replaced. Its store, counters and sinks are
     ///   kept, and its metrics if their declarations are unchanged.
     /// - Throws: the first error with its location.
-    init(
+    package init(
         _ binding: PluginBinding, package: PluginPackage, manifest: PluginManifest, environment: PluginEnvironment,
         previous: LoadedPlugin?
     ) throws(PluginError) {

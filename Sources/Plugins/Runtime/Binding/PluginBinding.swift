@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// Whether the binding's decisions take effect.
 package enum PluginMode: String, CaseIterable, Sendable {
@@ -30,7 +30,7 @@ package struct PluginBinding: Sendable {
     /// Whether the binding belongs to the set that all members share, and not to this member's configuration file.
     var isShared = false
     /// The whole table, to find the locations of errors.
-    let table: TOMLTable
+    package let table: TOMLTable
 
     /// Reads one `[[plugin]]` table.
     ///

@@ -1,5 +1,7 @@
-import CLua
-import Configuration
+import CMoonraftLua
+import MoonraftLogging
+import MoonraftPluginSinks
+import MoonraftSettings
 
 /// The host's clock, replaced in tests.
 package struct PluginClock: Sendable {

@@ -1,5 +1,5 @@
+import MoonraftText
 import Synchronization
-import Text
 
 /// Counts for `limit.take`: the events in the current second, on this member and on the others.
 ///

@@ -1,8 +1,10 @@
+import MoonraftLogging
+import MoonraftPluginSinks
 import Synchronization
 
 /// The state of a binding that survives reloads: its store and its counters.
 package final class PluginSharedState: Sendable {
-    let store = PluginStore()
+    package let store = PluginStore()
     /// Counters of all VMs of this binding. `past` has the sum of those that no longer exist.
     private let counters = Mutex(
         (
@@ -25,7 +27,7 @@ package final class PluginSharedState: Sendable {
         var lastWarning: (text: String, time: Double)?
     }
 
-    init() {}
+    package init() {}
 
     func attach(_ counters: HookCounters) {
         self.counters.withLock { $0.live[ObjectIdentifier(counters)] = counters }
@@ -83,7 +85,7 @@ package final class PluginSharedState: Sendable {
     package var memoryBytes: Int { statistics.withLock { $0.memory.values.reduce(0, +) } }
     package var rebuilds: UInt64 { statistics.withLock { $0.rebuilds } }
     package var logDropped: UInt64 { statistics.withLock { $0.logDropped } }
-    var isHealthy: Bool? { statistics.withLock { $0.isHealthy } }
+    package var isHealthy: Bool? { statistics.withLock { $0.isHealthy } }
     package var sinkErrors: UInt64 { statistics.withLock { $0.sinkErrors } }
 
     /// Whether a rejection or failure may be logged, like ``LogRateLimit/take(now:)``.

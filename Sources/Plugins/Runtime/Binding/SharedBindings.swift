@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// The set of plugins that all members of the cluster share, as one member has received it.
 package struct SharedBindings: Sendable {
@@ -41,7 +41,7 @@ package struct SharedBindings: Sendable {
     }
 
     /// The file name that errors use for the bindings.
-    static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
+    package static func fileName(set: UInt64) -> String { "bindings (set \(set))" }
 
     /// Whether a package has an `authn` hook, or a manifest from which that cannot be determined.
     package var mayAuthenticate: Bool {
@@ -49,7 +49,7 @@ package struct SharedBindings: Sendable {
     }
 
     /// The bindings after those of the member's own configuration.
-    func joined(to own: [PluginBinding]) throws(PluginError) -> [PluginBinding] {
+    package func joined(to own: [PluginBinding]) throws(PluginError) -> [PluginBinding] {
         for binding in bindings {
             if let other = own.first(where: { $0.id == binding.id }) {
                 throw PluginError(

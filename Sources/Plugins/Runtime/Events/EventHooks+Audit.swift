@@ -1,5 +1,5 @@
-import CLua
-import Configuration
+import CMoonraftLua
+import MoonraftSettings
 
 extension EventHooks {
     /// Whether every required plugin has written a record.

@@ -1,4 +1,5 @@
-import CLua
+import CMoonraftLua
+import MoonraftPluginSinks
 
 /// The result of a `health` hook.
 package struct PluginHealth: Sendable, Equatable {
@@ -13,7 +14,7 @@ package struct PluginHealth: Sendable, Equatable {
 /// binding with such a hook has one VM. Confined to its owner's thread, which may block on files.
 package final class EventHooks {
     package let set: PluginSet
-    let scope: HookScope
+    package let scope: HookScope
     private let vms: [PluginVM?]
     /// The plugins with an `audit` hook, in the order in which they run.
     let auditors: [Auditor]
@@ -232,7 +233,7 @@ package final class EventHooks {
     }
 
     /// Statistics of the last call of a plugin's VM, for the test runner.
-    func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
+    package func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
         (vms[index]?.lastInstructions ?? 0, vms[index]?.lastNanoseconds ?? 0)
     }
 }

@@ -7,6 +7,8 @@
 // CLUSTER is the cluster's id in hexadecimal, ID the id of a binding, and REVISION the first revision that the binding
 // has not completely received. The file is replaced atomically.
 
+import MoonraftPluginSinks
+
 /// The file of positions below a sink directory.
 package struct FeedPositions: Sendable {
     /// No sink can have this name, because it starts with a dot.

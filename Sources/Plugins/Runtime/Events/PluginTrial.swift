@@ -1,3 +1,6 @@
+import MoonraftLogging
+import MoonraftPluginSinks
+
 /// Starts the plugins of a set as a dry run, alongside those in use. Loading a set does not open its sinks, and a set
 /// that cannot open them must not take effect.
 package enum PluginTrial {

@@ -8,6 +8,7 @@
 // revision is the newest. FIRST and LAST are the times, in seconds since 1970, at which REVISION was noted first and last. A
 // revision was therefore written between LAST of the row before and FIRST of the first row that is not older.
 
+import MoonraftPluginSinks
 import Synchronization
 
 /// The newest revision by time. Older rows are sparser.

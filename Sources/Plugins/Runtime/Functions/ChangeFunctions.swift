@@ -1,5 +1,6 @@
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftPluginSinks
+import MoonraftText
 
 /// Sends the changes of keys to sinks without Lua (`hook.changes`, docs/plugins/reference.md). Confined to the VM's thread.
 final class ChangeFunctions {

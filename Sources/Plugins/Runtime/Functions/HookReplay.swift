@@ -66,7 +66,7 @@ package struct HookReplay {
         repeated = effects.count
     }
 
-    func lease(_ id: Int64) -> PluginLease.Answer { leases[id] ?? .unknown }
+    package func lease(_ id: Int64) -> PluginLease.Answer { leases[id] ?? .unknown }
 
     /// Returns false if the hook has asked for too many leases.
     mutating func want(_ id: Int64) -> Bool {

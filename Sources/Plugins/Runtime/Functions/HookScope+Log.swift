@@ -2,11 +2,11 @@
 
 extension HookScope {
     /// The request and its caller, for a log line. It contains keys, but never values.
-    func described(_ hook: PluginHook, _ reason: String) -> [(name: String, value: String)] {
+    package func described(_ hook: PluginHook, _ reason: String) -> [(name: String, value: String)] {
         Self.described(request, identity, hook, reason)
     }
 
-    static func described(
+    package static func described(
         _ request: PluginRequest, _ identity: PluginIdentity, _ hook: PluginHook, _ reason: String
     ) -> [(name: String, value: String)] {
         var fields = [("hook", hook.name), ("rpc", "\(request.rpc.name)")]
@@ -21,7 +21,7 @@ extension HookScope {
 
     private static let longestKey = 128
 
-    static func shown(_ key: [UInt8]) -> String {
+    package static func shown(_ key: [UInt8]) -> String {
         let text = String(decoding: key.prefix(longestKey), as: UTF8.self)
         return key.count > longestKey ? text + "…" : text
     }

@@ -1,8 +1,8 @@
-import CLua
+import CMoonraftLua
 
 /// The state of the running hook: the request, the caller, and the hook's warnings and annotations. One ``HookChain``
 /// or ``EventHooks`` owns it, and the host functions of its VMs use it.
-final class HookScope {
+package final class HookScope {
     let view: OpaquePointer
     let environment: PluginEnvironment
     weak var storeView: (any PluginStoreView)?
@@ -22,13 +22,13 @@ final class HookScope {
     /// Whether the hook has read metadata of the call. Its result is then valid only for this call.
     var hasReadMetadata = false
 
-    var request = PluginRequest(rpc: .range)
+    package var request = PluginRequest(rpc: .range)
     /// Valid during `authn` only.
-    var password: [UInt8]?
-    var token: [UInt8]?
-    var metadata: [(name: String, value: String)] = []
+    package var password: [UInt8]?
+    package var token: [UInt8]?
+    package var metadata: [(name: String, value: String)] = []
     /// Valid during `audit` only.
-    var record: AuditRecord?
+    package var record: AuditRecord?
 
     /// Values of the events that the running `on_event` hook has received.
     var eventValues: [[UInt8]] = []
@@ -37,8 +37,8 @@ final class HookScope {
     var secretsRead = SecretsRead()
 
     /// From `req:warn` and `req:annotate` of the running hook.
-    var warnings: [String] = []
-    var annotations: [(name: String, value: String)] = []
+    package var warnings: [String] = []
+    package var annotations: [(name: String, value: String)] = []
     /// From `req:require` of the running hook.
     var requirements: [HookRequirement] = []
     /// Number and bytes of the requirements of earlier hooks for the same request.
@@ -48,8 +48,8 @@ final class HookScope {
     var isChanged = false
     /// Whether the values of the request are unknown, as in the audit records of most levels, and whether the hook has
     /// asked for one. Only a replay sets the first.
-    var hidesValues = false
-    var hasReadHiddenValue = false
+    package var hidesValues = false
+    package var hasReadHiddenValue = false
     /// Bytes of keys that setters of the running hook have passed. The view keeps each of them until the request ends,
     /// even if the next call replaces it.
     var keyBytesSet = 0
@@ -59,9 +59,9 @@ final class HookScope {
     private(set) var requestBytes = 0
 
     private var viewIdentity: PluginIdentity?
-    private(set) var identity = PluginIdentity()
+    package private(set) var identity = PluginIdentity()
 
-    init(
+    package init(
         environment: PluginEnvironment, storeView: (any PluginStoreView)?, onSinkRoom: (@Sendable () -> Void)? = nil
     ) {
         guard let view = moonraft_view_create() else { preconditionFailure("out of memory for a view") }
@@ -176,7 +176,7 @@ final class HookScope {
         text.withUTF8 { moonraft_view_set_text(view, field.int32, $0.baseAddress, $0.count) }
     }
 
-    func set(_ field: Int, _ value: Int64) { moonraft_view_set_integer(view, field.int32, value) }
+    package func set(_ field: Int, _ value: Int64) { moonraft_view_set_integer(view, field.int32, value) }
 
     func clearNotes() {
         replay.clear()

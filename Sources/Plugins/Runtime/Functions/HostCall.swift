@@ -1,18 +1,24 @@
-import CLua
+import CMoonraftLua
 
 /// The error of a host function. It becomes a Lua error that starts with the script's position.
-struct HostError: Error {
-    let message: String
-    init(_ message: String) { self.message = message }
+package struct HostError: Error {
+    package let message: String
+    package init(_ message: String) { self.message = message }
 }
 
 /// One call of a host function: its arguments, and the results that it pushes.
 ///
 /// The bytes of the arguments belong to the VM and are valid only during the call.
-struct HostCall {
-    let vm: OpaquePointer
+package struct HostCall {
+    package let vm: OpaquePointer
     let arguments: UnsafePointer<moonraft_value>?
-    let count: Int
+    package let count: Int
+
+    package init(vm: OpaquePointer, arguments: UnsafePointer<moonraft_value>?, count: Int) {
+        self.vm = vm
+        self.arguments = arguments
+        self.count = count
+    }
 
     private func value(_ index: Int) -> moonraft_value? {
         guard index < count, let arguments else { return nil }
@@ -23,7 +29,7 @@ struct HostCall {
 
     // MARK: - Arguments
 
-    func isNil(_ index: Int) -> Bool {
+    package func isNil(_ index: Int) -> Bool {
         guard let value = value(index) else { return true }
         return value.type == MOONRAFT_NIL.int32
     }
@@ -36,18 +42,18 @@ struct HostCall {
     }
 
     /// A string's bytes.
-    func bytes(_ index: Int, _ name: String) throws(HostError) -> UnsafeRawBufferPointer {
+    package func bytes(_ index: Int, _ name: String) throws(HostError) -> UnsafeRawBufferPointer {
         guard let value = value(index), value.type == MOONRAFT_STRING.int32 else { throw wrong(name, "a string") }
         return UnsafeRawBufferPointer(start: value.bytes, count: value.count)
     }
 
-    func array(_ index: Int, _ name: String) throws(HostError) -> [UInt8] { Array(try bytes(index, name)) }
+    package func array(_ index: Int, _ name: String) throws(HostError) -> [UInt8] { Array(try bytes(index, name)) }
 
-    func string(_ index: Int, _ name: String) throws(HostError) -> String {
+    package func string(_ index: Int, _ name: String) throws(HostError) -> String {
         String(decoding: try bytes(index, name), as: UTF8.self)
     }
 
-    func integer(_ index: Int, _ name: String) throws(HostError) -> Int64 {
+    package func integer(_ index: Int, _ name: String) throws(HostError) -> Int64 {
         guard let value = value(index) else { throw wrong(name, "an integer") }
         if value.type == MOONRAFT_INTEGER.int32 { return value.integer }
         guard value.type == MOONRAFT_NUMBER.int32, let whole = Int64(exactly: value.number) else {
@@ -56,14 +62,14 @@ struct HostCall {
         return whole
     }
 
-    func number(_ index: Int, _ name: String) throws(HostError) -> Double {
+    package func number(_ index: Int, _ name: String) throws(HostError) -> Double {
         guard let value = value(index), value.type == MOONRAFT_INTEGER.int32 || value.type == MOONRAFT_NUMBER.int32
         else { throw wrong(name, "a number") }
         return value.number
     }
 
     /// A string, number or boolean as text.
-    func label(_ index: Int, _ name: String) throws(HostError) -> String {
+    package func label(_ index: Int, _ name: String) throws(HostError) -> String {
         let value = self.any(index)
         switch value {
         case .string, .integer, .number, .boolean: return value.described
@@ -88,7 +94,7 @@ struct HostCall {
     }
 
     /// Any value; tables are decoded.
-    func any(_ index: Int) -> LuaValue {
+    package func any(_ index: Int) -> LuaValue {
         guard let value = value(index) else { return .null }
         switch value.type {
         case MOONRAFT_FALSE.int32: return .boolean(false)
@@ -108,21 +114,21 @@ struct HostCall {
     // MARK: - Results
 
     func pushNil() { moonraft_vm_return_nil(vm) }
-    func push(_ value: Bool) { moonraft_vm_return_boolean(vm, value ? 1 : 0) }
-    func push(_ value: Int64) { moonraft_vm_return_integer(vm, value) }
-    func push(_ value: Double) { moonraft_vm_return_number(vm, value) }
+    package func push(_ value: Bool) { moonraft_vm_return_boolean(vm, value ? 1 : 0) }
+    package func push(_ value: Int64) { moonraft_vm_return_integer(vm, value) }
+    package func push(_ value: Double) { moonraft_vm_return_number(vm, value) }
 
-    func push(_ text: String) {
+    package func push(_ text: String) {
         var text = text
         text.withUTF8 { moonraft_vm_return_string(vm, $0.baseAddress, $0.count) }
     }
 
-    func push(_ bytes: UnsafeRawBufferPointer) {
+    package func push(_ bytes: UnsafeRawBufferPointer) {
         let bytes = bytes.bindMemory(to: UInt8.self)
         moonraft_vm_return_string(vm, bytes.baseAddress, bytes.count)
     }
 
-    func push(_ value: LuaValue) {
+    package func push(_ value: LuaValue) {
         LuaEncoder.encode(value).withUnsafeBufferPointer { moonraft_vm_return_encoded(vm, $0.baseAddress, $0.count) }
     }
 
@@ -132,7 +138,7 @@ struct HostCall {
     /// Runs the function behind the call.
     ///
     /// - Returns: the status that C expects: 0, or 1 with an error message.
-    func run(_ body: (HostCall) throws(HostError) -> Void) -> Int32 {
+    package func run(_ body: (HostCall) throws(HostError) -> Void) -> Int32 {
         do {
             try body(self)
             return 0

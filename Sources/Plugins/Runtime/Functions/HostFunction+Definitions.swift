@@ -1,5 +1,5 @@
 extension HostFunction {
-    var definition: Definition {
+    package var definition: Definition {
         switch self {
         case .logDebug: Self.log("debug")
         case .logInfo: Self.log("info")

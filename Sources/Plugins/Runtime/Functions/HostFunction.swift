@@ -1,8 +1,8 @@
-import CLua
+import CMoonraftLua
 
 /// The functions that the host offers to scripts. Their definitions say where they may be called and which capability
 /// they need. The VMs, the editor types and the list in docs/plugins/reference.md are generated from them.
-enum HostFunction: Int32, CaseIterable {
+package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case hookSkip, hookPure, hookRecords, hookChanges
     case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSet
@@ -27,29 +27,29 @@ enum HostFunction: Int32, CaseIterable {
     // Only in the driver VM of a test file.
     case test, testCall
 
-    struct Parameter: Sendable {
-        let name: String
-        let type: String
+    package struct Parameter: Sendable {
+        package let name: String
+        package let type: String
         init(_ name: String, _ type: String) {
             self.name = name
             self.type = type
         }
     }
 
-    struct Definition: Sendable {
+    package struct Definition: Sendable {
         /// "" for a global, ":kind" for a method of a handle.
-        let module: String
-        let name: String
-        let phases: HookSet
-        var capability: PluginCapability?
+        package let module: String
+        package let name: String
+        package let phases: HookSet
+        package var capability: PluginCapability?
         /// Implemented in CLua.
         var isNative = false
-        var isDriver = false
-        let parameters: [Parameter]
-        let returns: [String]
-        let summary: String
+        package var isDriver = false
+        package let parameters: [Parameter]
+        package let returns: [String]
+        package let summary: String
 
-        init(
+        package init(
             _ module: String, _ name: String, _ phases: HookSet, _ parameters: [Parameter], returns: [String] = [],
             needs capability: PluginCapability? = nil, native: Bool = false, driver: Bool = false, _ summary: String
         ) {
@@ -65,7 +65,7 @@ enum HostFunction: Int32, CaseIterable {
         }
 
         /// The hooks in which scripts may call it, for the documentation.
-        var places: String {
+        package var places: String {
             if phases == .everything { return "everywhere" }
             if phases == .running { return "everywhere but at file scope" }
             return "in " + phases.hooks.map(\.name).joined(separator: ", ")

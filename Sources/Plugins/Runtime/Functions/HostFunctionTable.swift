@@ -1,14 +1,14 @@
-import CLua
+import CMoonraftLua
 
 /// The table of host functions that C registers in a new VM.
-enum HostFunctionTable {
+package enum HostFunctionTable {
     /// The functions for a plugin with these capabilities. The caller frees the buffer once the VM exists.
     static func make(for capabilities: Set<PluginCapability>) -> UnsafeMutableBufferPointer<moonraft_function> {
         make { definition in !definition.isDriver && capabilities.permits(definition.capability) }
     }
 
     /// The functions for a test file: pure functions and the test library.
-    static func makeForTests() -> UnsafeMutableBufferPointer<moonraft_function> {
+    package static func makeForTests() -> UnsafeMutableBufferPointer<moonraft_function> {
         make { definition in definition.isDriver || definition.isNative || ["hash", "time"].contains(definition.module)
         }
     }

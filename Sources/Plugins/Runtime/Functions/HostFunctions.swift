@@ -1,4 +1,5 @@
-import CLua
+import CMoonraftLua
+import MoonraftLogging
 
 /// The host's side of one VM: receives the calls of scripts and passes them to the functions of each subject.
 ///

@@ -1,4 +1,4 @@
-import CLua
+import CMoonraftLua
 
 /// `lease.get`
 enum LeaseFunctions {

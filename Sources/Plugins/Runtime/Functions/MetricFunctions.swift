@@ -1,5 +1,5 @@
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftText
 
 /// The methods of metrics. Confined to the VM's thread.
 final class MetricFunctions {

@@ -1,7 +1,7 @@
 /// Reads the rules of `metric:from_records` (docs/plugins/reference.md#functions).
 extension RecordCounter {
     /// Adds what a script declared for a metric.
-    mutating func add(_ rule: LuaValue, metric: Int, _ declaration: MetricDeclaration) throws(HostError) {
+    package mutating func add(_ rule: LuaValue, metric: Int, _ declaration: MetricDeclaration) throws(HostError) {
         guard let pairs = rule.pairs else { throw HostError("a rule is a table") }
         guard !isFull else {
             throw HostError("more than \(Self.maximumRules) metrics follow records")

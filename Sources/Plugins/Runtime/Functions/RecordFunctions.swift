@@ -1,4 +1,4 @@
-import CLua
+import CMoonraftLua
 
 /// The methods of audit records, and writing them to sinks. Confined to the VM's thread.
 final class RecordFunctions {

@@ -1,5 +1,6 @@
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftPluginSinks
+import MoonraftText
 
 /// Reads the options of a sink to another system (docs/plugins/reference.md, `sink.open`).
 struct RemoteSinkOptions {

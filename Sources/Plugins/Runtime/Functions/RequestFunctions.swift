@@ -1,5 +1,5 @@
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftText
 
 /// The methods of requests and their operations.
 enum RequestFunctions {

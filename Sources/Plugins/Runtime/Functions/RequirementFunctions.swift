@@ -1,6 +1,6 @@
-import RPC
-import KVCodec
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// A requirement of the running hook for its request, from `req:require`.
 struct HookRequirement: Equatable {

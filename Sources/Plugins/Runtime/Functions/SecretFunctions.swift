@@ -1,10 +1,11 @@
-import CLua
-import Cryptography
-import Text
+import CMoonraftLua
+import MoonraftCryptography
+import MoonraftPluginSinks
+import MoonraftText
 
 /// `hash.*`, and the methods of secrets and files.
-enum SecretFunctions {
-    static func hash(_ call: HostCall) throws(HostError) {
+package enum SecretFunctions {
+    package static func hash(_ call: HostCall) throws(HostError) {
         let bytes = try call.bytes(0, "bytes")
         call.charge(bytes.count / 64 + 50)
         call.push(Hex.encode(HashFunction.sha256.hash(bytes).bytes))
@@ -44,7 +45,7 @@ enum SecretFunctions {
         Secret.equal(HashFunction.sha256.hash(a).bytes, HashFunction.sha256.hash(b).bytes)
     }
 
-    static func read(_ call: HostCall, _ context: VMContext) throws(HostError) {
+    package static func read(_ call: HostCall, _ context: VMContext) throws(HostError) {
         let path = try context.file(call, 0, "self").path
         guard context.plugin.environment.isOnMember else {
             context.hasUsedPlaceholder = true

@@ -1,12 +1,13 @@
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftPluginSinks
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc
 #endif
 
 /// `sink.open` and the lines that hooks write. Confined to the VM's thread.
-final class SinkFunctions {
+package final class SinkFunctions {
     private static let maximumSinks = 8
 
     private let context: VMContext
@@ -36,7 +37,7 @@ final class SinkFunctions {
     /// False if `sink.open` only notes its options, and ``start()`` opens the sinks.
     var isStarted = true
 
-    init(_ context: VMContext) { self.context = context }
+    package init(_ context: VMContext) { self.context = context }
 
     /// Closes all sinks.
     func close() {
@@ -90,7 +91,7 @@ final class SinkFunctions {
     }
 
     /// Why a sink has rejected its last line; nil if none has.
-    var failure: String? { sinks.lazy.compactMap(\.problem).first }
+    package var failure: String? { sinks.lazy.compactMap(\.problem).first }
 
     /// The delivery states of this VM's remote sinks.
     var deliveries: [SinkDelivery] { sinks.compactMap { $0.sink?.delivery } }
@@ -159,7 +160,7 @@ final class SinkFunctions {
         return options
     }
 
-    static func isSinkPath(_ path: String) -> Bool {
+    package static func isSinkPath(_ path: String) -> Bool {
         let parts = path.split(separator: "/", omittingEmptySubsequences: false)
         guard (1...4).contains(parts.count), path.utf8.count <= 200 else { return false }
         return parts.allSatisfy { part in
@@ -194,7 +195,7 @@ final class SinkFunctions {
     }
 
     /// Appends a line without a newline inside, and returns the result to the script.
-    func append(
+    package func append(
         _ line: UnsafeRawBufferPointer, to place: Int, _ call: HostCall, _ options: LuaValue? = nil
     ) throws(HostError) {
         call.charge(line.count / 64 + 20)
@@ -209,7 +210,7 @@ final class SinkFunctions {
     }
 
     /// Appends a line without a newline inside. Returns why it could not be written, or nil.
-    func append(
+    package func append(
         _ line: UnsafeRawBufferPointer, to place: Int, _ options: LuaValue? = nil
     ) throws(HostError) -> String? {
         if case .plain = sinks[place].form {
@@ -222,7 +223,7 @@ final class SinkFunctions {
     /// - Parameters:
     ///   - attributes: metadata of the line, for receivers other than files.
     ///   - isJSON: whether the line is known to be JSON.
-    func append(
+    package func append(
         _ line: UnsafeRawBufferPointer, to place: Int, as attributes: LineAttributes?, isJSON: Bool = true
     ) throws(HostError) -> String? {
         guard line.count <= LineLimit.bytes else { throw HostError("the line is larger than 4 MiB") }
@@ -267,13 +268,13 @@ final class SinkFunctions {
     }
 
     /// The path of a sink that is a file, or nil.
-    func file(_ place: Int) -> String? {
+    package func file(_ place: Int) -> String? {
         if case .plain = sinks[place].form { return sinks[place].options.path }
         return nil
     }
 
     /// Appends lines of audit records, each with its newline. Returns why they could not be written, or nil.
-    func append(_ lines: [UInt8], to path: String) -> String? {
+    package func append(_ lines: [UInt8], to path: String) -> String? {
         // After a reload the file may have another path.
         let files = sinks.indices.filter { file($0) != nil }
         guard let place = files.first(where: { file($0) == path }) ?? files.first, let sink = sinks[place].sink else {

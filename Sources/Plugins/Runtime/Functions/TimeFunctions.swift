@@ -1,10 +1,11 @@
-import Text
+import MoonraftPluginSinks
+import MoonraftText
 
 /// `time.*`
-enum TimeFunctions {
+package enum TimeFunctions {
     private static let weekdays = ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"]
 
-    static func run(_ function: HostFunction, _ call: HostCall, _ clock: PluginClock) throws(HostError) {
+    package static func run(_ function: HostFunction, _ call: HostCall, _ clock: PluginClock) throws(HostError) {
         switch function {
         case .timeNow: call.push(clock.now())
         case .timeMonotonic: call.push(clock.monotonic())

@@ -1,6 +1,6 @@
-import CLua
-import CSupport
-import JWT
+import CMoonraftLua
+import CMoonraftSupport
+import MoonraftCryptography
 
 /// `jwt.*` and bcrypt. Confined to the VM's thread.
 final class TokenFunctions {

@@ -1,4 +1,4 @@
-import CLua
+import CMoonraftLua
 
 /// The purpose of a VM. Scripts see it as `plugin.vm`.
 package enum VMRole: String, Sendable {
@@ -17,23 +17,23 @@ enum SecretNumber {
 }
 
 /// State that all host functions of one VM share. Confined to the VM's thread.
-final class VMContext {
-    let plugin: LoadedPlugin
+package final class VMContext {
+    package let plugin: LoadedPlugin
     let role: VMRole
-    let scope: HookScope
+    package let scope: HookScope
     /// During the check of a set nothing outside the VM is touched: sinks are not opened.
     let isCheck: Bool
     /// Whether the script has read a secret or file that only the members have. If it fails, it may work there.
     var hasUsedPlaceholder = false
 
-    init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool) {
+    package init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool) {
         self.plugin = plugin
         self.role = role
         self.scope = scope
         self.isCheck = isCheck
     }
 
-    var clock: PluginClock { plugin.environment.clock }
+    package var clock: PluginClock { plugin.environment.clock }
 
     /// Whether the scripts of this VM must not get the values of these keys, because they can write files.
     func hides(_ key: [UInt8], _ rangeEnd: [UInt8] = []) -> Bool {
@@ -48,7 +48,7 @@ final class VMContext {
     }
 
     /// The bytes of the secret at an argument.
-    func secret(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {
+    package func secret(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {
         let number = try call.handle(index, MOONRAFT_HANDLE_SECRET, "self")
         if plugin.placeholders.contains(number) { hasUsedPlaceholder = true }
         let bytes: [UInt8]?
@@ -82,7 +82,7 @@ final class VMContext {
     }
 
     /// The file of the configuration at an argument.
-    func file(_ call: HostCall, _ index: Int, _ name: String) throws(HostError) -> ConfiguredFile {
+    package func file(_ call: HostCall, _ index: Int, _ name: String) throws(HostError) -> ConfiguredFile {
         let number = try call.handle(index, MOONRAFT_HANDLE_FILE, name)
         guard plugin.files.indices.contains(number - 1) else { throw HostError("no such file") }
         return plugin.files[number - 1]

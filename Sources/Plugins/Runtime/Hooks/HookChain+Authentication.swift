@@ -1,4 +1,4 @@
-import CLua
+import CMoonraftLua
 
 extension HookChain {
     /// Runs the `authn` hooks in order. On an event loop, a password returns `needsWorker`, because bcrypt would block
@@ -45,7 +45,7 @@ extension HookChain {
     }
 
     /// The credential without its secret, for a log line.
-    func described(_ request: AuthnRequest, _ reason: String) -> [(name: String, value: String)] {
+    package func described(_ request: AuthnRequest, _ reason: String) -> [(name: String, value: String)] {
         var fields = [("hook", PluginHook.authn.name)]
         switch request.credential {
         case .password(let user, _): fields += [("kind", "password"), ("user", HookScope.shown(Array(user.utf8)))]

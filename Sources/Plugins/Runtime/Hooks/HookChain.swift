@@ -1,5 +1,5 @@
-import RPC
-import CLua
+import CMoonraftLua
+import MoonraftRPC
 
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
 /// needs no lock. Confined to its owner's thread.
@@ -26,13 +26,13 @@ package final class HookChain {
     /// Where the last hook was suspended.
     private var stop = Position.first
 
-    let scope: HookScope
+    package let scope: HookScope
     /// The state that the first hook of a resumed request keeps from its last run.
     var resumed: HookReplay?
     private let vms: [PluginVM?]
     /// By request hook, in the order in which they run.
     let links: [[Link]]
-    let clock: PluginClock
+    package let clock: PluginClock
     /// Used by ``authenticate(_:)``.
     var tokens = TokenCache()
     /// When the last identity from ``authenticate(_:)`` expires for the same token and client, in seconds since 1970; 0
@@ -378,7 +378,7 @@ package final class HookChain {
     }
 
     /// Statistics of the last call of a plugin's VM, for the test runner.
-    func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
+    package func lastStatistics(_ index: Int) -> (instructions: UInt64, nanoseconds: UInt64) {
         (vms[index]?.lastInstructions ?? 0, vms[index]?.lastNanoseconds ?? 0)
     }
 }

@@ -1,15 +1,15 @@
-import Configuration
-import CLua
+import CMoonraftLua
+import MoonraftSettings
 
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
-enum PluginCheck {
+package enum PluginCheck {
     /// The maximum number of log lines for the lint errors of one plugin.
     private static let maximumMistakes = 10
 
     /// The log message about an `init` that has failed after it read a placeholder.
-    static let undecided = "init needs a secret or file that only the members have"
+    package static let undecided = "init needs a secret or file that only the members have"
 
-    static func run(_ plugin: LoadedPlugin) throws(PluginError) {
+    package static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
         for mistake in PluginLint.mistakes(plugin.package, plugin.manifest).prefix(maximumMistakes) {
             // Not an error, because the code may never run. `plugin check` refuses it.
@@ -66,7 +66,7 @@ enum PluginCheck {
     }
 
     /// Compiles the Lua files of a package without running them.
-    static func syntax(_ package: PluginPackage, tests: Bool) throws(PluginError) {
+    package static func syntax(_ package: PluginPackage, tests: Bool) throws(PluginError) {
         var options = moonraft_vm_options()
         options.memory_bytes = 32 << 20
         options.hook_period = 100

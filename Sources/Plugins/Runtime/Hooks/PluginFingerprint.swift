@@ -8,8 +8,8 @@
 // A member with secret prefixes adds the line `plugins.secret-prefixes prefixes=…`. No plugin can have this id, so
 // members that do not know the line ignore it.
 
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftText
 
 extension PluginSet {
     /// The bindings, for the audit record of a change. The digest of a configuration does not depend on its secrets.

@@ -1,3 +1,5 @@
+import MoonraftPluginSinks
+
 extension PluginSet {
     /// Families about the sinks whose lines go to other systems, with the labels `plugin` and `sink`.
     func sinkMetricFamilies() -> [MetricFamily] {

@@ -1,4 +1,4 @@
-import CLua
+import CMoonraftLua
 
 /// One Lua VM of one binding. Confined to its owner's thread.
 ///

@@ -1,5 +1,5 @@
-import RPC
-import StateMachine
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// The plugins' requirements for one request. The log entry holds the conditions. This object holds the plugin that set
 /// each one, and the client's error. Confined to the request's event loop.
@@ -7,8 +7,8 @@ package final class RequestRequirements {
     /// A requirement and the plugin that set it.
     package struct Item {
         let requirement: HookRequirement
-        let plugin: LoadedPlugin
-        let hook: PluginHook
+        package let plugin: LoadedPlugin
+        package let hook: PluginHook
         let counters: HookCounters
     }
 
@@ -16,7 +16,7 @@ package final class RequestRequirements {
     package let encoded: [UInt8]
     private let items: [Item]
 
-    init(_ items: [Item]) {
+    package init(_ items: [Item]) {
         self.items = items
         encoded = Requirement.encode(
             items.map { Requirement($0.requirement.alternatives, isAdvisory: $0.plugin.mode != .enforce) })

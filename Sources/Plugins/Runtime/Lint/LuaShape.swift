@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// What is known about a value without running the code.
 indirect enum LuaShape: Sendable {

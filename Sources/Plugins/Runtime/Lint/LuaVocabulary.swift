@@ -1,6 +1,6 @@
-import Configuration
-import CLua
-import RPC
+import CMoonraftLua
+import MoonraftRPC
+import MoonraftSettings
 
 /// The names that a plugin's code can use, and what is known about them.
 struct LuaVocabulary {

@@ -7,7 +7,7 @@ package enum PluginLint {
     }
 
     /// One line for each library that uses names which the sandbox does not have.
-    static func warnings(_ package: PluginPackage, _ manifest: PluginManifest) -> [String] {
+    package static func warnings(_ package: PluginPackage, _ manifest: PluginManifest) -> [String] {
         let findings = findings(package, manifest)
         return package.files.compactMap { file in
             let names = Set(findings.filter { $0.file == file.path }.compactMap(\.unavailable))

@@ -1,4 +1,4 @@
-import Metrics
+import MoonraftMetrics
 
 /// How a call of a hook can fail.
 package enum HookFailure: Int, CaseIterable, Sendable {

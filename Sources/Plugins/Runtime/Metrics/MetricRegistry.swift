@@ -161,7 +161,7 @@ package final class MetricRegistry: Sendable {
         return metric.index[key] ?? append(declaration, key: key, labels: labels, to: &metric)
     }
 
-    static func key(_ labels: [String]) -> [UInt8] {
+    package static func key(_ labels: [String]) -> [UInt8] {
         var key: [UInt8] = []
         for label in labels {
             key.append(contentsOf: label.utf8)
@@ -180,7 +180,7 @@ package final class MetricRegistry: Sendable {
     package var dropped: UInt64 { state.withLock { $0.dropped } }
 
     /// The value of a series (histogram: its sum and count), nil when there is none.
-    func value(_ metric: Int, key: [UInt8]) -> (value: Double, count: UInt64)? {
+    package func value(_ metric: Int, key: [UInt8]) -> (value: Double, count: UInt64)? {
         state.withLock { state in
             state.metrics[metric].index[key].map { slot in
                 (state.metrics[metric].series[slot].value, state.metrics[metric].series[slot].count)

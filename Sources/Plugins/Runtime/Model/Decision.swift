@@ -1,4 +1,4 @@
-import RPC
+import MoonraftRPC
 
 /// The result of one check of a request: by users and roles, by a chain of hooks, or by the server itself.
 package enum Decision: Sendable, Equatable {
@@ -35,10 +35,10 @@ package enum Decision: Sendable, Equatable {
 
 extension RPCCode {
     /// The codes that admission hooks may return. `permissionDenied` belongs to `authz`.
-    static let ofAdmissionHooks: [RPCCode] = [.invalidArgument, .resourceExhausted, .failedPrecondition]
+    package static let ofAdmissionHooks: [RPCCode] = [.invalidArgument, .resourceExhausted, .failedPrecondition]
 
     /// The name in Lua, for example `invalid_argument`.
-    var luaName: String {
+    package var luaName: String {
         switch self {
         case .invalidArgument: "invalid_argument"
         case .permissionDenied: "permission_denied"

@@ -1,7 +1,7 @@
 /// Names a binding in records: its id and its package's version.
-final class PluginLabel: Sendable {
-    let id: String
-    let version: String
+package final class PluginLabel: Sendable {
+    package let id: String
+    package let version: String
 
     init(id: String, version: String) {
         self.id = id
@@ -40,7 +40,7 @@ package struct DecisionRecord: Sendable {
         }
     }
 
-    let plugin: PluginLabel
+    package let plugin: PluginLabel
     /// The binding's id.
     package var pluginID: String { plugin.id }
     package let hook: PluginHook

@@ -4,7 +4,7 @@
 
 /// Compares prefixes with keys and ranges, like `range_touches` in CLua.
 package enum KeyMatch {
-    static func touches(_ key: [UInt8], _ rangeEnd: [UInt8], _ prefix: [UInt8]) -> Bool {
+    package static func touches(_ key: [UInt8], _ rangeEnd: [UInt8], _ prefix: [UInt8]) -> Bool {
         if hasPrefix(key, prefix) { return true }
         if rangeEnd.isEmpty || prefix.lexicographicallyPrecedes(key) { return false }
         return rangeEnd == [0] || prefix.lexicographicallyPrecedes(rangeEnd)
@@ -19,11 +19,11 @@ package enum KeyMatch {
         return bound == [0] || !bound.lexicographicallyPrecedes(rangeEnd)
     }
 
-    static func hasPrefix(_ key: [UInt8], _ prefix: [UInt8]) -> Bool {
+    package static func hasPrefix(_ key: [UInt8], _ prefix: [UInt8]) -> Bool {
         key.withUnsafeBytes { hasPrefix($0, prefix) }
     }
 
-    static func hasPrefix(_ key: UnsafeRawBufferPointer, _ prefix: [UInt8]) -> Bool {
+    package static func hasPrefix(_ key: UnsafeRawBufferPointer, _ prefix: [UInt8]) -> Bool {
         guard key.count >= prefix.count else { return false }
         return prefix.withUnsafeBytes { prefix in
             guard let a = key.baseAddress, let b = prefix.baseAddress else { return prefix.isEmpty }

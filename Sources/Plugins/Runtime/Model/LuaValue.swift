@@ -1,5 +1,5 @@
-import CLua
-import Text
+import CMoonraftLua
+import MoonraftText
 
 /// A value that is passed between Swift and Lua. marshal.c describes its encoding.
 package indirect enum LuaValue: Sendable, Equatable {
@@ -86,7 +86,7 @@ package indirect enum LuaValue: Sendable, Equatable {
     }
 
     /// A short description for log fields.
-    var described: String {
+    package var described: String {
         switch self {
         case .null, .jsonNull: "nil"
         case .boolean(let value): value ? "true" : "false"
@@ -223,5 +223,5 @@ struct LuaDecoder {
 
 extension Int {
     /// Swift imports C's unnamed enums as Int, but the functions of CLua take Int32. All values are small.
-    var int32: Int32 { Int32(truncatingIfNeeded: self) }
+    package var int32: Int32 { Int32(truncatingIfNeeded: self) }
 }

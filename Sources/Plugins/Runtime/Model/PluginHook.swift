@@ -1,4 +1,4 @@
-import CLua
+import CMoonraftLua
 
 /// A point at which the host calls into a plugin. Raw values are the VM's phases.
 package enum PluginHook: Int32, CaseIterable, Sendable {
@@ -37,7 +37,7 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     /// Hooks that run on an event loop while a request waits.
     package static let requestHooks: [PluginHook] = [.authn, .authz, .admitMutate, .admitValidate]
     /// Hooks whose failure policy may be `open`.
-    static let mayOpen: [PluginHook] = [.admitMutate, .admitValidate, .audit]
+    package static let mayOpen: [PluginHook] = [.admitMutate, .admitValidate, .audit]
 
     package var set: HookSet { HookSet(rawValue: 1 << UInt32(rawValue)) }
 }

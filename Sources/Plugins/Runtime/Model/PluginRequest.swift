@@ -9,7 +9,7 @@ package struct PluginOp: Sendable, Equatable {
         case leaseKey
 
         /// The name in scripts and audit records.
-        var name: StaticString {
+        package var name: StaticString {
             switch self {
             case .put: "put"
             case .range: "range"
@@ -20,13 +20,13 @@ package struct PluginOp: Sendable, Equatable {
             }
         }
 
-        func hasValue(_ target: Target) -> Bool { self == .put || (self == .compare && target == .value) }
+        package func hasValue(_ target: Target) -> Bool { self == .put || (self == .compare && target == .value) }
     }
     package enum Target: UInt8, CaseIterable, Sendable {
         case version, create, mod, value, lease
 
         /// The name in scripts and audit records.
-        var name: StaticString {
+        package var name: StaticString {
             switch self {
             case .version: "version"
             case .create: "create"
@@ -40,7 +40,7 @@ package struct PluginOp: Sendable, Equatable {
     package enum Result: UInt8, CaseIterable, Sendable {
         case equal, greater, less, notEqual
 
-        var name: StaticString {
+        package var name: StaticString {
             switch self {
             case .equal: "="
             case .greater: ">"
@@ -84,7 +84,7 @@ package struct PluginOp: Sendable, Equatable {
     }
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
-    var hasValue: Bool { kind.hasValue(target) }
+    package var hasValue: Bool { kind.hasValue(target) }
 }
 
 /// A request as hooks see it.

@@ -1,4 +1,4 @@
-import MVCC
+import MoonraftMVCC
 
 /// A key with its value, as returned by `kv.get` and `kv.range`.
 package struct PluginKeyValue: Sendable, Equatable {

@@ -1,7 +1,7 @@
 // Gives plugins read access to the local store.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// Reads for the plugins of one thread.
 package class PolicyStoreView: PluginStoreView {

@@ -103,7 +103,7 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
         .pluginUpload, .pluginPush, .pluginActivate, .pluginRollback, .pluginDeactivate, .pluginReload, .pluginSwitch,
     ])
     /// The calls that `authz` can be bound to.
-    static let authorizable = all.subtracting(policyChanges).subtracting(
+    package static let authorizable = all.subtracting(policyChanges).subtracting(
         RPCSet([.authenticate, .importData, .pluginList, .pluginDownload, .summary]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([

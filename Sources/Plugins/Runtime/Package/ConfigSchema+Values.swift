@@ -1,12 +1,12 @@
 // Checks the values of a binding against the schema and converts them for Lua.
 
-import CLua
-import Configuration
-import Text
+import CMoonraftLua
+import MoonraftSettings
+import MoonraftText
 
 extension ConfigSchema {
     /// Checks a value and converts it for Lua.
-    func read(
+    package func read(
         _ value: TOMLValue, name: String, into values: inout ConfigValues
     ) throws(ConfigurationError) -> LuaValue {
         func fail(_ message: String) -> ConfigurationError {
@@ -85,7 +85,7 @@ extension ConfigSchema {
     }
 
     /// Reads a table with these fields. Fills in defaults, and refuses missing required fields and unknown ones.
-    static func read(
+    package static func read(
         fields: [(name: String, schema: ConfigSchema)], reader: TOMLReader?, location: TOMLLocation,
         into values: inout ConfigValues
     ) throws(ConfigurationError) -> LuaValue {

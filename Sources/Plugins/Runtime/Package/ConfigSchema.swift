@@ -1,5 +1,5 @@
-import CLua
-import Configuration
+import CMoonraftLua
+import MoonraftSettings
 
 #if canImport(Glibc)
     import Glibc
@@ -13,7 +13,7 @@ package struct ConfigSchema: Sendable {
         case table([(name: String, schema: ConfigSchema)])
         case map(ConfigSchema)
 
-        var name: String {
+        package var name: String {
             switch self {
             case .string: "string"
             case .integer: "integer"
@@ -32,11 +32,11 @@ package struct ConfigSchema: Sendable {
 
     package let kind: Kind
     let isSecret: Bool
-    let isRequired: Bool
+    package let isRequired: Bool
     let defaultValue: TOMLValue?
     /// Limits of the number, of seconds, or of the count of bytes or items.
     let minimum: Double?
-    let maximum: Double?
+    package let maximum: Double?
     let allowed: [TOMLValue]
     let pattern: String?
 
@@ -52,7 +52,7 @@ package struct ConfigSchema: Sendable {
     /// Reads a schema.
     ///
     /// - Throws: the first error with its location. A default that violates its own schema is an error too.
-    static func parse(_ reader: TOMLReader, depth: Int = 0) throws(ConfigurationError) -> ConfigSchema {
+    package static func parse(_ reader: TOMLReader, depth: Int = 0) throws(ConfigurationError) -> ConfigSchema {
         try reader.allow(keys)
         guard depth < maximumDepth else {
             throw ConfigurationError(location: reader.table.location, message: "\(reader.path): nested too deep")

@@ -1,14 +1,15 @@
-import CLua
-import Configuration
+import CMoonraftLua
+import MoonraftPluginSinks
+import MoonraftSettings
 
 #if canImport(Glibc)
     import Glibc
 #endif
 
 /// The secrets and files of a checked configuration, by handle number from 1.
-struct ConfigValues: Sendable {
-    private(set) var secrets: [[UInt8]] = []
-    private(set) var files: [ConfiguredFile] = []
+package struct ConfigValues: Sendable {
+    package private(set) var secrets: [[UInt8]] = []
+    package private(set) var files: [ConfiguredFile] = []
     /// The numbers of the secrets that are placeholders.
     private(set) var placeholders: Set<Int> = []
     private let directory: String
@@ -19,7 +20,7 @@ struct ConfigValues: Sendable {
     /// change that must not read all files of the members.
     private let isConfined: Bool
 
-    init(directory: String, isOnMember: Bool = true, isConfined: Bool = false) {
+    package init(directory: String, isOnMember: Bool = true, isConfined: Bool = false) {
         self.isConfined = isConfined
         self.directory = directory
         self.isOnMember = isOnMember
@@ -89,6 +90,6 @@ struct ConfigValues: Sendable {
 }
 
 /// A file that the operator named in a plugin's configuration.
-struct ConfiguredFile: Sendable, Hashable {
-    let path: String
+package struct ConfiguredFile: Sendable, Hashable {
+    package let path: String
 }

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// Why a plugin or a set of plugins cannot be loaded.
 package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible {
@@ -7,7 +7,7 @@ package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible 
     package let file: String?
     package let message: String
     /// Why `init` refuses the configuration; nil for any other error.
-    var refusal: String?
+    package var refusal: String?
 
     package init(file: String? = nil, message: String) {
         location = nil

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// A group of host functions that a plugin only gets if its manifest lists it.
 package enum PluginCapability: String, CaseIterable, Sendable {
@@ -41,7 +41,7 @@ package struct PluginManifest: Sendable {
     package let config: [(name: String, schema: ConfigSchema)]
     package let metrics: [MetricDeclaration]
 
-    static let fileName = "plugin.toml"
+    package static let fileName = "plugin.toml"
     static let defaultPriority = 1000
 
     /// Reads the manifest of a package.
@@ -138,7 +138,7 @@ package struct PluginManifest: Sendable {
         return capabilities
     }
 
-    static func failure(_ reader: TOMLReader?) throws(ConfigurationError) -> [PluginHook: FailurePolicy] {
+    package static func failure(_ reader: TOMLReader?) throws(ConfigurationError) -> [PluginHook: FailurePolicy] {
         var policies: [PluginHook: FailurePolicy] = [:]
         guard let reader else { return policies }
         try reader.allow(PluginHook.requestHooks.map(\.name) + [PluginHook.audit.name])

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// The requests that a binding applies to. Nil: not specified here.
 package struct PluginMatch: Sendable, Equatable {

@@ -1,7 +1,8 @@
-import CLua
-import Configuration
-import Cryptography
-import Text
+import CMoonraftLua
+import MoonraftCryptography
+import MoonraftPluginSinks
+import MoonraftSettings
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc
@@ -95,7 +96,7 @@ package final class PluginPackage: Sendable {
     }
 
     /// The name of a file in Lua's error messages: the package and the path.
-    func chunk(_ file: File) -> String { "@\(name)/\(file.path)" }
+    package func chunk(_ file: File) -> String { "@\(name)/\(file.path)" }
 
     private struct Reader {
         let root: String

@@ -1,21 +1,22 @@
-import Configuration
+import MoonraftSettings
+import MoonraftText
 
 /// Reads one table of a manifest or binding. Unknown keys and wrong types are errors, and every error names its
 /// location.
-struct TOMLReader {
-    let table: TOMLTable
+package struct TOMLReader {
+    package let table: TOMLTable
     /// The dotted name of the table in messages; empty for a document.
-    let path: String
+    package let path: String
 
-    init(_ table: TOMLTable, path: String) {
+    package init(_ table: TOMLTable, path: String) {
         self.table = table
         self.path = path
     }
 
-    func name(_ key: String) -> String { path.isEmpty ? key : "\(path).\(key)" }
+    package func name(_ key: String) -> String { path.isEmpty ? key : "\(path).\(key)" }
 
     /// Refuses keys that are not in `known`, and suggests the nearest one.
-    func allow(_ known: [String]) throws(ConfigurationError) {
+    package func allow(_ known: [String]) throws(ConfigurationError) {
         for key in table.keys where !known.contains(key) {
             let message = "unknown key \(name(key))" + suggestion(key, known, name)
             throw ConfigurationError(location: table.keyLocation(key) ?? table.location, message: message)
@@ -32,7 +33,7 @@ struct TOMLReader {
         error(key, "expected \(expected), found \(value.typeName)")
     }
 
-    func string(_ key: String) throws(ConfigurationError) -> String? {
+    package func string(_ key: String) throws(ConfigurationError) -> String? {
         guard let value = table[key] else { return nil }
         guard let text = value.string else { throw wrong(key, "a string", value) }
         // File names go to the system as C strings, which end at a zero byte.
@@ -47,13 +48,13 @@ struct TOMLReader {
         return text
     }
 
-    func integer(_ key: String) throws(ConfigurationError) -> Int? {
+    package func integer(_ key: String) throws(ConfigurationError) -> Int? {
         guard let value = table[key] else { return nil }
         guard let number = value.integer else { throw wrong(key, "an integer", value) }
         return number
     }
 
-    func boolean(_ key: String) throws(ConfigurationError) -> Bool? {
+    package func boolean(_ key: String) throws(ConfigurationError) -> Bool? {
         guard let value = table[key] else { return nil }
         guard let flag = value.boolean else { throw wrong(key, "true or false", value) }
         return flag
@@ -73,7 +74,7 @@ struct TOMLReader {
         do { return try SettingText.size(text) } catch { throw self.error(key, error.message) }
     }
 
-    func array(_ key: String) throws(ConfigurationError) -> [TOMLValue]? {
+    package func array(_ key: String) throws(ConfigurationError) -> [TOMLValue]? {
         guard let value = table[key] else { return nil }
         guard let array = value.array else { throw wrong(key, "an array", value) }
         return array
@@ -92,7 +93,7 @@ struct TOMLReader {
         return result
     }
 
-    func table(_ key: String) throws(ConfigurationError) -> TOMLReader? {
+    package func table(_ key: String) throws(ConfigurationError) -> TOMLReader? {
         guard let value = table[key] else { return nil }
         guard let inner = value.table else { throw wrong(key, "a table", value) }
         return TOMLReader(inner, path: name(key))

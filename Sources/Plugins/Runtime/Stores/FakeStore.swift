@@ -1,4 +1,4 @@
-import MVCC
+import MoonraftMVCC
 
 /// A small store in memory that tests of plugins read through `kv`.
 package final class FakeStore: JudgingStore {

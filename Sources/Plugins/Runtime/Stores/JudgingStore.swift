@@ -1,6 +1,6 @@
-import KVCodec
-import MVCC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftStateMachine
 
 /// A store that plugins read through `kv`, and that evaluates requirements as a member does.
 package class JudgingStore: PolicyStoreView {
@@ -26,7 +26,7 @@ package class JudgingStore: PolicyStoreView {
     }
 
     /// Whether requirements that the request meets with short leases could fail with the leases that it really had.
-    func dependsOnUnknownLease(_ requirements: RequestRequirements, _ request: PluginRequest) -> Bool {
+    package func dependsOnUnknownLease(_ requirements: RequestRequirements, _ request: PluginRequest) -> Bool {
         withKeptLeases(request).ops.contains { $0.kind == .put && $0.lease != 0 && lease($0.lease) == .unknown }
             && !unmet(encoded: requirements.encodedAgainstLeases, by: request).isEmpty
     }

@@ -1,17 +1,22 @@
-import Storage
+import MoonraftStorage
 
 #if canImport(Glibc)
     import Glibc
 #endif
 
 /// A small text file that is always replaced atomically.
-struct AtomicFile: Sendable {
-    let directory: String
-    let name: String
-    var path: String { "\(directory)/\(name)" }
+package struct AtomicFile: Sendable {
+    package let directory: String
+    package let name: String
+
+    package init(directory: String, name: String) {
+        self.directory = directory
+        self.name = name
+    }
+    package var path: String { "\(directory)/\(name)" }
 
     /// The text, or nil if there is no file.
-    func read(maximum: Int) throws(SinkError) -> String? {
+    package func read(maximum: Int) throws(SinkError) -> String? {
         if access(path, F_OK) != 0 && errno == ENOENT { return nil }
         do throws(FileReading.Failure) {
             return String(
@@ -24,7 +29,7 @@ struct AtomicFile: Sendable {
     /// Replaces the file. After a crash it has this text or an earlier one.
     ///
     /// - Parameter isSynced: false if the text may be lost or torn when the machine loses power.
-    func replace(_ text: String, isSynced: Bool = true) throws(SinkError) {
+    package func replace(_ text: String, isSynced: Bool = true) throws(SinkError) {
         let isNew = access(path, F_OK) != 0
         guard mkdir(directory, 0o700) == 0 || errno == EEXIST else {
             throw SinkError("\(path): mkdir: \(FileReading.reason(errno))")

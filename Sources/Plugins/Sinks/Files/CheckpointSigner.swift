@@ -1,18 +1,18 @@
-import Cryptography
-import Text
+import MoonraftCryptography
+import MoonraftText
 
 /// Writes the checkpoints of a hash chain: lines with a signature. Each signs the number and hash of the line before it,
 /// and so every line up to there.
 ///
 /// A checkpoint is a JSON object with `stage` "checkpoint", `time`, `key` and `signature`, and the chain fields of every
 /// line. The signature is that of ``message(sequence:hash:time:)``.
-struct CheckpointSigner {
+package struct CheckpointSigner {
     private let key: PrivateKey
     private let method: SignatureMethod
     private let name: String
 
     /// Nil if the text is not a private key.
-    init?(pem: [UInt8]) {
+    package init?(pem: [UInt8]) {
         guard let key = PrivateKey(pem: pem) else { return nil }
         self.key = key
         method = CheckpointKey.method(key.publicKey.kind)
@@ -40,7 +40,7 @@ struct CheckpointSigner {
 
     private static let mark = Array("{\"stage\":\"checkpoint\"".utf8)
 
-    static func isCheckpoint(_ line: some Collection<UInt8>) -> Bool { line.starts(with: mark) }
+    package static func isCheckpoint(_ line: some Collection<UInt8>) -> Bool { line.starts(with: mark) }
 }
 
 /// A public key that verifies checkpoints.
@@ -56,7 +56,7 @@ package struct CheckpointKey: Sendable {
         name = Self.name(key)
     }
 
-    static func name(_ key: PublicKey) -> String {
+    package static func name(_ key: PublicKey) -> String {
         String(Hex.encode(HashFunction.sha256.hash(Array(key.pem.utf8)).bytes).prefix(16))
     }
 
@@ -68,7 +68,7 @@ package struct CheckpointKey: Sendable {
         }
     }
 
-    func isValid(_ signature: [UInt8], of message: [UInt8]) -> Bool {
+    package func isValid(_ signature: [UInt8], of message: [UInt8]) -> Bool {
         message.withUnsafeBytes { key.isValid(signature, of: $0, Self.method(key.kind)) }
     }
 }

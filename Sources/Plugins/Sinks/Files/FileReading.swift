@@ -8,10 +8,10 @@ package enum FileReading {
         package let message: String
     }
 
-    static func reason(_ code: Int32) -> String { String(cString: strerror(code)) }
+    package static func reason(_ code: Int32) -> String { String(cString: strerror(code)) }
 
     /// Why a path is not a readable regular file, or nil if it is one.
-    static func problem(_ path: String) -> String? {
+    package static func problem(_ path: String) -> String? {
         var info = stat()
         guard stat(path, &info) == 0 else { return reason(errno) }
         guard info.st_mode & S_IFMT == S_IFREG else { return "not a regular file" }
@@ -20,14 +20,14 @@ package enum FileReading {
     }
 
     /// Reads a whole regular file of at most `maximum` bytes.
-    static func read(_ path: String, maximum: Int, followLinks: Bool) throws(Failure) -> [UInt8] {
+    package static func read(_ path: String, maximum: Int, followLinks: Bool) throws(Failure) -> [UInt8] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | (followLinks ? 0 : O_NOFOLLOW))
         guard descriptor >= 0 else { throw Failure(message: reason(errno)) }
         defer { close(descriptor) }
         return try read(descriptor: descriptor, maximum: maximum)
     }
 
-    static func read(descriptor: Int32, maximum: Int) throws(Failure) -> [UInt8] {
+    package static func read(descriptor: Int32, maximum: Int) throws(Failure) -> [UInt8] {
         var info = stat()
         guard fstat(descriptor, &info) == 0 else { throw Failure(message: reason(errno)) }
         guard info.st_mode & S_IFMT == S_IFREG else { throw Failure(message: "not a regular file") }

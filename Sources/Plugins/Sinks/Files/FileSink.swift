@@ -1,5 +1,5 @@
-import CSupport
-import Text
+import CMoonraftSupport
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc

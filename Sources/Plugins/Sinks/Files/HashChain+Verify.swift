@@ -1,6 +1,6 @@
 // Checks the hash chain of written files, and the signatures of its checkpoints.
 
-import Text
+import MoonraftText
 
 extension HashChain {
     package struct Report: Sendable, Equatable {

@@ -1,5 +1,5 @@
-import Cryptography
-import Text
+import MoonraftCryptography
+import MoonraftText
 
 /// The hash chain of a sink. Each line contains its number, the hash of the previous line and its own hash, so `audit
 /// verify` finds changed, missing and reordered lines.
@@ -12,8 +12,8 @@ import Text
 package struct HashChain: Sendable {
     package private(set) var sequence: UInt64 = 0
     /// The hash of the previous line, as 64 hexadecimal digits.
-    private(set) var last = start
-    static let start = [UInt8](repeating: UInt8(ascii: "0"), count: 64)
+    package private(set) var last = start
+    package static let start = [UInt8](repeating: UInt8(ascii: "0"), count: 64)
     private let key: HMACKey?
 
     package init(key: [UInt8]?) { self.key = key.map { HMACKey(.sha256, $0) } }
@@ -24,7 +24,7 @@ package struct HashChain: Sendable {
     }
 
     /// Adds one line with its chain fields to `out`. Returns false and adds nothing if the line is not a JSON object.
-    mutating func append(_ line: UnsafeRawBufferPointer, to out: TextBuffer) -> Bool {
+    package mutating func append(_ line: UnsafeRawBufferPointer, to out: TextBuffer) -> Bool {
         guard line.count >= 2, line.first == UInt8(ascii: "{"), line.last == UInt8(ascii: "}") else { return false }
         let start = out.count
         out.add(UnsafeRawBufferPointer(rebasing: line.dropLast()))

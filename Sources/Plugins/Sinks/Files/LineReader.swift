@@ -11,12 +11,12 @@ package final class LineReader {
     static let maximumLine = 5 << 20
 
     /// Identifies a file even after a rename.
-    struct Identity: Hashable {
+    package struct Identity: Hashable {
         fileprivate let device: UInt64
         fileprivate let number: UInt64
     }
 
-    let identity: Identity
+    package let identity: Identity
     private let descriptor: Int32
     private var buffer: UnsafeMutableRawBufferPointer
     /// Bytes in the buffer, and how many of them the caller has consumed.
@@ -78,7 +78,7 @@ package final class LineReader {
 
 extension UnsafeRawBufferPointer {
     /// The bytes up to the next newline from `start` on, without it. Nil if there is none.
-    func line(from start: Int) -> UnsafeRawBufferPointer? {
+    package func line(from start: Int) -> UnsafeRawBufferPointer? {
         guard start < count, let base = baseAddress, let end = memchr(base + start, 0x0A, count - start) else {
             return nil
         }

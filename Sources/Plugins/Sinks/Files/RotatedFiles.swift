@@ -6,7 +6,7 @@
 /// of their rotation.
 package enum RotatedFiles {
     /// Names of the rotated files of `path`, oldest first.
-    static func names(of path: String) -> [String] {
+    package static func names(of path: String) -> [String] {
         let (folder, base) = split(path)
         let prefix = base + "."
         return names(in: folder).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
@@ -19,14 +19,14 @@ package enum RotatedFiles {
     }
 
     /// When a file was rotated, as `YYYYMMDDTHHMMSS`; nil for a current file.
-    static func stamp(of path: String) -> String? {
+    package static func stamp(of path: String) -> String? {
         let parts = split(path).name.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count > 2, isStamp(parts[parts.count - 2]) else { return nil }
         return String(parts[parts.count - 2])
     }
 
     /// The path of the sink to which a file belongs.
-    static func current(of path: String) -> String {
+    package static func current(of path: String) -> String {
         if stamp(of: path) == nil { return path }
         return path.split(separator: ".", omittingEmptySubsequences: false).dropLast(2).joined(separator: ".")
     }
@@ -36,7 +36,7 @@ package enum RotatedFiles {
     }
 
     /// The names in a folder; none if it cannot be read.
-    static func names(in folder: String) -> [String] {
+    package static func names(in folder: String) -> [String] {
         guard let stream = opendir(folder.isEmpty ? "." : folder) else { return [] }
         defer { closedir(stream) }
         var names: [String] = []

@@ -3,19 +3,19 @@
 #endif
 
 /// Opens the files of a sink, oldest first, while a node may append to them, rename and delete them.
-struct SinkFiles {
+package struct SinkFiles {
     private let last: String
     private var older: ArraySlice<String>
     private let isWanted: (String) -> Bool
     private var newest: LineReader?
     private var isStarted = false
     /// The file that ``next()`` has returned, or could not open.
-    private(set) var path: String
+    package private(set) var path: String
 
     /// - Parameters:
     ///   - paths: files of one sink. If the last is the current one, all its rotated files come first.
     ///   - isWanted: whether a rotated file is needed.
-    init(_ paths: [String], isWanted: @escaping (String) -> Bool = { _ in true }) {
+    package init(_ paths: [String], isWanted: @escaping (String) -> Bool = { _ in true }) {
         last = paths.last ?? ""
         path = last
         older = paths.dropLast()
@@ -23,7 +23,7 @@ struct SinkFiles {
     }
 
     /// The next file; nil after the last.
-    mutating func next() throws(FileReading.Failure) -> LineReader? {
+    package mutating func next() throws(FileReading.Failure) -> LineReader? {
         if !isStarted { try start() }
         while let file = older.popFirst() {
             // A node deletes its oldest file when it begins a new one.

@@ -1,5 +1,4 @@
 import DequeModule
-import Plugins
 import Synchronization
 
 /// Lines that wait for a receiver, in order. The plugin thread appends them, and the event loop takes them.

@@ -1,5 +1,5 @@
+import MoonraftLogging
 import NIOCore
-import Plugins
 import Synchronization
 
 /// Sends the lines of one sink in order, one batch at a time, and writes undeliverable lines to a dead-letter file.
@@ -147,7 +147,7 @@ final class Courier: @unchecked Sendable {
 
     private func settle(_ parcel: Parcel, _ outcome: ParcelOutcome) {
         let hadProblem = pace.problem != nil
-        let now = PluginClock.system.monotonic()
+        let now = Double(NIODeadline.now().uptimeNanoseconds) / 1e9
         switch pace.next(after: outcome, of: parcel.count, now: now, jitter: .random(in: 0...1)) {
         case .drop(let count):
             drop(parcel.first(count))

@@ -1,4 +1,4 @@
-import Plugins
+import FoundationEssentials
 
 /// The file of lines that their receiver refused. It is opened with the first one. Confined to one thread.
 final class DeadLetters {
@@ -13,7 +13,7 @@ final class DeadLetters {
     }
 
     func write(_ parcel: Parcel) throws(SinkError) {
-        let now = PluginClock.system.now()
+        let now = Date().timeIntervalSince1970
         let file: FileSink
         if let open = self.file {
             file = open

@@ -1,7 +1,6 @@
+import MoonraftTLS
 import NIOCore
 import NIOPosix
-import Plugins
-import TLS
 
 #if canImport(Glibc)
     import Glibc

@@ -1,8 +1,8 @@
+import MoonraftLogging
+import MoonraftTLS
 import NIOCore
 import NIOPosix
-import Plugins
 import Synchronization
-import TLS
 
 /// Opens the sinks of all plugins: files, webhooks and syslog servers.
 ///

@@ -1,5 +1,4 @@
-import Plugins
-import Text
+import MoonraftText
 
 /// A sink whose lines go to another system. Confined to the plugin thread, which it never blocks on the network.
 final class RemoteSink: PluginSink {

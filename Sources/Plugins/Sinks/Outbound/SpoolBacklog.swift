@@ -1,7 +1,6 @@
-import CSupport
+import CMoonraftSupport
 import DequeModule
-import Plugins
-import Storage
+import MoonraftStorage
 import Synchronization
 
 #if canImport(Glibc)

@@ -1,6 +1,5 @@
 import NIOCore
 import NIOPosix
-import Plugins
 
 #if canImport(Glibc)
     import Glibc

@@ -1,5 +1,4 @@
 import NIOCore
-import Plugins
 
 #if canImport(Glibc)
     import Glibc

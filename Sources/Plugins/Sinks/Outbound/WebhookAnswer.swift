@@ -1,5 +1,4 @@
 import NIOHTTP1
-import Plugins
 
 /// What a response means for the lines that were sent.
 enum WebhookVerdict: Equatable {

@@ -1,8 +1,8 @@
-import Cryptography
+import FoundationEssentials
+import MoonraftCryptography
+import MoonraftRPC
 import NIOCore
 import NIOHTTP1
-import Plugins
-import RPC
 
 /// Sends batches to a webhook, over one persistent connection. Confined to its event loop.
 ///
@@ -86,7 +86,7 @@ final class WebhookCarrier: Carrier, @unchecked Sendable {
     private func exchange(_ exchange: HTTPClientConnection) {
         guard let work else { return }
         let wasUsed = exchange.isUsed
-        let head = work.request.head(to: url, seconds: Int(PluginClock.system.now()))
+        let head = work.request.head(to: url, seconds: Int(Date().timeIntervalSince1970))
         exchange.send(head, body: work.request.body) { [self] result in
             guard self.work?.number == work.number else { return }
             switch result {

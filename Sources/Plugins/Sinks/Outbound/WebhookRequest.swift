@@ -1,8 +1,7 @@
-import Cryptography
+import MoonraftCryptography
+import MoonraftText
 import NIOCore
 import NIOHTTP1
-import Plugins
-import Text
 
 /// One request to a webhook. A retry sends the same bytes with a new time and signature.
 struct WebhookRequest {

@@ -1,3 +1,5 @@
+import MoonraftPluginSinks
+
 #if canImport(Glibc)
     import Glibc
 #endif

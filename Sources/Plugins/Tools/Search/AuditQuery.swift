@@ -1,4 +1,6 @@
-import Text
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftText
 
 /// A filter for audit records. All conditions must hold.
 package struct AuditQuery: Sendable {

@@ -1,4 +1,5 @@
 import DequeModule
+import MoonraftPluginSinks
 
 /// Why a file could not be searched.
 package struct SearchError: Error, CustomStringConvertible {

@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// The times that an audit query accepts: `1h30m` ago, `10:30` today, `2026-01-31`, `2026-01-31 10:30`, or RFC 3339.
 /// Without an offset they are in UTC.

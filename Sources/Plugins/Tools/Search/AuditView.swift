@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// Formats audit records for people: one line for each request, or all details of one request.
 package struct AuditView {

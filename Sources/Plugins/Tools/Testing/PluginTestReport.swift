@@ -1,3 +1,5 @@
+import MoonraftPluginRuntime
+
 /// The result of a plugin's tests.
 package struct PluginTestReport: Sendable {
     package struct Case: Sendable {

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftPluginRuntime
 
 #if canImport(Glibc)
     import Glibc

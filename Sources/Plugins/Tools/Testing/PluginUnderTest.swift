@@ -1,5 +1,8 @@
-import RPC
-import Configuration
+import MoonraftLogging
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftRPC
+import MoonraftSettings
 import Synchronization
 
 /// One plugin loaded by a test, in the real sandbox, with fake clock, store and sinks.

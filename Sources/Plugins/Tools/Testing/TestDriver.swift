@@ -1,8 +1,9 @@
-import CLua
-import Cryptography
+import CMoonraftLua
 import FoundationEssentials
-import JWT
-import Text
+import MoonraftCryptography
+import MoonraftLogging
+import MoonraftPluginRuntime
+import MoonraftText
 
 #if canImport(Glibc)
     import Glibc

@@ -1,6 +1,5 @@
-import Cryptography
-import JWT
-import Text
+import MoonraftCryptography
+import MoonraftText
 
 /// Signing keys made for a test, and tokens signed with them.
 final class TestKeys {

@@ -1,3 +1,5 @@
+import MoonraftPluginRuntime
+
 /// Requests, identities, credentials, records and events that tests write as tables.
 enum TestValues {
     private static func check(_ value: LuaValue, _ what: String, _ known: [String]) throws(HostError) -> [LuaValue.Pair]

@@ -1,4 +1,6 @@
-import Configuration
+import MoonraftPluginRuntime
+import MoonraftPluginSinks
+import MoonraftSettings
 import Synchronization
 
 /// Evaluates past requests against a policy, without a node and without side effects (`plugin replay` and

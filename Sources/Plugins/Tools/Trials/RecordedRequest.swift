@@ -1,4 +1,5 @@
-import Text
+import MoonraftPluginRuntime
+import MoonraftText
 
 /// A past or hypothetical request.
 package struct RecordedRequest: Sendable {

@@ -1,4 +1,5 @@
-import Text
+import MoonraftPluginRuntime
+import MoonraftText
 
 /// The requests of audit files in the order of their times. The files can be rotated parts of one trail, or trails of
 /// several members.

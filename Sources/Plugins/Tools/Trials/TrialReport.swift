@@ -1,4 +1,5 @@
-import Text
+import MoonraftPluginRuntime
+import MoonraftText
 
 /// What a trial has found so far.
 package struct TrialTotals: Sendable {

@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 import Glibc
 
 /// The command line.

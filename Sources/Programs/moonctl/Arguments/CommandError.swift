@@ -1,5 +1,5 @@
 import Glibc
-import RPC
+import MoonraftRPC
 
 /// The exit codes. The numbers are etcdctl's (pkg/cobrautl/error.go).
 enum ExitStatus: Int32, Sendable {

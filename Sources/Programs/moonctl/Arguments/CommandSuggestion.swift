@@ -1,5 +1,5 @@
 import ArgumentParser
-import Configuration
+import MoonraftSettings
 
 /// Finds the command that an unknown word probably means. ArgumentParser makes suggestions only for flags.
 enum CommandSuggestion {

@@ -1,4 +1,4 @@
-import CTerminal
+import CMoonraftTerminal
 import Glibc
 
 /// The terminal in which the command was started. Passwords may also come from a pipe.

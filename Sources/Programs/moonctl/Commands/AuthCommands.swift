@@ -1,7 +1,7 @@
 import ArgumentParser
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// `auth enable | disable | status`.
 struct AuthCommands: AsyncParsableCommand {

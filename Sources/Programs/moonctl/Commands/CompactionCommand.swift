@@ -1,5 +1,5 @@
 import ArgumentParser
-import Wire
+import MoonraftWire
 
 /// `compaction`: deletes the history before a revision.
 struct CompactionCommand: ClientCommand {

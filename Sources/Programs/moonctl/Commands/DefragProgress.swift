@@ -1,4 +1,4 @@
-import Progress
+import MoonraftProgress
 
 /// Shows the progress of a member's defragmentation. The call reports nothing until it ends, but the member's metrics
 /// do.

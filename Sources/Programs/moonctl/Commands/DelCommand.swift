@@ -1,5 +1,5 @@
 import ArgumentParser
-import Wire
+import MoonraftWire
 
 /// `del`: deletes one key or a range.
 struct DelCommand: ClientCommand {

@@ -1,6 +1,6 @@
 import ArgumentParser
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 /// `endpoint health | status | hashkv`: queries every endpoint separately.
 struct EndpointCommands: AsyncParsableCommand {

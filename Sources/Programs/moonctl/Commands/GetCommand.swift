@@ -1,6 +1,6 @@
 import ArgumentParser
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 /// `get`: reads one key or a range.
 struct GetCommand: ClientCommand {

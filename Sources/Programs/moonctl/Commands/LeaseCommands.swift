@@ -1,5 +1,5 @@
 import ArgumentParser
-import Wire
+import MoonraftWire
 
 /// `lease grant | revoke | timetolive | list`, and `keep-alive` in its own file.
 struct LeaseCommands: AsyncParsableCommand {

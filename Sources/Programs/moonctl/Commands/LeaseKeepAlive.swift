@@ -1,6 +1,6 @@
 import ArgumentParser
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 /// `lease keep-alive`: renews a lease after each third of its TTL until it has ended.
 struct LeaseKeepAlive: ClientCommand {

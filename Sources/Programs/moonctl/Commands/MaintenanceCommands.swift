@@ -1,6 +1,6 @@
 import ArgumentParser
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 /// `alarm list | disarm`.
 struct AlarmCommands: AsyncParsableCommand {

@@ -1,7 +1,8 @@
 import ArgumentParser
-import Configuration
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftSettings
+import MoonraftText
+import MoonraftWire
 
 /// `member list | add | remove | update | promote`, and `replace` in its own file.
 struct MemberCommands: AsyncParsableCommand {

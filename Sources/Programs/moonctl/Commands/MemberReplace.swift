@@ -7,8 +7,8 @@
 // interruption.
 
 import ArgumentParser
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 /// The steps for a given membership.
 struct ReplacePlan: Equatable {

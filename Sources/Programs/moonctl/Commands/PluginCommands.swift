@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import RPC
+import MoonraftRPC
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
 /// cluster. The other commands are in PluginSetCommands.swift.

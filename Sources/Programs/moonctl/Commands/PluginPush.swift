@@ -1,9 +1,10 @@
 import ArgumentParser
-import Configuration
 import FoundationEssentials
-import Plugins
+import MoonraftPluginRuntime
+import MoonraftPluginTools
+import MoonraftSettings
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// `plugin push`: stores packages in the cluster, and a new set that uses them.
 struct PluginPush: ClientCommand {

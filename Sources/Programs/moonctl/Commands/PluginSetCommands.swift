@@ -1,8 +1,8 @@
 import ArgumentParser
-import RPC
-import StateMachine
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// `plugin push | activate | rollback | deactivate | list | diff`: the plugins that all members of the cluster share.
 enum PluginSetCommands {

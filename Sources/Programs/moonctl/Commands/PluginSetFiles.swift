@@ -1,5 +1,5 @@
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// The contents of a set: its bindings and the files of its packages, by name.
 struct PluginSetFiles {

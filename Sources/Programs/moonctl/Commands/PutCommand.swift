@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import Wire
+import MoonraftWire
 
 /// `put`: writes one key. The value is the second argument or all of standard input.
 struct PutCommand: ClientCommand {

@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import Wire
+import MoonraftWire
 
 /// `role add | delete | get | list | grant-permission | revoke-permission`.
 struct RoleCommands: AsyncParsableCommand {

@@ -1,10 +1,10 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
-import Progress
-import RPC
-import Storage
-import Wire
+import MoonraftProgress
+import MoonraftRPC
+import MoonraftStorage
+import MoonraftWire
 
 /// `snapshot save`: saves the backend of one member to a file.
 ///

@@ -1,5 +1,5 @@
 import ArgumentParser
-import Wire
+import MoonraftWire
 
 /// `txn`: reads comparisons, requests for success and requests for failure. An empty line ends each list. Sends all
 /// of them as one transaction.

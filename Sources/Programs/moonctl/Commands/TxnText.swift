@@ -8,7 +8,7 @@
 // A quoted text is a Go string literal. Numbers are decimal; lease ids are hexadecimal.
 
 import FoundationEssentials
-import Wire
+import MoonraftWire
 
 /// Parses the lines of a transaction.
 enum TxnText {

@@ -1,5 +1,5 @@
 import ArgumentParser
-import Wire
+import MoonraftWire
 
 /// `user add | delete | get | list | passwd | grant-role | revoke-role`.
 ///

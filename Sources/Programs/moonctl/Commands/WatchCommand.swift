@@ -1,7 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 /// `watch`: prints events as they arrive, or runs a program for each one, until the server ends the watch.
 ///

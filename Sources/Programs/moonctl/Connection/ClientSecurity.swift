@@ -1,6 +1,6 @@
+import MoonraftRPC
+import MoonraftTLS
 import NIOCore
-import RPC
-import TLS
 
 /// The certificates with which commands connect, and the rules for when they use TLS.
 struct ClientSecurity: Sendable {

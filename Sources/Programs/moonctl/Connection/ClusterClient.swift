@@ -1,8 +1,8 @@
+import MoonraftRPC
+import MoonraftText
+import MoonraftWire
 import NIOCore
-import RPC
 import SwiftProtobuf
-import Text
-import Wire
 
 /// Sends calls to one of several endpoints. It keeps the first connection that succeeds until that is lost, and
 /// then tries the list from the beginning, or from where ``moveOn()`` has left it.

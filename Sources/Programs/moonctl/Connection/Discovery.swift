@@ -1,4 +1,4 @@
-import CSupport
+import CMoonraftSupport
 
 /// Finds the endpoints of a cluster in DNS, by the names that etcd uses (client/pkg/srv).
 enum Discovery {

@@ -1,8 +1,8 @@
 import Glibc
+import MoonraftRPC
+import MoonraftText
 import NIOCore
 import NIOPosix
-import RPC
-import Text
 
 /// The address of a server.
 struct Endpoint: Sendable {

@@ -1,7 +1,7 @@
+import MoonraftRPC
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import RPC
 
 /// Sends one HTTP request to an endpoint, on its own connection.
 enum HTTPExchange {

@@ -1,6 +1,6 @@
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// Everything that a command needs: the options, a client and the output.
 final class Session {

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// How to reach one cluster: some of the global flags, under a name.
 struct ClusterContext: Equatable, Sendable {

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftSettings
 
 /// Which context a command uses.
 enum ContextChoice {

@@ -1,6 +1,6 @@
-import Configuration
 import Glibc
-import Storage
+import MoonraftSettings
+import MoonraftStorage
 
 /// The contexts of this user, and which one is in use: `moonctl/contexts.toml` in XDG_CONFIG_HOME.
 struct ContextFile: Equatable, Sendable {

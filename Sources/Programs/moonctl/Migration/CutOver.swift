@@ -1,5 +1,5 @@
-import RPC
-import StateMachine
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// The moment at which clients switch from etcd to the new cluster: etcd refuses writes, the last revisions and the
 /// leases arrive, and the new cluster opens.

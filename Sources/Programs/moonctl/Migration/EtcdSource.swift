@@ -1,9 +1,9 @@
 import FoundationEssentials
-import KVCodec
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// The running etcd from which data is migrated. All calls block, except those that are marked `async`.
 final class EtcdSource {

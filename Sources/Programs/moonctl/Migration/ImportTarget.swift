@@ -1,7 +1,7 @@
-import KVCodec
-import MVCC
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// The Moonraft cluster into which data is imported. All calls block.
 final class ImportTarget {

@@ -1,8 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
-import RPC
-import StateMachine
-import Wire
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 
 /// `migrate`: migrates a running etcd into an empty Moonraft cluster.
 struct MigrateCommand: ClientCommand {

@@ -1,11 +1,11 @@
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftProgress
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftStorage
+import MoonraftWire
 import NIOCore
-import Progress
-import RPC
-import StateMachine
-import Storage
-import Wire
 
 /// Copies everything from a running etcd into an empty Moonraft cluster, and keeps following until the cut-over.
 ///

@@ -1,5 +1,5 @@
+import MoonraftRPC
 import NIOCore
-import RPC
 
 /// A call whose response has not been read yet.
 typealias PendingCall = EventLoopFuture<Result<UnaryReply, RPCStatus>>

@@ -1,6 +1,6 @@
-import CSupport
-import KVCodec
-import Storage
+import CMoonraftSupport
+import MoonraftKVCodec
+import MoonraftStorage
 
 /// The HashKV of a cluster that has exactly the records of a snapshot.
 ///

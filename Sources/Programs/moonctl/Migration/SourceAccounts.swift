@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// etcd's users and roles, and whether it checks them.
 struct SourceAccounts {

@@ -1,10 +1,10 @@
 import FoundationEssentials
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStorage
+import MoonraftWire
 import NIOCore
-import RPC
-import Storage
-import Wire
 
 /// The changes of etcd as records, each under its own revision.
 ///

@@ -1,12 +1,12 @@
-import Bolt
-import CSupport
-import Cryptography
+import CMoonraftSupport
 import Glibc
-import KVCodec
-import Progress
-import RPC
-import Storage
-import Wire
+import MoonraftBolt
+import MoonraftCryptography
+import MoonraftKVCodec
+import MoonraftProgress
+import MoonraftRPC
+import MoonraftStorage
+import MoonraftWire
 
 /// A snapshot of etcd in a file without a name, which is gone when this process ends.
 final class SourceSnapshot: ByteSource {

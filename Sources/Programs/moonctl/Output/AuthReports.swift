@@ -1,6 +1,6 @@
 import FoundationEssentials
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 // Responses about users and roles.
 

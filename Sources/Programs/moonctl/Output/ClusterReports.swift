@@ -1,5 +1,5 @@
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 // Responses about members and alarms.
 

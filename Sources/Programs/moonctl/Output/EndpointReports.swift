@@ -1,5 +1,5 @@
-import Progress
-import Wire
+import MoonraftProgress
+import MoonraftWire
 
 // The outputs of `endpoint`: one entry for each endpoint, in the given order.
 

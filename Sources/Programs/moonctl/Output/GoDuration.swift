@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftText
 
 /// Durations in Go's format: `1m30s`, `1.892706ms`, `250µs`.
 enum GoDuration {

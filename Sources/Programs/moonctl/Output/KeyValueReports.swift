@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Wire
+import MoonraftWire
 
 // Responses of the KV service.
 

@@ -1,5 +1,5 @@
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 // Responses of the lease service. As in the Go client, their JSON contains the header's members next to their own.
 // Their protobuf output is the server's message.

@@ -1,5 +1,5 @@
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 // Responses about changes of the membership and of the leader.
 

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import Wire
+import MoonraftWire
 
 /// The sets of plugins that the cluster has.
 extension Moonraftpb_PluginListResponse: Report {

@@ -1,5 +1,5 @@
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// How a response is printed.
 enum OutputFormat: String, Sendable {

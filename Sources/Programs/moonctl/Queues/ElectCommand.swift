@@ -1,6 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
-import Wire
+import MoonraftWire
 
 /// `elect`: campaigns in an election until a signal arrives, or observes the leader.
 struct ElectCommand: ClientCommand {

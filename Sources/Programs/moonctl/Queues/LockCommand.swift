@@ -1,7 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import Glibc
-import Wire
+import MoonraftWire
 
 /// `lock`: holds a named lock until a signal arrives, or while a program runs.
 struct LockCommand: ClientCommand {

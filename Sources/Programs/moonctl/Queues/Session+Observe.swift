@@ -1,6 +1,6 @@
 import FoundationEssentials
-import RPC
-import Wire
+import MoonraftRPC
+import MoonraftWire
 
 extension Session {
     private static let pause = Duration.milliseconds(500)

@@ -1,6 +1,6 @@
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Synchronization
-import Wire
 
 /// A lease that is renewed in the background, as long as the process runs. Its keys are deleted soon after the process
 /// has died.

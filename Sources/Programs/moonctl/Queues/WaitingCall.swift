@@ -1,4 +1,4 @@
-import RPC
+import MoonraftRPC
 import SwiftProtobuf
 
 /// A call that may wait for others for any length of time. It is retried after a lost connection: the server knows the

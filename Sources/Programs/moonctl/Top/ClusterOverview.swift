@@ -1,4 +1,4 @@
-import Wire
+import MoonraftWire
 
 /// What `top` shows: the statistics of a cluster, computed from the responses of its members.
 struct ClusterOverview: Sendable {

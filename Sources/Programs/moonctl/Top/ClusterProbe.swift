@@ -1,6 +1,6 @@
-import RPC
+import MoonraftRPC
+import MoonraftWire
 import Synchronization
-import Wire
 
 struct ProbeFailure: Error, Sendable {
     let reason: String

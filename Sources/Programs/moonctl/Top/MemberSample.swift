@@ -1,4 +1,4 @@
-import Wire
+import MoonraftWire
 
 /// What one member reports about itself at one time.
 struct MemberSample: Sendable {

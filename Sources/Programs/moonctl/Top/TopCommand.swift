@@ -1,5 +1,5 @@
 import ArgumentParser
-import CTerminal
+import CMoonraftTerminal
 import Glibc
 
 /// `top`: what the cluster is doing now. A live view on a terminal, a single snapshot otherwise.

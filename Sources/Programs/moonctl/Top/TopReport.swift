@@ -1,4 +1,4 @@
-import Progress
+import MoonraftProgress
 
 /// The overview as text: for the live view, for a single snapshot, and for programs.
 struct TopReport: Report {

@@ -3,11 +3,11 @@
 // The loop keeps its own copy of the users and roles, and refreshes it when one atomic value of the node's status
 // changes. So a request costs one atomic load without authentication, and one byte comparison with a cached token.
 
-import KVCodec
-import Node
-import Plugins
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// Finds the user of each call and decides whether it may make its request. Confined to one event loop.
 final class AccessControl {

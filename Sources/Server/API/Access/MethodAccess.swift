@@ -1,10 +1,10 @@
 // The permissions that each request requires. Every method passes through here, so none can be forgotten. `UserRights`
 // defines the permissions for commands, because the state machine checks them again.
 
-import KVCodec
-import RPC
-import StateMachine
-import Wire
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 
 extension Method {
     /// Whether the method needs a user while authentication is on. These four never do, as in etcd.

@@ -1,8 +1,8 @@
 // Hashes and checks passwords off the event loops. bcrypt takes tens of milliseconds by design.
 
-import CSupport
-import Node
-import RPC
+import CMoonraftSupport
+import MoonraftNode
+import MoonraftRPC
 import Synchronization
 
 /// One thread for the passwords of the cluster's users.

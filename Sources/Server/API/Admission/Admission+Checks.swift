@@ -1,9 +1,9 @@
 // The checks of an admission. Each runs again after it has waited, so it must not have an effect before its wait.
 
-import KVCodec
-import Plugins
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
 
 extension Admission {
     func decide(_ check: AdmissionCheck, _ message: UnsafeRawBufferPointer) -> Decision {

@@ -1,11 +1,11 @@
 // How a request waits for each ``Decision/Dependency``.
 
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import Node
-import Plugins
-import RPC
-import Replica
-import StateMachine
 
 extension Admission {
     /// How long a request waits for the cluster's plugins on this member, and how often it polls for them.

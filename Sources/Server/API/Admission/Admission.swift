@@ -1,7 +1,7 @@
-import KVCodec
-import Plugins
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// Takes one request through a list of checks: it does what ``AdmissionState`` says. Confined to the request's event loop.
 ///

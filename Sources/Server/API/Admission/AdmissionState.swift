@@ -1,5 +1,5 @@
-import Plugins
-import RPC
+import MoonraftPluginRuntime
+import MoonraftRPC
 
 /// One step in the admission of a request. `Admission+Checks.swift` implements them.
 enum AdmissionCheck {

@@ -1,5 +1,5 @@
-import RPC
-import StateMachine
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// The client for whom a service makes requests, for example for a lock. Its identity is read while the call is open,
 /// because a closed call no longer has it.

@@ -1,7 +1,7 @@
-import KVCodec
-import Node
-import Plugins
-import RPC
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
 
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
 final class HookEvaluation {

@@ -1,8 +1,8 @@
-import KVCodec
-import Plugins
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The keys of all leases that one request uses, for its hooks.
 ///

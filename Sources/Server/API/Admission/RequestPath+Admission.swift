@@ -1,7 +1,7 @@
 // Which checks each kind of request passes. Users and roles decide first, then the plugins.
 
-import Plugins
-import RPC
+import MoonraftPluginRuntime
+import MoonraftRPC
 
 extension [AdmissionCheck] {
     /// A unary request before its service decodes it.

@@ -1,13 +1,14 @@
 // Activity on this member: plugin decisions, audit records, slow watchers and expiring leases.
 
 import FoundationEssentials
-import KVCodec
-import Node
-import Plugins
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginHost
+import MoonraftPluginTools
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
 import Synchronization
-import Wire
 
 /// Builds the messages of `Console.Activity`. Confined to the thread of the feed.
 final class ConsoleActivity {

@@ -1,7 +1,7 @@
 // moonraftpb.Console: what the console shows beyond etcd's API.
 
-import RPC
-import StateMachine
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// One console call. Like every request, it is authorized by users and roles, then by the plugins.
 final class ConsoleCall: CallHandler {

@@ -1,9 +1,10 @@
 // Collects what consoles show, once for all of them.
 
+import MoonraftNode
+import MoonraftPeering
+import MoonraftPluginHost
+import MoonraftRPC
 import NIOCore
-import Node
-import Peering
-import RPC
 import Synchronization
 
 /// Sends the state of this member to all open consoles. Its thread exists only while there are any.

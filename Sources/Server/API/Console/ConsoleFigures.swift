@@ -1,10 +1,10 @@
 // The statistics of this member that every user may see.
 
-import Node
-import Peering
-import RPC
-import StateMachine
-import Wire
+import MoonraftNode
+import MoonraftPeering
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
 
 /// Builds the messages of `Console.Figures`. Confined to the thread of the feed.
 struct ConsoleFigures {

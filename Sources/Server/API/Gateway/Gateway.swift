@@ -1,9 +1,9 @@
 // etcd's JSON gateway: the API as JSON over HTTP. A request becomes a call of the same method that gRPC clients use, so
 // users, limits, plugins and metrics are the same.
 
-import Cryptography
-import RPC
-import Text
+import MoonraftCryptography
+import MoonraftRPC
+import MoonraftText
 
 /// The gateway of one event loop.
 final class Gateway {

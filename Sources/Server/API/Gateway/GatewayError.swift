@@ -1,7 +1,7 @@
 // Errors in the form of etcd's JSON gateway.
 
-import RPC
-import Text
+import MoonraftRPC
+import MoonraftText
 
 extension RPCStatus {
     /// The HTTP status for this code.

@@ -1,7 +1,7 @@
 // The paths of etcd's JSON gateway.
 
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// A method as the gateway serves it.
 struct GatewayRoute {

@@ -1,7 +1,7 @@
 // CORS and host checks. They apply to all paths of the client port, as in etcd (server/embed/serve.go,
 // accessController).
 
-import RPC
+import MoonraftRPC
 
 /// Rules for requests over HTTP.
 package struct HTTPAccess: Sendable {

@@ -1,7 +1,7 @@
 // The paths of the client port. Access rules and the router both work from this value, so they cannot disagree about
 // what a path means.
 
-import RPC
+import MoonraftRPC
 
 /// What an HTTP request asks for.
 enum HTTPPage: Equatable {

@@ -1,6 +1,6 @@
 // `GET /plugins` and `POST /plugins/reload`. Each becomes a call of the Plugins service, which checks the caller.
 
-import RPC
+import MoonraftRPC
 import SwiftProtobuf
 
 /// Sends the JSON text that a call returns as the body of an HTTP response. Confined to its event loop.

@@ -1,8 +1,8 @@
 // Returns results from other threads to an event loop.
 
-import Node
-import RPC
-import Replica
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
 
 /// Delivers the replica's responses to one event loop.
 final class LoopAnswers: AnswerSink {

@@ -3,11 +3,11 @@
 // A member knows only its own size and the alarms that it has applied. Both can be older than a compaction and a disarm
 // that another member has already acknowledged. So a write that does not seem to fit waits until the member is up to date.
 
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import Node
-import RPC
-import Replica
-import StateMachine
 
 extension LoopContext {
     /// A write that waits for a compaction, or for the results of earlier writes.

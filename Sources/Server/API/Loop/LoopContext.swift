@@ -1,12 +1,12 @@
 // An event loop's access to the node: the store, proposals, queries to the replica, and response headers.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import Node
-import RPC
-import Replica
-import StateMachine
 
 /// State that all services of one event loop share. Confined to that loop. It does not depend on any service.
 final class LoopContext {

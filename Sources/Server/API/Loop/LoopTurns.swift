@@ -1,7 +1,7 @@
 // Runs the replica's turns on an event loop.
 
+import MoonraftNode
 import NIOCore
-import Node
 
 /// Schedules the replica's turn at the end of the loop's round, after all ready sockets have been read. One turn then
 /// handles all their requests. `scheduleTurn` is confined to the loop.

@@ -1,7 +1,7 @@
 // Checks whether all members run the same plugins.
 
 import Logging
-import Plugins
+import MoonraftPluginRuntime
 import Synchronization
 
 /// Compares the plugins of this member with those that the other members report.

@@ -1,8 +1,8 @@
 // Reports slow requests, one log line each, without values.
 
+import MoonraftRPC
+import MoonraftReplica
 import NIOCore
-import RPC
-import Replica
 
 /// Checks the finished calls of one event loop.
 final class RequestObserver {

@@ -1,7 +1,7 @@
 // API counters that do not belong to one event loop or call.
 
-import KVCodec
-import Metrics
+import MoonraftKVCodec
+import MoonraftMetrics
 import Synchronization
 
 /// Counts health probes and slow administrative calls. All event loops share it. These calls are rare, so it uses

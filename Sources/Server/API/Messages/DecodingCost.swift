@@ -1,4 +1,4 @@
-import KVCodec
+import MoonraftKVCodec
 
 /// How much work it is to decode and check a request. Finding that out allocates nothing, and stops at the limit.
 enum DecodingCost: Equatable {

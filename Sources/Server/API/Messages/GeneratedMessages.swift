@@ -1,9 +1,9 @@
 // Encodes and decodes generated messages, which only rare calls use.
 
-import KVCodec
-import RPC
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// Decodes a request of a generated type. Throws the same status as grpc-go.
 func decodeMessage<Message: SwiftProtobuf.Message>(_ message: UnsafeRawBufferPointer) throws(RPCStatus) -> Message {

@@ -1,6 +1,6 @@
 // Decodes the messages of etcdserverpb.Lease, which contain only numbers.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// Lease messages: fields 1 and 2, both numbers.
 enum LeaseNumbers {

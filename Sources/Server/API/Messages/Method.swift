@@ -1,6 +1,6 @@
 // Every RPC of etcd's API, served or not, and our own: its path, its stream type, and its number for routes and counters.
 
-import RPC
+import MoonraftRPC
 
 /// The stream type of a method, under its name in metrics.
 enum MethodFlow: String {

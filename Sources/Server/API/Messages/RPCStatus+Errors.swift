@@ -1,12 +1,12 @@
 // Maps errors to gRPC codes. The messages are part of etcd's protocol, because clients compare them
 // (api/v3rpc/rpctypes/error.go). Those of the state machine are in `ApplyError`.
 
-import KVCodec
-import MVCC
-import Node
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension RPCStatus {
     /// The status of a request that the state machine or its checks refused.

@@ -1,8 +1,8 @@
 // The header of every response: {1 cluster_id, 2 member_id, 3 revision, 4 raft_term}.
 
-import KVCodec
-import Node
-import RPC
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
 
 /// Writes response headers. The constant parts are encoded only once.
 struct ResponseHeader {

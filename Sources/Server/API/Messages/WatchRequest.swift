@@ -1,7 +1,7 @@
 // The requests of a watch stream.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// Options that may differ between watchers of the same range. There are eight variants, so a batch is encoded at most
 /// eight times for one range, however many watchers it has.

@@ -1,9 +1,9 @@
 // Metrics about the duration of calls and of applied log entries, and about client versions.
 
-import Metrics
-import Node
-import RPC
-import StateMachine
+import MoonraftMetrics
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// As in etcd, a series of these histograms appears after its first call. If every method and result had one from the
 /// start, they would be the larger half of a scrape.

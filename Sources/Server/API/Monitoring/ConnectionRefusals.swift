@@ -1,8 +1,8 @@
 // Logs refused connections. The client only sees a closed connection, so the reason must be logged here.
 
 import Logging
-import Node
-import RPC
+import MoonraftNode
+import MoonraftRPC
 import Synchronization
 
 /// Logs refused connections, at most one line in ten seconds for each reason. The next line says how many were not

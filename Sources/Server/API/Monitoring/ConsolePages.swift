@@ -1,7 +1,7 @@
-// The files of the console: plain HTML, styles and scripts (Sources/System/CConsole/pages).
+// The files of the console: plain HTML, styles and scripts (Sources/Server/Console/pages).
 
-import CConsole
-import RPC
+import CMoonraftConsole
+import MoonraftRPC
 
 /// Serves `/console`. The files contain nothing about this server, so they need no authentication. Their statistics
 /// come from the JSON gateway, which requires it.

@@ -1,11 +1,11 @@
 // HTTP on the client port: /health, /livez, /readyz, /version, /metrics, /plugins, /console, and /v3 for the JSON gateway.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftText
 import NIOCore
-import Node
-import RPC
-import Text
 
 /// The HTTP side of one event loop.
 final class HTTPEndpoints {

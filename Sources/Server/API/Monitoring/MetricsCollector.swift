@@ -1,9 +1,10 @@
 // Collects the data for `/metrics` from the threads that own it.
 
+import MoonraftNode
+import MoonraftPeering
+import MoonraftPluginHost
+import MoonraftRPC
 import NIOCore
-import Node
-import Peering
-import RPC
 
 /// Adds the counters of an event loop's services to those of the RPC server. Called on that loop.
 protocol LoopReporter: AnyObject {

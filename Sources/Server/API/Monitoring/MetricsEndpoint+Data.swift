@@ -1,9 +1,9 @@
 // The metrics of the disk, the store and the leases.
 
-import Metrics
-import Node
-import RPC
-import StateMachine
+import MoonraftMetrics
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStateMachine
 
 extension MetricsEndpoint {
     static func disk(_ node: Node, _ out: inout Exposition) {

@@ -1,10 +1,10 @@
 // Writes `/metrics`: the server's own metrics, mostly under etcd's names, and those of plugins.
 
-import Metrics
-import Node
-import Peering
-import RPC
-import StateMachine
+import MoonraftMetrics
+import MoonraftNode
+import MoonraftPeering
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// Statistics of one event loop for `/metrics`.
 struct LoopStatistics: Sendable {

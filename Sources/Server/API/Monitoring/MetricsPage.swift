@@ -4,8 +4,8 @@
 // arrived, so a client sees every change that it made before. Builds are paced, so scrapers get only a part of the loop's
 // time.
 
+import MoonraftRPC
 import NIOCore
-import RPC
 
 /// The metrics page of one event loop, for all its ports. Confined to that loop.
 final class MetricsPage {

@@ -1,8 +1,8 @@
 // Metrics of the connections to other members (etcd server/etcdserver/api/rafthttp/metrics.go), and of their messages.
 
-import Metrics
-import Node
-import Peering
+import MoonraftMetrics
+import MoonraftNode
+import MoonraftPeering
 
 /// Writes the series of all peers, family by family.
 enum PeerMetrics {

@@ -1,6 +1,6 @@
 // What the Plugins service needs from the server program.
 
-import Plugins
+import MoonraftPluginRuntime
 
 /// Lists and reloads the plugins of this member.
 package struct PluginAdministration: Sendable {

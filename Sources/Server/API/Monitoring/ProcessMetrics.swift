@@ -1,5 +1,5 @@
-import CSupport
-import Metrics
+import CMoonraftSupport
+import MoonraftMetrics
 
 /// The metrics that Prometheus' client libraries export for every process.
 enum ProcessMetrics {

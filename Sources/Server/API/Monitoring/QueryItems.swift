@@ -1,6 +1,6 @@
 // The query of an HTTP request.
 
-import Text
+import MoonraftText
 
 /// Query items such as `a=1&b&a=2`, percent-decoded.
 struct QueryItems {

@@ -1,6 +1,7 @@
-import Node
-import Plugins
-import RPC
+import MoonraftNode
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftRPC
 
 /// Collects the audit records of one turn of an event loop, and sends them to the plugin thread together. Confined to
 /// that loop.

@@ -1,10 +1,10 @@
 // Adds the effects of a request to its audit record. They come from the response and the command's result.
 
-import KVCodec
-import Plugins
-import StateMachine
-import Text
-import Wire
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftStateMachine
+import MoonraftText
+import MoonraftWire
 
 extension AuditTrail {
     /// Records what a command did. Must be called before ``completed(_:revision:index:term:)``.

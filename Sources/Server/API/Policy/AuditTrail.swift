@@ -1,11 +1,11 @@
 // Follows a request from the plugins' decision to its result: its requirements and its audit record.
 
-import KVCodec
-import Node
-import Plugins
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
 final class AuditTrail {

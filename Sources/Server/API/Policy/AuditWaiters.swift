@@ -1,8 +1,9 @@
 // Requests that wait for their required audit record.
 
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftRPC
 import NIOCore
-import Plugins
-import RPC
 
 /// Gives each waiting request exactly one result: that of the plugin thread, or a timeout. A request that has timed out
 /// never continues, even if its record is written later. Confined to one event loop.

@@ -1,6 +1,6 @@
 // The names of calls in the plugin API.
 
-import Plugins
+import MoonraftPluginRuntime
 
 extension Method {
     /// The name of this call in the plugin API; nil if no hook decides about it.

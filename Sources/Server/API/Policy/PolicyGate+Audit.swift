@@ -1,8 +1,8 @@
 // Creates the audit records of requests.
 
-import Node
-import Plugins
-import RPC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
 
 extension PolicyGate {
     /// A request after its hooks.

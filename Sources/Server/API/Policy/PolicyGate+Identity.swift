@@ -1,9 +1,9 @@
 // Identifies clients by token, by password, or by their connection.
 
-import Node
-import Plugins
-import RPC
-import Text
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftText
 
 extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {

@@ -1,7 +1,8 @@
-import KVCodec
-import Node
-import Plugins
-import RPC
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginHost
+import MoonraftPluginRuntime
+import MoonraftRPC
 
 /// The plugins of one event loop: its Lua VMs and its audit records. Confined to that loop.
 final class PolicyGate {

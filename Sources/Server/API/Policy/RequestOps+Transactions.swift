@@ -1,8 +1,8 @@
 // Turns a transaction into a flat list of operations, and writes a plugin's changes back into the message.
 
-import KVCodec
-import Plugins
-import Wire
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftWire
 
 extension RequestOps {
     static func flatten(

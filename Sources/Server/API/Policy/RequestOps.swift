@@ -4,9 +4,9 @@
 // the original message is traversed again in the same order, and the changed fields are written back. So fields that
 // plugins cannot see are not lost.
 
-import KVCodec
-import Plugins
-import Wire
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftWire
 
 /// Builds plugin requests from messages and messages from changed requests.
 enum RequestOps {

@@ -5,10 +5,10 @@
 // key below NAME/ holds the lock. Client libraries use the same keys, so they share the queue with these calls. The key
 // is deleted if the call ends early or the lease ends.
 
-import KVCodec
-import MVCC
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// One Lock or Campaign call.
 final class CandidacyCall: CallHandler, RangeFollower {

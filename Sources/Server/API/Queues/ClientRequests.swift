@@ -2,13 +2,13 @@
 // ranges and leases (etcd api/v3lock, api/v3election over client/v3/concurrency). Plugins check each of them as if the
 // client had sent it, so that a lock cannot bypass a policy.
 
-import KVCodec
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 import NIOCore
-import Node
-import Plugins
-import RPC
-import Replica
-import StateMachine
 
 extension RequestPath {
     /// Runs a transaction, deletion or lease grant for a client: the plugins check it, then it is proposed and applied.

@@ -1,10 +1,10 @@
 // v3lockpb.Lock.Unlock, and v3electionpb.Election without Campaign and Observe. These calls do not wait.
 
-import KVCodec
-import MVCC
-import Node
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// The short calls of the Lock and Election services of one event loop.
 final class ElectionService {

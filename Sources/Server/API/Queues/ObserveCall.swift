@@ -1,10 +1,10 @@
 // v3electionpb.Election.Observe: sends the current leader with its value, then every change, in order (etcd
 // client/v3/concurrency, election.go, observe).
 
-import KVCodec
-import MVCC
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// One Observe call.
 final class ObserveCall: CallHandler, RangeFollower {

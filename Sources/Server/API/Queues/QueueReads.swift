@@ -2,11 +2,11 @@
 // below the prefix. One deletion or one gap in the events can make many calls do this at the same time. So they take
 // turns: one round of the event loop examines a limited number of keys, and the range thread reads long queues.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 import NIOCore
-import RPC
-import StateMachine
 
 /// The reads of one event loop's Lock and Election calls. Confined to that loop.
 final class QueueReads {

@@ -1,7 +1,7 @@
 // The messages for locks and elections: three transactions, and the reads of a queue.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// A key in a queue, with its value.
 struct QueuedKey: Equatable {

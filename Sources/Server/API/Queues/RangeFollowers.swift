@@ -4,11 +4,11 @@
 // They differ from the watchers in the hub. They are only notified of events and read the rest from the store
 // themselves. So nothing is encoded for them, and none can fall behind.
 
-import Events
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
 import NIOCore
-import RPC
 
 /// Waits for keys to change.
 protocol RangeFollower: AnyObject {

@@ -1,9 +1,9 @@
 // Queues long ranges for the range thread, and large ranges until their client has read earlier responses. So no range
 // is refused only because many arrive at once.
 
+import MoonraftRPC
+import MoonraftReplica
 import NIOCore
-import RPC
-import Replica
 
 /// The ranges of one event loop that are read on the range thread. Confined to that loop.
 ///

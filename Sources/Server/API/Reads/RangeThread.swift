@@ -1,9 +1,9 @@
 // A thread that reads the ranges that are too long for an event loop, one after another.
 
-import KVCodec
-import MVCC
-import Node
-import RPC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
 
 /// Reads long ranges on its own thread, so that they do not block other clients.
 package final class RangeThread: Sendable {

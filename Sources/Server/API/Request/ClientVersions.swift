@@ -1,6 +1,6 @@
 // Counts requests by version of the client library.
 
-import KVCodec
+import MoonraftKVCodec
 
 /// Request counts by client version, for one event loop. Clients choose the version string, so the number of rows is
 /// limited. Further versions count as `other`.

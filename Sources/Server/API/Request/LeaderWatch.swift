@@ -4,8 +4,8 @@
 // Streams that begin without a leader are held for a moment before they are refused. Kubernetes reopens a refused watch
 // without a pause, which uses a whole core and fills its log. If a leader appears in time, the streams are served.
 
+import MoonraftRPC
 import NIOCore
-import RPC
 
 /// The streams of one event loop that require a leader. Confined to that loop.
 final class LeaderWatch {

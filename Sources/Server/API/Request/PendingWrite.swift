@@ -1,12 +1,12 @@
 // Requests that wait for the replica. Unchecked `Sendable`: they travel to the replica and back, but only their own
 // event loop uses them.
 
-import KVCodec
-import MVCC
-import Node
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// A request that waits for its command to be applied.
 final class PendingWrite: ReplyWaiter, @unchecked Sendable {

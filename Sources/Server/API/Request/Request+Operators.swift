@@ -1,14 +1,14 @@
 // Helpers for administrative calls: generated messages, queries to the replica, and work on the backend's thread. These
 // calls are rare, so the code is simple rather than fast.
 
-import KVCodec
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStorage
+import MoonraftWire
 import NIOCore
-import Node
-import RPC
-import Replica
-import Storage
 import SwiftProtobuf
-import Wire
 
 extension LoopContext {
     func generatedHeader(revision: Int64? = nil) -> Etcdserverpb_ResponseHeader {

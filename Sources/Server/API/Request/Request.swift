@@ -1,11 +1,11 @@
 // The path of a request, from its message to its response.
 
-import KVCodec
-import Node
-import Plugins
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// A client's request.
 ///

@@ -1,9 +1,9 @@
 // Logs the requests that users and roles reject, and checks the permission to renew a lease.
 
-import KVCodec
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension RequestPath {
     /// Logs a request that users and roles deny.

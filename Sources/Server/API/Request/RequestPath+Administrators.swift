@@ -3,9 +3,9 @@
 // The address of a client proves nothing: behind a proxy on the member's machine, every client is local. So it counts
 // only on a member that has no way to identify anybody.
 
-import Plugins
-import RPC
-import StateMachine
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
 
 extension RequestPath {
     /// Why a caller without a cluster user is not an administrator; nil if it is one.

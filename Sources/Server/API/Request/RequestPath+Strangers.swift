@@ -1,8 +1,8 @@
 // Authenticates the sender of a costly request before that request is decoded.
 
-import Plugins
-import RPC
-import StateMachine
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
 
 extension RequestPath: ClientIdentifier {
     var requiresLogin: Bool { access.isOn || gate?.plugins.set.hasAuthn == true }

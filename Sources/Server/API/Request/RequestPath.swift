@@ -1,9 +1,9 @@
 // The entry point for requests on one event loop.
 
-import KVCodec
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// Checks every call before its service sees it. Confined to one event loop.
 final class RequestPath {

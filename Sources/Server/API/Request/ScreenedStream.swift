@@ -1,4 +1,4 @@
-import RPC
+import MoonraftRPC
 
 /// Screens each message of a stream that an unauthenticated client has opened, and forwards everything else.
 final class ScreenedStream: CallHandler {

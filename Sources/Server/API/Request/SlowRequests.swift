@@ -1,10 +1,10 @@
 // Describes slow requests for the log. The data comes from bytes that exist anyway: the log entry of a write, the
 // message of a read. They are parsed only if the request was slow. Values are counted but never shown.
 
-import KVCodec
-import MVCC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStateMachine
 
 extension SlowRequest {
     /// Describes a write by its log entry if the log was the slow part, otherwise by the first key that it changed.

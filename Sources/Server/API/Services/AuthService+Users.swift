@@ -1,10 +1,10 @@
 // etcdserverpb.Auth: users, roles and permissions. The state machine decides whether a change is valid.
 
-import KVCodec
-import RPC
-import StateMachine
-import Text
-import Wire
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftText
+import MoonraftWire
 
 extension AuthService {
     // MARK: Users

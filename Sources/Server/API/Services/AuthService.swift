@@ -1,12 +1,12 @@
 // etcdserverpb.Auth: logins, and whether authentication is on. AuthService+Users.swift has the rest.
 
-import KVCodec
-import Node
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// The Auth service of one event loop.
 final class AuthService {

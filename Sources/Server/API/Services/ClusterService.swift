@@ -3,15 +3,15 @@
 // This service computes the id of a new member as etcd does. The leader and the state machine decide whether a change
 // is allowed. As in etcd, headers have revision 0.
 
-import CSupport
-import Configuration
-import KVCodec
-import Node
-import RPC
-import Replica
-import StateMachine
-import Text
-import Wire
+import CMoonraftSupport
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftSettings
+import MoonraftStateMachine
+import MoonraftText
+import MoonraftWire
 
 /// The Cluster service of one event loop.
 final class ClusterService {

@@ -1,9 +1,9 @@
 // grpc.health.v1.Health. As in etcd, only the empty service name has a status. It means the whole server.
 
-import KVCodec
-import RPC
+import MoonraftKVCodec
+import MoonraftRPC
+import MoonraftWire
 import SwiftProtobuf
-import Wire
 
 /// The gRPC health service.
 enum HealthService {

@@ -3,13 +3,13 @@
 // The log entry of a write is a header and the bytes of the request. Reads are served from the store on this event
 // loop, except for long ranges.
 
-import KVCodec
-import MVCC
-import Node
-import Plugins
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The KV service of one event loop.
 final class KVService {

@@ -1,11 +1,11 @@
 // etcdserverpb.Lease.LeaseKeepAlive.
 
-import KVCodec
-import Node
-import Plugins
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// One LeaseKeepAlive stream. Every message renews a lease, and the responses keep the order of the messages.
 final class KeepAliveStream: CallHandler {

@@ -1,10 +1,10 @@
 // etcdserverpb.Lease without LeaseKeepAlive.
 
-import KVCodec
-import Node
-import RPC
-import Replica
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// The Lease service of one event loop.
 final class LeaseService {

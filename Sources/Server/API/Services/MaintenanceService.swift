@@ -1,15 +1,15 @@
 // etcdserverpb.Maintenance without Snapshot.
 
-import KVCodec
-import MVCC
-import Node
-import RPC
-import Replica
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
+import MoonraftText
+import MoonraftWire
 import SwiftProtobuf
-import Text
-import Wire
 
 /// The Maintenance service of one event loop. These calls are rare, so they use generated messages.
 final class MaintenanceService {

@@ -2,13 +2,13 @@
 // (RequestPath+Administrators.swift), because a plugin sees all requests and its configuration can hold secrets.
 
 import FoundationEssentials
-import KVCodec
-import Node
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftText
+import MoonraftWire
 import SwiftProtobuf
-import Text
-import Wire
 
 /// The Plugins service of one event loop.
 final class PluginService {

@@ -3,10 +3,10 @@
 // The first chunk fixes the revision and holds ten keys. Later chunks grow to about the size of the largest request.
 // The last chunk also carries the header, `more` and `count`.
 
-import KVCodec
-import MVCC
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// One RangeStream call.
 final class RangeStreamCall: CallHandler {

@@ -7,10 +7,10 @@
 // A separate thread makes and reads the copy. It hands over a few chunks at a time and waits until the call can send
 // more. So a slow client needs a file on disk but no memory, and it delays nobody else.
 
-import KVCodec
+import MoonraftBackup
+import MoonraftKVCodec
+import MoonraftRPC
 import NIOCore
-import Node
-import RPC
 
 /// One Snapshot call. Confined to its loop.
 final class SnapshotStream: CallHandler {

@@ -1,9 +1,10 @@
 // The thread that copies the backend for one client.
 
-import KVCodec
-import Node
-import RPC
-import Storage
+import MoonraftBackup
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRPC
+import MoonraftStorage
 import Synchronization
 
 /// Makes and reads one copy, on a thread that ends afterwards.

@@ -1,7 +1,7 @@
 // Encodes watch responses. Each watcher gets its own head; watchers that want the same events share their encoding.
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
 
 /// The header of a response (field 1), encoded once per batch. Each watcher's id is appended to it.
 struct BatchHead {

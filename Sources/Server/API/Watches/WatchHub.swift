@@ -7,11 +7,11 @@
 // Watchers that start at an old revision, or whose client did not read, catch up from history in limited steps and then
 // join the others. Everything runs on one event loop, so a watcher is in exactly one state at any time.
 
-import Events
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
 import NIOCore
-import RPC
 
 /// The watch hub of one event loop.
 final class WatchHub {

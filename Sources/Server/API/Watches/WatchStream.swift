@@ -1,10 +1,10 @@
 // One Watch stream: creates and cancels watchers and sends their events (etcd api/v3rpc/watch.go).
 
-import KVCodec
-import MVCC
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 import NIOCore
-import RPC
-import StateMachine
 
 /// The watchers of one stream, and the responses to its client. Confined to its loop.
 final class WatchStream: CallHandler, WatcherStream {

@@ -1,9 +1,9 @@
 // One watcher of one stream.
 
-import KVCodec
-import MVCC
-import RPC
-import StateMachine
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRPC
+import MoonraftStateMachine
 
 /// A range that a client watches, and its progress.
 ///

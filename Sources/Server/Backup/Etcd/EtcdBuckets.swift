@@ -16,10 +16,10 @@
 // has the index and the term with which they were written, and `cluster` has no version. Index and term alone are not
 // enough: after a restore etcd counts from the beginning, and can reach the same numbers.
 
-import RaftCore
-import StateMachine
-import Storage
-import Text
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
+import MoonraftText
 
 enum EtcdBuckets {
     /// The name of our bucket `meta` in etcd's file.

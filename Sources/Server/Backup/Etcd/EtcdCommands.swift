@@ -2,9 +2,9 @@
 // requesting user next to them. An entry of etcd is an InternalRaftRequest with a header {2 username, 3 auth_revision}
 // in field 100 and one request in the field of its kind.
 
-import KVCodec
-import StateMachine
-import Text
+import MoonraftKVCodec
+import MoonraftStateMachine
+import MoonraftText
 
 enum EtcdCommands {
     /// Why an entry cannot be translated.

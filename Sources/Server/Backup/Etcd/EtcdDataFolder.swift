@@ -1,11 +1,12 @@
 // A data folder of etcd: the database and the log of a stopped member. Together they hold everything that this member
 // had accepted, also after a crash.
 
-import Bolt
 import Glibc
-import StateMachine
-import Storage
-import Text
+import MoonraftBolt
+import MoonraftNode
+import MoonraftStateMachine
+import MoonraftStorage
+import MoonraftText
 
 /// A data folder that etcd created. Nothing here changes it.
 package struct EtcdDataFolder {

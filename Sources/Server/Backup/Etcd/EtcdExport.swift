@@ -1,11 +1,11 @@
-// Writes the backend as a database of etcd (format: Core/Bolt), from which etcd starts with the same keys, revisions, versions, leases,
+// Writes the backend as a database of etcd (format: Server/Bolt), from which etcd starts with the same keys, revisions, versions, leases,
 // users and roles.
 
-import Bolt
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftBolt
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// One export. It reads a single commit, whose pages stay pinned until the end.
 final class EtcdExport {

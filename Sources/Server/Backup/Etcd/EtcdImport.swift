@@ -1,11 +1,11 @@
 // Reads a database of etcd 3.4 to 3.7 as if it were one of ours (differences: EtcdBuckets.swift).
 
-import Bolt
-import CSupport
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import CMoonraftSupport
+import MoonraftBolt
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// What an import finds apart from the pairs.
 struct EtcdContents {

@@ -1,5 +1,5 @@
-import Bolt
-import Storage
+import MoonraftBolt
+import MoonraftStorage
 
 /// Fills a new backend with the contents of an etcd database.
 enum EtcdInstallation {

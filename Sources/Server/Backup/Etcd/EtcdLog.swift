@@ -10,10 +10,10 @@
 // Types: 2 raftpb.Entry {1 Type, 2 Term, 3 Index, 4 Data}, 4 the CRC so far, 5 walpb.Snapshot {1 index}. Others do not
 // matter here. An entry replaces those from its index on.
 
-import Bolt
-import CSupport
-import KVCodec
-import Storage
+import CMoonraftSupport
+import MoonraftBolt
+import MoonraftKVCodec
+import MoonraftStorage
 
 /// The entries after an index. Used by one thread.
 struct EtcdLog {

@@ -1,6 +1,6 @@
 // Decides which member makes a scheduled backup, when, and which old backups are deleted. Pure.
 
-import RaftCore
+import MoonraftRaftCore
 
 /// The settings of scheduled backups.
 package struct BackupOptions: Equatable, Sendable {

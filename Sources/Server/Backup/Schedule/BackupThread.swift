@@ -1,11 +1,12 @@
 // Makes backups on a schedule (`backup.folder`).
 
-import Cryptography
 import Glibc
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftCryptography
+import MoonraftNode
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 
 /// The metrics of scheduled backups.

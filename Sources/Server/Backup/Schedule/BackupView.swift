@@ -1,5 +1,5 @@
-import RaftCore
-import Replica
+import MoonraftRaftCore
+import MoonraftReplica
 
 /// What a member knows about its cluster when it decides whether it must make a backup.
 package struct BackupView: Sendable {

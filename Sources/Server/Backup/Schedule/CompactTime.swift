@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// A time for the names of files: `20260131T123456Z`.
 enum CompactTime {

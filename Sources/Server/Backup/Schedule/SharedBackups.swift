@@ -1,4 +1,4 @@
-import RaftCore
+import MoonraftRaftCore
 import Synchronization
 
 /// The newest backup that a member knows.

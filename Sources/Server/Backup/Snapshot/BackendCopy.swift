@@ -1,11 +1,12 @@
 // A copy of the backend for a client. The copy is a file without a name, so the system removes it even if this
 // process is killed.
 
-import CSupport
-import Cryptography
+import CMoonraftSupport
 import Glibc
-import StateMachine
-import Storage
+import MoonraftCryptography
+import MoonraftNode
+import MoonraftStateMachine
+import MoonraftStorage
 import Synchronization
 
 /// Why no copy can be made.
@@ -27,7 +28,7 @@ package enum BackendCopyError: Error, Sendable, CustomStringConvertible {
 package enum BackendCopyFormat: String, Sendable {
     /// The file of the backend itself, without free pages. Faster to make and to restore.
     case moonraft
-    /// A database of etcd (Node/Etcd/EtcdExport.swift).
+    /// A database of etcd (Backup/Etcd/EtcdExport.swift).
     case etcd
 }
 
@@ -124,18 +125,5 @@ extension Backend {
         try reader.renew()
         let meta = try reader.storedMeta()
         return meta?.appliedIndex ?? 0
-    }
-}
-
-extension BackendReader {
-    /// The contents of bucket `meta`; nil when a value is malformed.
-    package func storedMeta() throws(BackendError) -> StoredMeta? {
-        var meta = StoredMeta()
-        var isSound = true
-        try scan(.meta) { key, value in
-            isSound = meta.read(key, value)
-            return isSound
-        }
-        return isSound ? meta : nil
     }
 }

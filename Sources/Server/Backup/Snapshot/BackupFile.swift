@@ -7,17 +7,17 @@
 // The file is untrusted. Our own code checks it, because LMDB does not check what it maps
 // (Storage/Backend/BackendFile.swift).
 
-import Bolt
-import CSupport
-import Cryptography
+import CMoonraftSupport
 import Glibc
-import KVCodec
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftBolt
+import MoonraftCryptography
+import MoonraftKVCodec
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
+import MoonraftText
 import Synchronization
-import Text
 
 /// Why a backup cannot be used: one line that names the file, and the position where there is one.
 package struct SnapshotError: Error, Equatable, Sendable, CustomStringConvertible {

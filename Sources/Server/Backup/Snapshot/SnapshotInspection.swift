@@ -1,11 +1,12 @@
 // Checks the key-value pairs of a backup, one by one and against each other.
 
-import KVCodec
-import RaftCore
-import Replica
-import StateMachine
-import Storage
-import Text
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
+import MoonraftText
 
 /// Takes the pairs in the order of the file.
 struct SnapshotInspection {

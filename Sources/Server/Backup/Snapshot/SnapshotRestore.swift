@@ -10,13 +10,14 @@
 // restore therefore raises the revision far above every number that was issued and marks everything below as compacted.
 // A client that asks for an old revision gets the "compacted" error and reads again.
 
-import Bolt
-import CSupport
+import CMoonraftSupport
 import Glibc
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftBolt
+import MoonraftNode
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// One restore, with its settings.
 package struct SnapshotRestore {

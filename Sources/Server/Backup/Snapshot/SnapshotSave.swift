@@ -1,9 +1,10 @@
 // Backs up a stopped node's data directory, in the same form as the Snapshot stream.
 
-import RaftCore
-import Replica
-import StateMachine
-import Storage
+import MoonraftNode
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftStateMachine
+import MoonraftStorage
 
 package enum SnapshotSave {
     /// The result of a backup.

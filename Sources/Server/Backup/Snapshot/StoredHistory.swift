@@ -1,10 +1,11 @@
 // Reads the keys of a stopped node or of a backup, and every change since the last compaction.
 
 import Glibc
-import KVCodec
-import MVCC
-import StateMachine
-import Storage
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftStateMachine
+import MoonraftStorage
 
 /// One change of a revision.
 package struct StoredChange: Equatable, Sendable {

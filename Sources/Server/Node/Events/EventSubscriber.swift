@@ -4,7 +4,7 @@
 // gap, and the subscriber reads them from the store's history. A slow subscriber therefore loses no revision and
 // uses bounded memory. Other events have no history; when the queue is full they are dropped and counted.
 
-import MVCC
+import MoonraftMVCC
 import Synchronization
 
 /// What a subscriber takes from its queue: events in order, possibly followed by a gap.

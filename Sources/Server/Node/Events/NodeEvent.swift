@@ -1,6 +1,6 @@
 // Events that the core publishes to the rest of the node. An event is published after the change has happened.
 
-import MVCC
+import MoonraftMVCC
 
 /// An event on the bus.
 package enum NodeEvent: Sendable {

@@ -4,8 +4,8 @@
 // Field names follow etcd where etcd has the field. The message says what happened, `reason` says why, and `advice`
 // says what to do about it.
 
-import Replica
-import StateMachine
+import MoonraftReplica
+import MoonraftStateMachine
 
 /// One line: level, message and fields.
 package struct FactLine: Sendable {

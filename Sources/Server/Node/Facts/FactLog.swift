@@ -2,7 +2,7 @@
 // disk) never blocks the replica or a client's event loop.
 
 import Glibc
-import Replica
+import MoonraftReplica
 import Synchronization
 
 /// Turns log events into log lines and limits their number.

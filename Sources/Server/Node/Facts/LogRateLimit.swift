@@ -1,6 +1,6 @@
 // Limits how many log lines one kind of problem may fill. Pure: it takes times and returns decisions.
 
-import Replica
+import MoonraftReplica
 
 /// Allows a burst of events on one topic. After that it allows one line a minute: the newest event, with the number of
 /// events it stands for. After a minute without events the topic may burst again.

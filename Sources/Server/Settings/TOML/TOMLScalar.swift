@@ -1,3 +1,5 @@
+import MoonraftText
+
 /// Values without quotes or brackets: Booleans, numbers, dates and times.
 enum TOMLScalar {
     typealias Text = ArraySlice<UInt8>

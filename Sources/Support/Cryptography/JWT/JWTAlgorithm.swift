@@ -1,5 +1,3 @@
-import Cryptography
-
 /// The signature algorithms that are accepted.
 package enum JWTAlgorithm: String, CaseIterable, Sendable {
     case rs256 = "RS256"

@@ -1,5 +1,4 @@
-import Cryptography
-import Text
+import MoonraftText
 
 /// The requirements for a token besides its signature.
 package struct JWTOptions: Sendable {

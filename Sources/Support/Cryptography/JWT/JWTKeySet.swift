@@ -1,5 +1,4 @@
-import Cryptography
-import Text
+import MoonraftText
 
 // Verifies JSON web tokens (RFC 7515, 7517, 7518, 7519, 8037). It is synchronous, so a hook can use it.
 //

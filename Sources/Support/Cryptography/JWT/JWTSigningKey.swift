@@ -1,5 +1,4 @@
-import Cryptography
-import Text
+import MoonraftText
 
 /// What signs tokens.
 package enum JWTSigningKey: Sendable {

@@ -1,4 +1,4 @@
-import Configuration
+import MoonraftText
 
 /// What etcd's flag `--auth-token` says about JSON web tokens:
 /// `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m`.

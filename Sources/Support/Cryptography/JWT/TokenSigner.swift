@@ -1,5 +1,4 @@
-import Cryptography
-import Text
+import MoonraftText
 
 /// What a token says about its bearer.
 package struct TokenClaims: Equatable, Sendable {

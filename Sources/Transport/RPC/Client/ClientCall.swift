@@ -1,6 +1,6 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
+import MoonraftText
 import NIOCore
-import Text
 
 /// What a stream reports to its owner, on the connection's loop.
 package enum ClientStreamEvent: Sendable {

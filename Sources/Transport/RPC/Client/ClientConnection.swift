@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 import NIOCore
 
 /// The client's side of one HTTP/2 connection. Used only on its event loop.

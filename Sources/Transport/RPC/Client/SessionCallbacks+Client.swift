@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 
 extension SessionCallbacks {
     /// The callbacks of a client session. Each callback finds its connection through the user pointer of the session.

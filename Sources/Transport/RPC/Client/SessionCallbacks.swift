@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 
 /// The C callbacks and the options of a client's nghttp2 session.
 final class SessionCallbacks {

@@ -1,8 +1,8 @@
 import DequeModule
 
 /// A queue that serves its senders round-robin, so one sender's flood does not starve the others.
-struct FairQueue<Sender: Hashable, Job> {
-    enum Outcome {
+package struct FairQueue<Sender: Hashable, Job> {
+    package enum Outcome {
         case added
         /// The queue was full. This job of the sender with the most jobs was dropped for the new one.
         case replaced(Job)
@@ -12,19 +12,19 @@ struct FairQueue<Sender: Hashable, Job> {
     private var jobs: [Sender: Deque<Job>] = [:]
     /// The senders with jobs, in the order in which they are served.
     private var senders: Deque<Sender> = []
-    private(set) var count = 0
+    package private(set) var count = 0
     private let limit: Int
     private let limitForEach: Int
 
     /// - Parameters:
     ///   - limit: the maximum number of queued jobs.
     ///   - limitForEach: the maximum number of queued jobs of one sender.
-    init(limit: Int, limitForEach: Int) {
+    package init(limit: Int, limitForEach: Int) {
         self.limit = limit
         self.limitForEach = limitForEach
     }
 
-    mutating func add(_ job: Job, from sender: Sender) -> Outcome {
+    package mutating func add(_ job: Job, from sender: Sender) -> Outcome {
         let waiting = jobs[sender]?.count ?? 0
         if waiting >= limitForEach { return .refused }
         var dropped: Job?
@@ -41,7 +41,7 @@ struct FairQueue<Sender: Hashable, Job> {
         return dropped.map { .replaced($0) } ?? .added
     }
 
-    mutating func next() -> Job? {
+    package mutating func next() -> Job? {
         guard let sender = senders.popFirst(), let job = jobs[sender]?.popFirst() else { return nil }
         count -= 1
         if jobs[sender]?.isEmpty == true { jobs[sender] = nil } else { senders.append(sender) }

@@ -1,9 +1,8 @@
-import RPC
 import Synchronization
 
 /// Password checks that wait for a thread. Clients are served round-robin, and jobs of disconnected unauthenticated
 /// clients are dropped.
-final class LoginQueue<Job: Sendable>: Sendable {
+package final class LoginQueue<Job: Sendable>: Sendable {
     private struct Entry {
         let job: Job
         let stranger: ClientShare?
@@ -12,13 +11,13 @@ final class LoginQueue<Job: Sendable>: Sendable {
 
     private let entries: Mutex<FairQueue<String, Entry>>
 
-    init(limit: Int, limitForEach: Int) { entries = Mutex(FairQueue(limit: limit, limitForEach: limitForEach)) }
+    package init(limit: Int, limitForEach: Int) { entries = Mutex(FairQueue(limit: limit, limitForEach: limitForEach)) }
 
     /// Call it on the event loop of `call`.
     ///
     /// - Parameter drop: called on any thread if the job will not be done.
     /// - Returns: whether the queue has become longer.
-    func add(_ job: Job, for call: ServerCall, drop: @escaping @Sendable () -> Void) -> Bool {
+    package func add(_ job: Job, for call: ServerCall, drop: @escaping @Sendable () -> Void) -> Bool {
         // Local processes share an address, so each local connection counts as a separate client.
         let client = call.peer
         let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
@@ -31,7 +30,7 @@ final class LoginQueue<Job: Sendable>: Sendable {
         return false
     }
 
-    func next() -> Job? {
+    package func next() -> Job? {
         while let entry = entries.withLock({ $0.next() }) {
             if entry.stranger?.isClosed != true { return entry.job }
             entry.drop()

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 
 /// Checks the fields of a request's header block, in their order (RFC 9113, sections 8.2 and 8.3).
 ///

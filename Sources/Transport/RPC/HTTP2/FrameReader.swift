@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// Why the server ends a connection: the error code and the debug data of its GOAWAY.
 struct Violation: Error {

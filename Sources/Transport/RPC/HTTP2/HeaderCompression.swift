@@ -1,7 +1,7 @@
 // HPACK (RFC 7541), by nghttp2. Each direction of a connection has a table, so every block must be decoded or encoded,
 // in wire order.
 
-import CNGHTTP2
+import CMoonraftNGHTTP2
 import NIOCore
 
 /// Decodes the header blocks that a client sends.

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMoonraftNGHTTP2
 
 /// A short list of headers in the form that nghttp2 takes.
 ///

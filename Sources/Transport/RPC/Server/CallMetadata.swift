@@ -1,4 +1,4 @@
-import Text
+import MoonraftText
 
 /// The request headers of a call, without those that belong to HTTP/2 and gRPC.
 ///

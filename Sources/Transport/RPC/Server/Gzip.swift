@@ -1,4 +1,4 @@
-import CZlib
+import CMoonraftZlib
 
 /// Decompresses messages of clients (`grpc-encoding: gzip`, RFC 1952), and compresses pages. gRPC responses are not
 /// compressed.
@@ -28,7 +28,7 @@ package enum Gzip {
                 stream.pointee.avail_in = UInt32(clamping: input.count)
                 stream.pointee.next_out = output.baseAddress
                 stream.pointee.avail_out = UInt32(clamping: output.count)
-                return CZlib.deflate(stream, Z_FINISH)
+                return CMoonraftZlib.deflate(stream, Z_FINISH)
             }
         }
         return result == Z_STREAM_END ? Array(output.prefix(Int(stream.pointee.total_out))) : nil
@@ -57,7 +57,7 @@ package enum Gzip {
             let result = piece.withUnsafeMutableBufferPointer { buffer in
                 stream.pointee.next_out = buffer.baseAddress
                 stream.pointee.avail_out = UInt32(clamping: buffer.count)
-                return CZlib.inflate(stream, Z_NO_FLUSH)
+                return CMoonraftZlib.inflate(stream, Z_NO_FLUSH)
             }
             let count = piece.count - Int(stream.pointee.avail_out)
             guard output.count + count <= limit else { throw .tooLarge }

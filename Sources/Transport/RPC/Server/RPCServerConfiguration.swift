@@ -1,7 +1,6 @@
-import Limits
 import NIOCore
 
-/// Every limit of the server. Those that operators can set have their defaults in `Limits`.
+/// Every limit of the server. Those that operators can set have their defaults in `ConnectionLimits`.
 package struct RPCServerConfiguration: Sendable {
     // MARK: Messages
 

@@ -1,6 +1,6 @@
 // The server's half of a call: messages and the status on their way to the connection.
 
-import Text
+import MoonraftText
 
 extension ServerCall {
     /// Completes a unary call with its one message and status OK.

@@ -1,5 +1,5 @@
+import MoonraftText
 import NIOCore
-import Text
 
 // Turns the queues of calls into frames.
 //
