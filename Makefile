@@ -37,7 +37,7 @@ torture: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh torture $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
-# How long writes are refused when the leader is killed, over TRIALS.
+# How long writes are rejected when the leader is killed, over TRIALS.
 failover: build
 	scripts/install-deps.sh --test
 	scripts/torture.sh failover $(if $(TRIALS),--trials $(TRIALS)) $(ARGS)

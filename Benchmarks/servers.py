@@ -129,7 +129,7 @@ class Cluster:
         for client in clients:
             client.wait()
         seconds, cpu, done = time.monotonic() - start, self.cpu() - cpu, succeeded() - before
-        # h2load counts refusals as successes, because their HTTP status is 200.
+        # h2load counts rejections as successes, because their HTTP status is 200.
         if done < each * len(ports):
             raise SystemExit("only %d of %d calls succeeded" % (done, each * len(ports)))
         return {"calls per second": done / seconds, "CPU per call, µs": cpu / done}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# etcd 3.5.1. Guess: a watch that is refused leaves the other watches of the client alone. The refusal carries the id 0, which is the id of
+# etcd 3.5.1. Guess: a watch that is rejected leaves the other watches of the client alone. The rejection carries the id 0, which is the id of
 # the client's first watch, so that one ends.
 # Hurts: services with several watches on one connection. One missing right, and the first watch gets no more events.
 . "$(dirname "$0")/lib.sh"

@@ -1,4 +1,4 @@
-# Shared by the findings: pinned packages in a temporary folder, etcd on a free port, and checks.
+# Shared by the findings: pinned packages in a temporary directory, etcd on a free port, and checks.
 set -eu
 work=$(mktemp -d)
 pids=

@@ -1,6 +1,6 @@
 #!/bin/sh
 # etcdctl 3.5.16. Guess: `make-mirror` can copy every write between two clusters with the same settings. It turns one delete
-# of a prefix into a transaction with one operation for each key. The target refuses more than 128.
+# of a prefix into a transaction with one operation for each key. The target rejects more than 128.
 # Hurts: standby clusters. One ordinary clean-up ends their updates.
 . "$(dirname "$0")/lib.sh"
 debian_13_packages etcd-server=3.5.16-4 etcd-client=3.5.16-4

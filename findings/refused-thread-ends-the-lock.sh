@@ -1,5 +1,5 @@
 #!/bin/sh
-# tooz 9.2.0 with etcd3gw 2.8.0 and etcd 3.5.1. Guess: if a second thread tries a lock and is refused, the holder keeps it.
+# tooz 9.2.0 with etcd3gw 2.8.0 and etcd 3.5.1. Guess: if a second thread tries a lock and is rejected, the holder keeps it.
 # Each try puts a new lease into the lock object. The heartbeat then renews that one, and the holder's lease ends.
 # Hurts: services whose threads share a lock object. Another service gets the lock while the holder still works.
 . "$(dirname "$0")/lib.sh"

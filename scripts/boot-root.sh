@@ -3,8 +3,8 @@
 #
 #   boot-root.sh ROOT CGROUP
 #
-# CGROUP is an empty folder in the tree of cgroup2. The system sees only that part of the tree. It has its own network,
-# processes and mounts, and cannot change the kernel's settings. It ends when this process is killed.
+# CGROUP is an empty directory in the tree of cgroup2. The system sees only that part of the tree. It has its own
+# network, processes and mounts, and cannot change the kernel's settings. It ends when this process is killed.
 set -euo pipefail
 
 if [ "$$" != 1 ]; then
@@ -23,7 +23,7 @@ cp -a /dev/{null,zero,full,random,urandom,tty} dev/
 mkdir dev/pts
 mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
-# Not chroot: the kernel refuses user namespaces in there, and the service asks for one.
+# Not chroot: the kernel rejects user namespaces in there, and the service asks for one.
 pivot_root . mnt
 umount --lazy /mnt
 exec env -i container=test setpriv --bounding-set -sys_module,-sys_time,-sys_rawio /lib/systemd/systemd

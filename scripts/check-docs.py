@@ -83,7 +83,7 @@ def check_log_lines():
     """Every line that a fact can become must be explained."""
     page = ROOT / "docs/operating/reading-the-log.md"
     explained = page.read_text(encoding="utf-8")
-    source = (ROOT / "Sources/Server/Node/Facts/FactLine.swift").read_text(encoding="utf-8")
+    source = (ROOT / "Sources/Server/Node/LogEvents/LogEventLine.swift").read_text(encoding="utf-8")
     messages = re.findall(r'self\.init\(\.?\w+, "([^"]+)"\)', source)
     if not messages:
         fault(page, "no log lines found in the source")

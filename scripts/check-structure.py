@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Refuses files of a module that depend on each other in a large circle. One of them cannot be read without the others.
+"""Rejects files of a module that depend on each other in a large circle. One of them cannot be read without the others.
 
 A file depends on another when it names a top-level type or function that the other declares. An extension depends on the
 type that it extends. The type's own file should therefore not name anything that is declared beside an extension.
 
-It also refuses uses of a higher folder by a lower one, in the modules whose folders ARCHITECTURE.md lists, and imports
-that a directory of Sources may not have.
+It also rejects uses of a higher directory by a lower one, in the modules whose directories ARCHITECTURE.md lists, and
+imports that a directory of Sources may not have.
 
     scripts/check-structure.py                      all modules
     scripts/check-structure.py --except API,RPC     all modules but these
@@ -79,21 +79,22 @@ def circles(uses):
 
 
 def upward_uses():
-    """Uses of a higher folder by a lower one, in the modules whose folders ARCHITECTURE.md lists from top to bottom."""
+    """Uses of a higher directory by a lower one, in the modules whose directories ARCHITECTURE.md lists from top to
+    bottom."""
     text = (ROOT / "ARCHITECTURE.md").read_text()
     for name, table in re.findall(r"^### Inside `(\w+)`\n(.*?)(?=^#)", text, re.M | re.S):
-        folders = re.findall(r"^\| `(\w+)` \|", table, re.M)
+        directories = re.findall(r"^\| `(\w+)` \|", table, re.M)
         module = next((ROOT / "Sources").glob("*/" + name))
         found = sorted(path.name for path in module.iterdir() if path.is_dir())
-        if sorted(folders) != found:
-            yield "%s has the folders %s, but ARCHITECTURE.md lists %s" % (name, found, sorted(folders))
+        if sorted(directories) != found:
+            yield "%s has the directories %s, but ARCHITECTURE.md lists %s" % (name, found, sorted(directories))
             continue
         for path, uses in sorted(dependencies(list(module.rglob("*.swift"))).items()):
             for other, names in sorted(uses.items()):
                 user, used = path.relative_to(module).parts[0], other.relative_to(module).parts[0]
-                # Files beside the folders put them together, or hold what all of them share.
-                if user in folders and used in folders and folders.index(used) < folders.index(user):
-                    yield "%s uses %s of %s, a higher folder" % (
+                # Files beside the directories put them together, or hold what all of them share.
+                if user in directories and used in directories and directories.index(used) < directories.index(user):
+                    yield "%s uses %s of %s, a higher directory" % (
                         path.relative_to(ROOT), ", ".join(sorted(names)), other.relative_to(module))
 
 

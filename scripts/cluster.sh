@@ -2,7 +2,7 @@
 # Runs every member that a file lists, in the foreground, on this machine. Ctrl-C stops them all; their data stay.
 #
 #   CONFIG   the file (default config/cluster.toml)
-#   DATA     folder for data and logs (default .cluster)
+#   DATA     directory for data and logs (default .cluster)
 #   SERVER   the program (default bin/moonraft)
 #
 # Arguments go to every member: scripts/cluster.sh --log-level debug

@@ -33,14 +33,14 @@ fi
 
 is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
 
-# Some packages start a service when they are installed, so they are only unpacked. $1: package, $2: program, $3: folder.
+# Some packages start a service when they are installed, so they are only unpacked. $1: package, $2: program, $3: directory.
 unpack() {
-    local folder
-    folder="$(dirname "$0")/../$3"
-    [ -x "$folder/usr/bin/$2" ] || [ -x "$folder/usr/sbin/$2" ] && return
+    local directory
+    directory="$(dirname "$0")/../$3"
+    [ -x "$directory/usr/bin/$2" ] || [ -x "$directory/usr/sbin/$2" ] && return
     echo "unpacking $1"
-    mkdir -p "$folder"
-    (cd "$folder" && apt-get download -qq "$1" && dpkg -x "$1"_*.deb . && rm "$1"_*.deb)
+    mkdir -p "$directory"
+    (cd "$directory" && apt-get download -qq "$1" && dpkg -x "$1"_*.deb . && rm "$1"_*.deb)
 }
 if [ "${1:-}" = --test ]; then
     command -v prometheus >/dev/null || unpack prometheus prometheus .build-prometheus ||

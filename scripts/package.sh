@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the release and packs it into dist/: a Debian package, a .tar.gz for any folder, and the symbols of both.
+# Builds the release and packs it into dist/: a Debian package, a .tar.gz for any directory, and the symbols of both.
 #
 #   package.sh              builds first
 #   package.sh --no-build   packs what was built last
@@ -21,7 +21,7 @@ architecture="$(dpkg --print-architecture)"
 SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
 export SOURCE_DATE_EPOCH
 
-# ---- the folder that debhelper packs ----
+# ---- the directory that debhelper packs ----
 work=.build-package
 source="$work/source"
 rm -rf "$source"
@@ -75,7 +75,7 @@ mkdir dist
 mv "$work/moonraft_${version}_$architecture.deb" "$work/moonraft-dbgsym_${version}_$architecture.deb" dist/
 rm -f "$work"/moonraft_*.{buildinfo,changes}
 
-# What the package installs, in one folder that works anywhere: a relative path in config/ finds plugins/.
+# What the package installs, in one directory that works anywhere: a relative path in config/ finds plugins/.
 name="moonraft-$version-linux-$architecture"
 installed="$source/debian/moonraft"
 rm -rf "${work:?}/$name"

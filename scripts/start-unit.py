@@ -3,7 +3,7 @@
 
     start-unit.py ROOT UNIT
 
-Takes the user, the folder, the variables, the umask and the limit of files from the unit. A unit of Type=notify goes on in
+Takes the user, the directory, the variables, the umask and the limit of files from the unit. A unit of Type=notify goes on in
 the background: prints its process id and the seconds until it was ready. Others run to their end.
 """
 

@@ -270,8 +270,8 @@ apt install /tmp/moonraft.deb
 apt remove moonraft # leaves the libraries
 (cd dist && sha256sum --quiet --check SHA256SUMS)
 tar -xzf "$(ls dist/moonraft-*-linux-"$architecture".tar.gz)" -C "$root/srv"
-folder="$(basename "$root"/srv/moonraft-*)"
-here "/srv/$folder/bin/moonraft" check --config "/srv/$folder/config/moonraft.toml"
+directory="$(basename "$root"/srv/moonraft-*)"
+here "/srv/$directory/bin/moonraft" check --config "/srv/$directory/config/moonraft.toml"
 
 say "the image"
 command -v buildah >/dev/null || scripts/install-deps.sh buildah

@@ -60,7 +60,7 @@ private func auditor(
             let before = Date().timeIntervalSince1970
             let start = ContinuousClock.now
             #expect(served.write("k") == .ok)
-            let untilReply = start.duration(to: .now)
+            let untilResponse = start.duration(to: .now)
             let line = try #require(served.lines("audit", count: 1).first)
             let untilRecord = start.duration(to: .now)
             let after = Date().timeIntervalSince1970
@@ -69,12 +69,12 @@ private func auditor(
             #expect(numbers[0] == Double(served.header(0).raftTerm) && numbers[1] > numbers[0])
             #expect(eventually { numbers[1] <= Double(served.node.status.commitIndex.load(ordering: .relaxed)) })
             #expect(numbers[2] >= 5 && numbers[3] >= 5 && numbers[4] == numbers[2] + numbers[3])
-            #expect(.microseconds(numbers[2]) <= untilReply && .microseconds(numbers[4]) <= untilRecord)
+            #expect(.microseconds(numbers[2]) <= untilResponse && .microseconds(numbers[4]) <= untilRecord)
             #expect(numbers[5] > before - 1 && numbers[5] < after + 1)
         }
     }
 
-    @Test func aRefusalShowsTheIDOfItsRecordsButKeepsTheTextsOfEtcd() throws {
+    @Test func aRejectionShowsTheIDOfItsRecordsButKeepsTheTextsOfEtcd() throws {
         try withNode(plugin: auditor("r.id", hooks: ["admit_validate"], validator)) { served in
             let ends = try [Encoded.put("bad"), Encoded.put("guarded"), Encoded.put("k", lease: 9), []].map {
                 try served.open(.put, $0).end()
@@ -101,7 +101,7 @@ private func auditor(
         }
     }
 
-    @Test func aWriteIsRefusedIfItsDecisionCannotBeRecordedAndAMissingResultIsCounted() throws {
+    @Test func aWriteIsRejectedIfItsDecisionCannotBeRecordedAndAMissingResultIsCounted() throws {
         try withNode(plugin: auditor("r.key, r.code")) { served throws in
             for _ in 0..<2 { #expect(served.write("unwritable decided").code == .failedPrecondition) }
             #expect(served.write("unwritable completed") == .ok)
@@ -161,7 +161,7 @@ private func auditor(
                 (.leaseKeepAlive, Encoded.id(1)), (.consoleFigures, []),
             ]
             for (number, (method, message)) in calls.enumerated() {
-                _ = try CarriedCall(served, method, message, isCancelled: true)
+                _ = try InProcessCall(served, method, message, isCancelled: true)
                 let lines = served.lines("audit", count: 2 * number + 2).dropFirst(2 * number)
                 try #require(Array(lines) == ["decided", "completed"], "\(method)")
             }
@@ -180,7 +180,7 @@ private func auditor(
         }
     }
 
-    @Test func aLoginIsRecordedWithItsNameAndARefusalWithItsUser() throws {
+    @Test func aLoginIsRecordedWithItsNameAndARejectionWithItsUser() throws {
         try withUsers(plugin: auditor("r.rpc, r.name, r.user, r.code")) { served, root, guest in
             served.call(.authenticate, Encoded.names("guest", "wrong"))
             served.call(.userDelete, Encoded.name("root"), metadata: guest)

@@ -173,7 +173,7 @@ import Testing
         }
     }
 
-    @Test func aFeedThatRefusesItsEventsIsShownAsBehindAndGetsThemAgain() throws {
+    @Test func aFeedThatRejectsItsEventsIsShownAsBehindAndGetsThemAgain() throws {
         try withNode(plugin: writer) { served in
             let engine = try served.engine()
             func feed() -> FeedStatistics? {
@@ -202,8 +202,8 @@ import Testing
             let arrivals: [(events: Int, lostByTheBus: Int)] = [(1024, 0), (1, 0), (0, 20), (300, 4000)]
             let totals = arrivals.map { arrival in
                 let events = [NodeEvent](repeating: .leader(memberID: 1, term: 1), count: arrival.events)
-                deliveries.take(EventDelivery(events: events, gap: nil, droppedFacts: arrival.lostByTheBus))
-                return deliveries.droppedFacts
+                deliveries.take(EventDelivery(events: events, gap: nil, droppedEvents: arrival.lostByTheBus))
+                return deliveries.droppedEvents
             }
             #expect(totals == [0, 1, 21, 4321])
         }
@@ -215,23 +215,23 @@ import Testing
         feed.problem = "away"
         #expect(feed.line == "    feed f: 1 revisions and 2 s behind: away\n")
         let thread = PluginThreadStatistics(
-            auditDropped: 6, auditGaps: 7, auditRefusals: 8, droppedFacts: 9, feeds: [feed])
+            auditDropped: 6, auditGaps: 7, auditRejections: 8, droppedEvents: 9, feeds: [feed])
         let set = PluginSet(environment: PluginEnvironment(configurationDirectory: "/", sinkDirectory: "/"))
-        #expect(PolicyMetrics.text(set, thread, required: 0, judgedAgain: 0).isEmpty)
+        #expect(PolicyMetrics.text(set, thread, required: 0, evaluatedAgain: 0).isEmpty)
         let expected: [String: Double?] = [
             #"event_lag_revisions{plugin="f"}"#: 1, #"event_lag_seconds{plugin="f"}"#: 2.5,
             #"event_retries_total{plugin="f"}"#: 3, #"event_skipped_total{plugin="f"}"#: 4,
             #"event_gaps_total{plugin="f"}"#: 5, "audit_dropped_total": 6, "audit_gaps_total": 7,
             "audit_refusals_total": 8, "events_dropped_total": 9, "judged_again_total": 10, "set": 0, "set_loaded": 0,
         ]
-        let found = samples(of: Array(PolicyMetrics.text(set, thread, required: 1, judgedAgain: 10).utf8))
+        let found = samples(of: Array(PolicyMetrics.text(set, thread, required: 1, evaluatedAgain: 10).utf8))
         for (name, value) in expected { #expect(found["moonraft_plugin_" + name] == value, "\(name)") }
     }
 
     @Test func aRestartRepeatsWhatANoticeIsAboutUntilTheNoticeIsDelivered() {
         var feed = ChangeFeed(
             index: 0, statistics: FeedStatistics(id: "f", isCritical: false),
-            position: FeedPosition(revision: 9, taken: 2), durable: 3, remotes: [], isShared: false, fact: 0)
+            position: FeedPosition(revision: 9, taken: 2), durable: 3, remotes: [], isShared: false, clusterEvent: 0)
         #expect(feed.unfinished == 9)
         feed.record = HookEvent(type: "gap", id: "5.0", revision: 5, sub: 0, time: 0, source: "")
         #expect(feed.unfinished == 5)

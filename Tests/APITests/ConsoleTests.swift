@@ -16,7 +16,7 @@ import Testing
 @Suite struct ConsoleTests {
     private let idle = LoopStatistics(rpc: ServerStatistics(methodCount: MoonraftAPI.Method.allCases.count))
 
-    @Test func theFiguresShowTheStateOfTheMemberAndTheSumsOfItsLoops() throws {
+    @Test func theStatisticsShowTheStateOfTheMemberAndTheSumsOfItsLoops() throws {
         try withStillNode { still throws in
             let status = still.node.status
             status.term.store(2, ordering: .relaxed)
@@ -25,7 +25,7 @@ import Testing
             status.appliedIndex.store(4, ordering: .relaxed)
             status.backendBytes.store(7, ordering: .relaxed)
             status.backendBytesInUse.store(6, ordering: .relaxed)
-            status.standingAlarms.withLock {
+            status.activeAlarms.withLock {
                 $0 = [Alarm(member: 8, type: .noSpace), Alarm(member: 9, type: .corrupt)]
             }
             status.followerLag.withLock { $0 = [FollowerLag(member: 9, entries: 11, since: nil)] }
@@ -36,8 +36,8 @@ import Testing
             var loop = idle
             (loop.rpc.connectionsOpen, loop.watchStreams, loop.watchers) = (10, 20, 30)
             (loop.slowWatchers, loop.pendingEvents) = (40, 50)
-            var figures = ConsoleFigures(node: still.node, options: options) { peers }
-            figures.update([loop, loop], now: 0)
+            var statistics = ConsoleStatistics(node: still.node, options: options) { peers }
+            statistics.update([loop, loop], now: 0)
 
             var expected = Moonraftpb_ConsoleFiguresResponse()
             (expected.header, expected.leader, expected.commitIndex, expected.appliedIndex) = (still.header(1), 3, 5, 4)
@@ -49,25 +49,25 @@ import Testing
             expected.peers = [.with { ($0.id, $0.connected) = (8, true) }, .with { ($0.id, $0.lag) = (9, 11) }]
             (expected.connections, expected.watchStreams, expected.watchers) = (20, 40, 60)
             (expected.slowWatchers, expected.waitingRevisions) = (80, 100)
-            #expect(try Moonraftpb_ConsoleFiguresResponse(serializedBytes: figures.latest) == expected)
+            #expect(try Moonraftpb_ConsoleFiguresResponse(serializedBytes: statistics.latest) == expected)
         }
     }
 
-    @Test func theFiguresShowTheCallsSinceTheLastSample() throws {
+    @Test func theStatisticsShowTheCallsSinceTheLastSample() throws {
         try withStillNode { still in
-            var figures = ConsoleFigures(node: still.node, options: APIOptions()) { [] }
+            var statistics = ConsoleStatistics(node: still.node, options: APIOptions()) { [] }
             var (one, other) = (idle, idle)
             for method in [MoonraftAPI.Method.put, .status] {
                 one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 2_000_000_000)
             }
-            figures.update([one, other], now: 1_000_000_000)
+            statistics.update([one, other], now: 1_000_000_000)
             // One slow call in a hundred does not show in the 99th percentile, but two do.
             for (method, slow) in [(MoonraftAPI.Method.range, 1), (.put, 2), (.watch, 1)] {
                 for _ in slow..<100 { one.rpc.durations.observe(method.id, isOK: true, nanoseconds: 3_000_000) }
                 for _ in 0..<slow { other.rpc.durations.observe(method.id, isOK: false, nanoseconds: 103_000_000) }
             }
-            figures.update([one, other], now: 3_000_000_000)
-            let shown = try Moonraftpb_ConsoleFiguresResponse(serializedBytes: figures.latest)
+            statistics.update([one, other], now: 3_000_000_000)
+            let shown = try Moonraftpb_ConsoleFiguresResponse(serializedBytes: statistics.latest)
             #expect(shown.milliseconds == 2000)
             let rows = shown.calls.map { "\($0.method) \($0.count) \($0.failed) \($0.p99Milliseconds)" }
             #expect(rows == ["Range 100 1 4", "Put 100 2 128"])
@@ -117,7 +117,7 @@ import Testing
         }
     }
 
-    @Test func refusalsHavePlacesOfTheirOwnAmongTheDecisions() throws {
+    @Test func rejectionsHavePlacesOfTheirOwnAmongTheDecisions() throws {
         let recent = RecentDecisions()
         let long = String(repeating: "x", count: 600)
         func note(_ verdict: DecisionRecord.Verdict, times: Int) {
@@ -150,7 +150,7 @@ import Testing
 
     @Test func twoHundredConsolesMayBeOpenAndAClosedOneMakesRoom() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
-            let calls = try (0..<200).map { _ in try CarriedCall(still, .consoleFigures) }
+            let calls = try (0..<200).map { _ in try InProcessCall(still, .consoleFigures) }
             _ = try #require(calls.last).take(Moonraftpb_ConsoleFiguresResponse.self)
             #expect(try still.outcome(.consoleFigures).code == .resourceExhausted)
             for call in calls { try call.cancel() }
@@ -161,7 +161,7 @@ import Testing
     @Test func aConsoleThatWasOpenedWithoutAUserEndsWhenUsersAreNeeded() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still in
             let node = still.node
-            let call = try CarriedCall(still, .consoleActivity) {
+            let call = try InProcessCall(still, .consoleActivity) {
                 node.status.authRevision.store(1, ordering: .releasing)
             }
             #expect(call.end() == .invalidToken)

@@ -164,7 +164,7 @@ import Testing
     @Test func anObserverThatPausesGetsThePresentLeaderAfterwards() throws {
         try withNode { served in
             #expect(served.write("q/1", "first") == .ok)
-            let call = try CarriedCall(served, .observe, Encoded.name("q"))
+            let call = try InProcessCall(served, .observe, Encoded.name("q"))
             #expect(try call.take(V3electionpb_LeaderResponse.self).kv.version == 1)
             let last = 1 + (try call.clog(with: "q/1", of: served))
             #expect(served.write("q/1", "missed") == .ok && served.write("q/1", "present") == .ok)

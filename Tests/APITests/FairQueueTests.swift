@@ -18,7 +18,7 @@ import Testing
         var queue = FairQueue<String, Int>(limit: 10, limitForEach: 2)
         _ = queue.add(1, from: "a")
         _ = queue.add(2, from: "a")
-        guard case .refused = queue.add(3, from: "a") else {
+        guard case .rejected = queue.add(3, from: "a") else {
             Issue.record("a third job was taken")
             return
         }

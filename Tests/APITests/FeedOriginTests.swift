@@ -10,21 +10,21 @@ import Testing
     private var cluster = PluginState()
 
     /// Activates a new set with these bindings; nil rolls back.
-    private mutating func activate(_ bindings: [String]?, at revision: Int64, refusal: String = "") throws {
+    private mutating func activate(_ bindings: [String]?, at revision: Int64, rejection: String = "") throws {
         if let bindings {
             let digest = "sha256:" + String(repeating: "a", count: 64)
-            try cluster.add(piece: [1], 0, of: 1, digest: digest)
+            try cluster.add(chunk: [1], 0, of: 1, digest: digest)
             let set = PluginSetRecord(
                 bindings: bindings.map { "[[plugin]]\nname = \"p\"\n\($0)\n" }.joined(),
                 packages: [PluginPackageRecord(name: "p", version: "1.0.0", digest: digest)])
             _ = try cluster.add(set, base: nil)
         }
         let id = try cluster.activate(bindings == nil ? .previous : .head).id
-        _ = cluster.conclude(id, members: [UInt64](), absent: [], by: 1, refusal: refusal, revision: revision)
+        _ = cluster.conclude(id, members: [UInt64](), absent: [], by: 1, rejection: rejection, revision: revision)
     }
 
     @Test mutating func aNewFeedOfTheSetMissesNothingAfterItsActivation() throws {
-        try activate(["id = 'b'"], at: 5, refusal: "no")
+        try activate(["id = 'b'"], at: 5, rejection: "no")
         try activate(["id = 'a'", "id = 'b'\nmode = 'off'"], at: 10)
         try activate(["id = 'b'"], at: 20)
         try activate(nil, at: 30)

@@ -57,10 +57,10 @@ import Testing
     @Test func aStreamAnswersEachMessageOfTheBodyWithALine() throws {
         try withNode { served in
             #expect(served.grantLease(1) == .ok)
-            let answer = try served.http("POST", "/v3/lease/keepalive", body: #"{"ID":"1"} {"ID":"2"}"#)
-            let lines = answer.body.components(separatedBy: "\r\n").joined(separator: "\n").split(separator: "\n")
+            let response = try served.http("POST", "/v3/lease/keepalive", body: #"{"ID":"1"} {"ID":"2"}"#)
+            let lines = response.body.components(separatedBy: "\r\n").joined(separator: "\n").split(separator: "\n")
             let results = lines.filter { $0.hasPrefix(#"{"result":{"header":{"#) }
-            #expect(answer.status == 200 && results.count == 2)
+            #expect(response.status == 200 && results.count == 2)
             #expect(results.first?.hasSuffix(#""ID":"1","TTL":"600"}}"#) == true)
             #expect(results.last?.hasSuffix(#""ID":"2"}}"#) == true)
         }
@@ -84,9 +84,9 @@ import Testing
     @Test func pagesOfAllOriginsMayAskUnlessSomeAreListed() throws {
         for origins in [[], ["*", "https://a.example"]] as [Set<String>] {
             try withStillNode(options: { $0.http.origins = origins }) { still in
-                let answer = try still.http("OPTIONS", "/v3/kv/put", ["Origin": "https://b.example"])
-                #expect(answer.summary == "200 " && answer.headers["access-control-allow-origin"] == "*")
-                #expect(answer.headers["access-control-allow-headers"] == "accept, content-type, authorization")
+                let response = try still.http("OPTIONS", "/v3/kv/put", ["Origin": "https://b.example"])
+                #expect(response.summary == "200 " && response.headers["access-control-allow-origin"] == "*")
+                #expect(response.headers["access-control-allow-headers"] == "accept, content-type, authorization")
                 #expect(try still.http("POST", "/v3/kv/put", ["Origin": "https://b.example"]).status == 400)
                 // The console's figures are not for them.
                 #expect(try still.http("POST", "/v3/console/figures", ["Origin": "https://b.example"]).status == 403)
@@ -97,9 +97,9 @@ import Testing
         }
     }
 
-    @Test func pagesOfOtherOriginsThanTheListedOnesAreRefused() throws {
+    @Test func pagesOfOtherOriginsThanTheListedOnesAreRejected() throws {
         try withStillNode(options: { $0.http.origins = ["https://a.example"] }) { still in
-            // A request that gets through is refused for its missing key.
+            // A request that gets through is rejected for its missing key.
             let listed = try still.http("POST", "/v3/kv/put", ["Origin": "https://a.example"])
             #expect(listed.status == 400 && listed.headers["vary"] == "Origin")
             #expect(listed.headers["access-control-allow-origin"] == "https://a.example")

@@ -89,8 +89,8 @@ import Testing
     @Test func otherPluginsOnAnotherMemberAreShownButFailNoProbe() throws {
         try withStillNode { still throws in
             still.lead()
-            still.agreement.told(by: 0xab, name: "m2", ["one mode=enforce", "two mode=enforce"])
-            still.agreement.told(by: 0xac, name: "m3", [])
+            still.agreement.reported(by: 0xab, name: "m2", ["one mode=enforce", "two mode=enforce"])
+            still.agreement.reported(by: 0xac, name: "m3", [])
             let line = "[!]plugin_agreement: member m2 (ab): one: only there; two: only there\n"
             #expect(try still.http("GET", "/readyz/plugin_agreement?verbose").summary == "200 \(line)ok\n")
             expect(
@@ -111,8 +111,8 @@ import Testing
             let type = try still.http("GET", "/metrics").headers["content-type"]
             #expect(type == "text/plain; version=0.0.4; charset=utf-8")
             for path in ["/health", "/livez", "/readyz", "/version", "/metrics", "/plugins"] {
-                let answer = try still.http("POST", path)
-                #expect(answer.status == 405 && answer.headers["allow"] == "GET", "\(path)")
+                let response = try still.http("POST", path)
+                #expect(response.status == 405 && response.headers["allow"] == "GET", "\(path)")
             }
             for path in ["/", "/health/x", "/version/x", "/metrics/x", "/livez/serializable_read/x", "/console/"] {
                 #expect(try still.http("GET", path).status == 404, "\(path)")
@@ -143,9 +143,9 @@ import Testing
             #expect(try still.http("POST", "/plugins/reload").status == 415)
             #expect(try still.http("POST", "/plugins/reload", ["Content-Type": "text/plain"]).status == 415)
             #expect(try still.http("POST", "/plugins/other", json).status == 404)
-            let answer = try still.http("POST", "/plugins/reload", json)
-            #expect(answer.summary == #"200 {"ok":false,"error":"no \"init\""}"#)
-            #expect(answer.headers["access-control-allow-origin"] == nil)
+            let response = try still.http("POST", "/plugins/reload", json)
+            #expect(response.summary == #"200 {"ok":false,"error":"no \"init\""}"#)
+            #expect(response.headers["access-control-allow-origin"] == nil)
         }
     }
 

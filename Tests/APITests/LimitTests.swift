@@ -7,7 +7,7 @@ import Testing
 
 @testable import MoonraftAPI
 
-@Test func aWriteThatWouldNotFitIntoTheQuotaIsRefused() throws {
+@Test func aWriteThatWouldNotFitIntoTheQuotaIsRejected() throws {
     try withNode(options: { $0.quotaBytes = 1 << 20 }) { served in
         #expect(served.write("small") == .ok)
         #expect(
@@ -23,7 +23,7 @@ import Testing
         func isWaiting() -> Bool { (try? served.onLoop { !$0.context.spaceWaiters.isEmpty }) == true }
         // As if earlier writes had claimed all space.
         try served.onLoop { $0.context.waitingWriteBytes += quota }
-        let call = try CarriedCall(served, .put, Encoded.put("abandoned"))
+        let call = try InProcessCall(served, .put, Encoded.put("abandoned"))
         #expect(eventually(isWaiting))
         try call.cancel()
         try served.onLoop { $0.context.waitingWriteBytes -= quota }
@@ -45,7 +45,7 @@ import Testing
     }
 }
 
-@Test func aTransactionThatWouldNotFitIntoTheQuotaIsRefused() throws {
+@Test func aTransactionThatWouldNotFitIntoTheQuotaIsRejected() throws {
     try withNode(options: { $0.quotaBytes = 512 << 10 }) { served in
         func write(_ key: String, bytes: Int) -> RPCStatus {
             let put = Etcdserverpb_RequestOp.with {
@@ -61,7 +61,7 @@ import Testing
     }
 }
 
-@Test func refusedWritesDoNotCountAsWaiting() throws {
+@Test func rejectedWritesDoNotCountAsWaiting() throws {
     try withNode(options: {
         $0.maxRequestBytes = 1000
         $0.maxWaitingWriteBytes = 10_000
@@ -100,9 +100,9 @@ import Testing
         }
         stream.closeSend()
         var answered: Int64 = 0
-        while let reply: Etcdserverpb_LeaseKeepAliveResponse = try stream.next() {
+        while let response: Etcdserverpb_LeaseKeepAliveResponse = try stream.next() {
             answered += 1
-            #expect(reply.id == answered)
+            #expect(response.id == answered)
         }
         #expect(answered == count)
     }

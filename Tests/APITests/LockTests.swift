@@ -19,7 +19,7 @@ private let election = Data("e".utf8)
             $0.value = Data("one".utf8)
         }
         let leader = try V3electionpb_CampaignResponse(
-            serializedBytes: try served.reply(.campaign, campaign.encoded)
+            serializedBytes: try served.response(.campaign, campaign.encoded)
         ).leader
         let proclamation = V3electionpb_ProclaimRequest.with {
             $0.leader = leader
@@ -41,7 +41,7 @@ private let election = Data("e".utf8)
                 $0.lease = lease
             }.encoded
         }
-        let first = try V3lockpb_LockResponse(serializedBytes: try served.reply(.lock, lock(1)))
+        let first = try V3lockpb_LockResponse(serializedBytes: try served.response(.lock, lock(1)))
         let waiting = try served.client.openStream(Method.lock.path)
         waiting.send(lock(2))
         waiting.closeSend()
@@ -49,7 +49,7 @@ private let election = Data("e".utf8)
         #expect(served.write("work") == .ok)
         let unlock = V3lockpb_UnlockRequest.with { $0.key = first.key }
         let unlocked = try V3lockpb_UnlockResponse(
-            serializedBytes: try served.reply(.unlock, unlock.encoded))
+            serializedBytes: try served.response(.unlock, unlock.encoded))
         let second: V3lockpb_LockResponse? = try waiting.next()
         #expect(second?.header.revision == unlocked.header.revision)
     }

@@ -38,11 +38,11 @@ import Testing
 
     private func author(_ served: ServedNode, _ token: CallHeaders) throws -> String? {
         #expect(served.write("open", as: token) == .ok)
-        let reply: Etcdserverpb_RangeResponse = try served.ask(.range, Encoded.range("open"), as: token)
-        return reply.kvs.first?.value.asText
+        let response: Etcdserverpb_RangeResponse = try served.ask(.range, Encoded.range("open"), as: token)
+        return response.kvs.first?.value.asText
     }
 
-    @Test func onlyTheRightPasswordOfAUserWithOneGivesAToken() throws {
+    @Test func onlyTheCorrectPasswordOfAUserWithOneGivesAToken() throws {
         try withNode(options: { $0.passwordCost = 5 }) { served in
             #expect(served.call(.authenticate, Encoded.names("root", "x")) == RPCStatus(ApplyError.authNotEnabled))
             let without = Etcdserverpb_AuthUserAddRequest.with {
@@ -63,16 +63,16 @@ import Testing
     /// Passwords of one client are hashed and checked in turn, so the change comes first in the log. Its hash takes long
     /// enough for the login to find the old one.
     @Test(arguments: ["secret", "other"])
-    func aLoginThatAChangeOfItsPasswordOvertakesIsJudgedByTheNewOne(new: String) throws {
+    func aLoginThatAChangeOfItsPasswordOvertakesIsEvaluatedByTheNewOne(new: String) throws {
         try withUsers(options: { $0.passwordCost = 9 }) { served, root, _ throws in
-            let change = try CarriedCall(served, .userChangePassword, Encoded.names("guest", new), as: root)
-            let login = try CarriedCall(served, .authenticate, Encoded.names("guest", "secret"))
+            let change = try InProcessCall(served, .userChangePassword, Encoded.names("guest", new), as: root)
+            let login = try InProcessCall(served, .authenticate, Encoded.names("guest", "secret"))
             try #require((0..<12).contains { _ in change.end() != nil && login.end() != nil })
             #expect(change.end() == .ok)
             try #require(login.end() == (new == "secret" ? .ok : failed))
             if new == "secret" {
-                let reply: Etcdserverpb_AuthenticateResponse = try login.take()
-                #expect(served.write("open", as: [("token", reply.token)]) == .ok)
+                let response: Etcdserverpb_AuthenticateResponse = try login.take()
+                #expect(served.write("open", as: [("token", response.token)]) == .ok)
             }
         }
     }
@@ -103,10 +103,10 @@ import Testing
                 ("root", [("token", "x")], .invalidToken), ("root", [("grpcgateway-accept", "*/*")], nobody),
             ]
             for (name, token, status) in cases {
-                let call = try CarriedCall(served, .put, Encoded.put("closed"), certificate: name, as: token)
+                let call = try InProcessCall(served, .put, Encoded.put("closed"), certificate: name, as: token)
                 #expect(call.end() == status, "\(name) \(token)")
             }
-            #expect(try CarriedCall(served, .pluginList, from: "10.0.0.7", certificate: "root").end() == .ok)
+            #expect(try InProcessCall(served, .pluginList, from: "10.0.0.7", certificate: "root").end() == .ok)
         }
     }
 
@@ -155,7 +155,7 @@ import Testing
         }
     }
 
-    @Test func withUsersAPluginNamesTheCallerButGivesNoRights() throws {
+    @Test func withUsersAPluginNamesTheCallerButGivesNoPermissions() throws {
         try withUsers(plugin: doorman) { served, root, _ throws in
             #expect(try author(served, [("token", "guest")]) == "guest guest core")
             #expect(try author(served, root) == "root root core")
@@ -175,7 +175,7 @@ import Testing
         func add(_ job: Int, _ sender: String) -> String { "\(queue.add(job, from: sender))" }
         #expect([add(1, "a"), add(2, "a"), add(3, "b")] == ["added", "added", "added"])
         #expect(
-            [add(4, "b"), add(5, "a"), add(6, "c"), add(7, "d")] == ["refused", "refused", "replaced(2)", "refused"])
+            [add(4, "b"), add(5, "a"), add(6, "c"), add(7, "d")] == ["rejected", "rejected", "replaced(2)", "rejected"])
         #expect(queue.count == 3)
         #expect([queue.next(), queue.next(), queue.next(), queue.next()] == [1, 3, 6, nil])
         #expect(queue.count == 0 && add(8, "a") == "added" && queue.next() == 8)

@@ -14,10 +14,10 @@ import Testing
     private let noLeader = RPCStatus(.unavailable, "etcdserver: no leader")
     private let tooMany = RPCStatus(.unknown, "etcdserver: too many requests")
 
-    /// The methods that do not end with `refusal`. Their message is broken, so that none of them waits.
-    private func methods(of still: StillNode, notRefusedWith refusal: RPCStatus) throws -> Set<MoonraftAPI.Method> {
+    /// The methods that do not end with `rejection`. Their message is broken, so that none of them waits.
+    private func methods(of still: StillNode, notRejectedWith rejection: RPCStatus) throws -> Set<MoonraftAPI.Method> {
         let all = MoonraftAPI.Method.allCases.filter { $0 != .snapshot }
-        return Set(try all.filter { try still.outcome($0, [0xFF]) != refusal })
+        return Set(try all.filter { try still.outcome($0, [0xFF]) != rejection })
     }
 
     @Test func onlySerializableReadsAreAnsweredWithoutAskingTheLeader() throws {
@@ -35,7 +35,7 @@ import Testing
         }
     }
 
-    @Test func aCallThatRequiresALeaderIsRefusedWithoutOne() throws {
+    @Test func aCallThatRequiresALeaderIsRejectedWithoutOne() throws {
         try withStillNode { still in
             let range = Encoded.range("k") { $0.serializable = true }
             #expect(try still.outcome(.range, range, as: needsLeader) == noLeader)
@@ -66,7 +66,7 @@ import Testing
     @Test func aStreamThatWaitsForALeaderIsServedWhenOneAppearsAndEndsWhenItGoes() throws {
         try withStillNode { still in
             let node = still.node
-            let call = try CarriedCall(still, .watch, Encoded.watch("k"), as: needsLeader) {
+            let call = try InProcessCall(still, .watch, Encoded.watch("k"), as: needsLeader) {
                 node.status.leader.store(1, ordering: .releasing)
             }
             #expect(try call.take(Etcdserverpb_WatchResponse.self).created)
@@ -78,11 +78,11 @@ import Testing
     @Test func aLearnerServesOnlyStatusAndSerializableRanges() throws {
         try withStillNode { still in
             still.node.status.isLearner.store(true, ordering: .relaxed)
-            let refusal = RPCStatus(.failedPrecondition, "etcdserver: rpc not supported for learner")
-            let served = try methods(of: still, notRefusedWith: refusal)
+            let rejection = RPCStatus(.failedPrecondition, "etcdserver: rpc not supported for learner")
+            let served = try methods(of: still, notRejectedWith: rejection)
             #expect(served == [.status, .range, .consoleFigures, .consoleActivity, .pluginStatus, .pluginReload])
             #expect(still.isWaiting(try still.open(.snapshot)))
-            #expect(try still.outcome(.range, Encoded.range("k")) == refusal)
+            #expect(try still.outcome(.range, Encoded.range("k")) == rejection)
             #expect(try still.outcome(.range, Encoded.range("k") { $0.serializable = true }) == .ok)
         }
     }
@@ -92,19 +92,19 @@ import Testing
             still.lead()
             still.node.store.seal(true)
             defer { still.node.store.seal(false) }
-            let refusal = RPCStatus(ApplyError.importing)
+            let rejection = RPCStatus(ApplyError.importing)
             let expected: Set<MoonraftAPI.Method> = [
                 .importData, .hashKV, .authenticate, .authStatus, .healthCheck, .healthWatch, .status, .alarm,
                 .defragment, .moveLeader, .downgrade, .memberAdd, .memberRemove, .memberUpdate, .memberPromote,
                 .memberList, .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece,
                 .pluginStatus, .pluginReload, .consoleFigures,
             ]
-            #expect(try methods(of: still, notRefusedWith: refusal) == expected)
-            #expect(try still.outcome(.snapshot) == refusal)
+            #expect(try methods(of: still, notRejectedWith: rejection) == expected)
+            #expect(try still.outcome(.snapshot) == rejection)
         }
     }
 
-    @Test func writesAreRefusedWhileTooManyEntriesWaitToBeApplied() throws {
+    @Test func writesAreRejectedWhileTooManyEntriesWaitToBeApplied() throws {
         try withStillNode(options: { $0.maxApplyLag = 10 }) { still throws in
             still.node.status.appliedIndex.store(100, ordering: .relaxed)
             still.node.status.commitIndex.store(110, ordering: .relaxed)
@@ -147,7 +147,7 @@ import Testing
         }
     }
 
-    @Test func aMemberThatIsNotUpToDateNeitherRefusesForSpaceNorRaisesTheAlarm() throws {
+    @Test func aMemberThatIsNotUpToDateNeitherRejectsForSpaceNorRaisesTheAlarm() throws {
         try withStillNode(options: { $0.quotaBytes = 1 }) { still throws in
             let put = Encoded.put("k")
             #expect(still.isWaiting(try still.open(.put, put)))
@@ -165,7 +165,7 @@ import Testing
         }
     }
 
-    @Test func aFullMemberRefusesWhatAddsDataAndServesTheRest() throws {
+    @Test func aFullMemberRejectsWhatAddsDataAndServesTheRest() throws {
         try withNode(options: { $0.quotaBytes = 1 }) { served in
             let text = "etcdserver: mvcc: database space exceeded"
             #expect(try served.outcome(.leaseGrant) == RPCStatus(.resourceExhausted, text))
@@ -226,7 +226,7 @@ import Testing
                 (.lock, Encoded.campaign("l", lease: 1)), (.consoleFigures, []), (.healthWatch, []),
             ]
             for (method, message) in calls {
-                let call = try CarriedCall(still, method, message)
+                let call = try InProcessCall(still, method, message)
                 try call.drain()
                 #expect(call.end() == RPCStatus(.unavailable, "etcdserver: server stopped"), "\(method)")
                 guard method == .healthWatch else { continue }

@@ -54,7 +54,7 @@ import Testing
             status.leasesRevoked.store(next("etcd_debugging_lease_revoked_total"), ordering: .relaxed)
             status.leasesRenewed.store(next("etcd_debugging_lease_renewed_total"), ordering: .relaxed)
             status.leasesExpired.store(next("etcd_debugging_server_lease_expired_total"), ordering: .relaxed)
-            status.refusedMessages.store(next("moonraft_peer_messages_refused_total"), ordering: .relaxed)
+            status.rejectedMessages.store(next("moonraft_peer_messages_refused_total"), ordering: .relaxed)
             status.droppedMessages.store(next("moonraft_peer_messages_dropped_total"), ordering: .relaxed)
             status.snapshotsInstalled.store(next("moonraft_snapshots_installed_total"), ordering: .relaxed)
             status.stallResignations.store(next("moonraft_leader_resignations_total"), ordering: .relaxed)
@@ -87,12 +87,12 @@ import Testing
             status.leader.store(0xab, ordering: .relaxed)
             status.isInstalling.store(true, ordering: .relaxed)
             status.alarms.store(NodeStatus.corruptBit, ordering: .relaxed)
-            status.standingAlarms.withLock { $0 = [Alarm(member: 0xab, type: .corrupt)] }
+            status.activeAlarms.withLock { $0 = [Alarm(member: 0xab, type: .corrupt)] }
             #expect(shown() == "1001001001")
             status.isLearner.store(true, ordering: .relaxed)
             status.isInstalling.store(false, ordering: .relaxed)
             status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
-            status.standingAlarms.withLock { $0 = [Alarm(member: id, type: .noSpace)] }
+            status.activeAlarms.withLock { $0 = [Alarm(member: id, type: .noSpace)] }
             #expect(shown() == "101001010-")
             still.lead()
             status.isLearner.store(false, ordering: .relaxed)
@@ -112,7 +112,7 @@ import Testing
         (loop.watchStreams, loop.watchers, loop.slowWatchers, loop.pendingEvents) = (1, 2, 3, 4)
         (loop.eventsSent, loop.slowRequests) = (5, 6)
         (loop.rpc.messageBytesIn, loop.rpc.messageBytesOut, loop.rpc.connectionsOpen) = (7, 8, 9)
-        loop.rpc.refusals[ConnectionRefusal.flood.rawValue] = 10
+        loop.rpc.rejections[ConnectionRefusal.flood.rawValue] = 10
         let watch = MoonraftAPI.Method.watch.rawValue
         (loop.rpc.started[watch], loop.rpc.messagesReceived[watch], loop.rpc.messagesSent[watch]) = (11, 12, 13)
         loop.clientVersions.count(nil, isUnary: false)

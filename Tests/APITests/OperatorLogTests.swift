@@ -35,11 +35,11 @@ private struct KeptLines: LogHandler {
 @Suite struct OperatorLogTests {
     private let none = PluginSet(environment: PluginEnvironment(configurationDirectory: "/", sinkDirectory: "/"))
 
-    @Test func eachReasonForRefusingConnectionsHasOneLineAtATime() {
+    @Test func eachReasonForRejectingConnectionsHasOneLineAtATime() {
         let log = KeptLines()
-        let refusals = ConnectionRefusals(log.logger)
+        let rejections = ConnectionRefusals(log.logger)
         for (reason, text) in [(ConnectionRefusal.limit, ""), (.limit, ""), (.tls, "old"), (.tls, ""), (.limit, "")] {
-            refusals.note(RefusedConnection(reason: reason, peer: PeerAddress(nil), text: text))
+            rejections.note(RefusedConnection(reason: reason, peer: PeerAddress(nil), message: text))
         }
         #expect(log.written == ["warning reason=limit remote=unknown", "warning detail=old reason=tls remote=unknown"])
     }
@@ -48,7 +48,7 @@ private struct KeptLines: LogHandler {
         let log = KeptLines()
         let agreement = PluginAgreement(none, logger: log.logger)
         for plugins in [[], ["a mode=enforce"], ["a mode=enforce"], [], []] {
-            agreement.told(by: 0xab, name: "m2", plugins)
+            agreement.reported(by: 0xab, name: "m2", plugins)
             agreement.changed(none)
         }
         #expect(log.written == ["warning differences=a: only there member=ab name=m2", "info member=ab name=m2"])
@@ -57,8 +57,8 @@ private struct KeptLines: LogHandler {
 
     @Test func aSummaryNamesEightPluginsOfEachMemberAndCountsTheRest() {
         let agreement = PluginAgreement(none, logger: KeptLines().logger)
-        agreement.told(by: 2, name: "m2", (0..<9).map { "p\($0) mode=enforce" })
-        agreement.told(by: 1, name: "m1", (0..<8).map { "p\($0) mode=enforce" })
+        agreement.reported(by: 2, name: "m2", (0..<9).map { "p\($0) mode=enforce" })
+        agreement.reported(by: 1, name: "m1", (0..<8).map { "p\($0) mode=enforce" })
         let eight = (0..<8).map { "p\($0): only there" }.joined(separator: "; ")
         #expect(agreement.summary == "member m1 (1): \(eight) | member m2 (2): \(eight); and 1 more")
     }

@@ -25,16 +25,16 @@ import Testing
         return end.trailers.filter { $0.name == "moonraft-plugin-warning" }.map(\.value)
     }
 
-    @Test func aBindingJudgesEveryKindOfRequestThatTouchesItsPrefix() throws {
+    @Test func aBindingEvaluatesEveryKindOfRequestThatTouchesItsPrefix() throws {
         try withNode(plugin: (["authz"], "return { authz = function() return false end }")) { served in
             try served.rebind("[plugin.match]\nprefixes = [\"m/\"]")
             for method in [MoonraftAPI.Method.range, .rangeStream, .deleteRange] {
                 #expect(try served.outcome(method, Encoded.range("a", to: "m/")) == .ok, "\(method)")
                 #expect(try served.outcome(method, Encoded.range("a", to: "n")) == .permissionDenied, "\(method)")
             }
-            for (end, isRefused) in [("m/", false), ("n", true)] {
+            for (end, isRejected) in [("m/", false), ("n", true)] {
                 let watch = try served.open(.watch, Encoded.watch("a", to: end))
-                #expect(try watch.take(Etcdserverpb_WatchResponse.self).canceled == isRefused)
+                #expect(try watch.take(Etcdserverpb_WatchResponse.self).canceled == isRejected)
             }
             #expect(served.write("a") == .ok && served.write("m/a") == .permissionDenied)
             #expect(served.call(.txn, Encoded.txn(putting: ["a", "m/a"])) == .permissionDenied)
@@ -44,7 +44,7 @@ import Testing
         }
     }
 
-    @Test func aRequestWithALeaseIsJudgedByTheKeysOfThatLease() throws {
+    @Test func aRequestWithALeaseIsEvaluatedByTheKeysOfThatLease() throws {
         let gate = """
             return { authz = function(req)
               if req.value == "owner" then return end
@@ -93,7 +93,7 @@ import Testing
         }
     }
 
-    @Test func inModeWarnARefusalOnlyShowsInTheReplyAndInTheStatus() throws {
+    @Test func inModeWarnARejectionOnlyShowsInTheResponseAndInTheStatus() throws {
         let lua = """
             return { admit_validate = function(req)
               if req.key == "bad" then return false, "not this" end
@@ -109,8 +109,9 @@ import Testing
             #expect(try warnings(served, "guarded") == ["test: no pass"])
             let status: Etcdserverpb_StatusResponse = try served.ask(.status)
             #expect(status.errors.count == 1 && status.header.revision == 4)
-            let answer = try served.http("POST", "/v3/kv/put", body: #"{"key":"YmFk"}"#)
-            #expect(answer.status == 200 && answer.headers["grpc-trailer-moonraft-plugin-warning"] == "test: not this")
+            let response = try served.http("POST", "/v3/kv/put", body: #"{"key":"YmFk"}"#)
+            #expect(
+                response.status == 200 && response.headers["grpc-trailer-moonraft-plugin-warning"] == "test: not this")
         }
     }
 
@@ -144,7 +145,7 @@ import Testing
         }
     }
 
-    @Test func aUserNeedsTheRightToTheKeyThatAPluginChose() throws {
+    @Test func aUserNeedsPermissionToTheKeyThatAPluginChose() throws {
         try withUsers(plugin: mover) { served, root, guest in
             try served.rebind("[plugin.match]\nrpcs = [\"put\", \"txn\", \"range\", \"delete_range\"]")
             #expect(served.write("open", as: root) == .ok)
@@ -163,7 +164,7 @@ import Testing
         }
     }
 
-    @Test func aMemberThatCannotLoadThePluginsOfTheClusterRefusesWhatTheyWouldJudge() throws {
+    @Test func aMemberThatCannotLoadThePluginsOfTheClusterRejectsWhatTheyWouldEvaluate() throws {
         try withNode(plugin: (["authz"], "return { authz = function() end }")) { served in
             try served.rebind("[plugin.match]\nprefixes = [\"elsewhere/\"]")
             let engine = try served.engine()
@@ -203,7 +204,7 @@ import Testing
         }
     }
 
-    @Test func theListOfPluginsCountsCallsRefusalsAndErrors() throws {
+    @Test func theListOfPluginsCountsCallsRejectionsAndErrors() throws {
         let lua = """
             return { authz = function(req)
               if req.key == "broken" then error("broken") end
@@ -212,7 +213,7 @@ import Testing
             """
         try withNode(plugin: (["authz"], lua)) { served in
             for key in ["good", "good", "bad", "bad", "bad", "broken"] { _ = served.write(key) }
-            // A hook that fails refuses its request, too.
+            // A hook that fails rejects its request, too.
             let list = try served.engine().listJSON
             #expect(list.hasPrefix(#"[{"id":"test","name":"test","version":"1.0.0","digest":"sha256:"#))
             #expect(list.hasSuffix(#""mode":"enforce","hooks":["authz"],"calls":6,"denies":4,"errors":1}]"#))

@@ -173,15 +173,15 @@ import Testing
 
     /// The lease could be granted, with keys that no plugin has seen, before the request is applied.
     @Test func aLeaseThatPluginsDidNotFindCannotBeUsed() throws {
-        var answer = RequestLeases(.put)
-        answer.add(1, LeaseKeys(count: 1, keys: [[1]]))
-        answer.add(2, LeaseKeys(count: 2, keys: [[2], [3]]))
-        answer.add(3, nil)
-        #expect(answer.count == 3 && answer.keys == [[1], [2], [3]] && answer.rejection == nil)
+        var response = RequestLeases(.put)
+        response.add(1, LeaseKeys(count: 1, keys: [[1]]))
+        response.add(2, LeaseKeys(count: 2, keys: [[2], [3]]))
+        response.add(3, nil)
+        #expect(response.count == 3 && response.keys == [[1], [2], [3]] && response.rejection == nil)
         for (lease, used) in [(Int64(2), Int64(2)), (3, Command.neverGrantedLease)] {
             let message = Encoded.put("k", lease: lease)
             let request = try seen(.put, message)
-            let sealed = try message.withUnsafeBytes { try answer.withoutUnknown(request, $0) }
+            let sealed = try message.withUnsafeBytes { try response.withoutUnknown(request, $0) }
             #expect(sealed == Encoded.put("k", lease: used))
         }
         var revocation = RequestLeases(.leaseRevoke)

@@ -32,8 +32,8 @@ private func put(_ value: String, _ options: (inout Etcdserverpb_PutRequest) -> 
             $0.ignoreLease = true
             $0.prevKv = true
         }
-        let reply = try Etcdserverpb_PutResponse(serializedBytes: try served.reply(.put, second.encoded))
-        #expect(reply.prevKv.value == Data("ONE".utf8))
+        let response = try Etcdserverpb_PutResponse(serializedBytes: try served.response(.put, second.encoded))
+        #expect(response.prevKv.value == Data("ONE".utf8))
         let pair = try served.read("k")
         #expect(pair?.value == Data("TWO".utf8) && pair?.lease == 7)
         // In a transaction, too.

@@ -81,7 +81,7 @@ private let auditor = """
     }
 }
 
-@Test func aRefusalByAPluginEndsTheCallOnce() throws {
+@Test func aRejectionByAPluginEndsTheCallOnce() throws {
     let denier = """
         return { authz = function() return deny("PERMISSION_DENIED", "not today") end }
         """

@@ -32,7 +32,7 @@ extension ServedNode {
 
     func read(_ key: String) throws -> Mvccpb_KeyValue? {
         let range = Etcdserverpb_RangeRequest.with { $0.key = Data(key.utf8) }
-        return try Etcdserverpb_RangeResponse(serializedBytes: try reply(.range, range.encoded)).kvs
+        return try Etcdserverpb_RangeResponse(serializedBytes: try response(.range, range.encoded)).kvs
             .first
     }
 
@@ -87,8 +87,8 @@ extension ServedNode {
             $0.name = user
             $0.password = password
         }
-        let reply = try Etcdserverpb_AuthenticateResponse(
-            serializedBytes: try reply(.authenticate, login.encoded))
-        return [("token", reply.token)]
+        let response = try Etcdserverpb_AuthenticateResponse(
+            serializedBytes: try response(.authenticate, login.encoded))
+        return [("token", response.token)]
     }
 }

@@ -18,11 +18,11 @@ final class ServedNode {
     let client: RPCClient
     private let policy: PolicyEngine?
     private let directory: String
-    private let facts: Facts
+    private let logEvents: LogEvents
 
     /// What the node reported for its log.
-    private final class Facts: Sendable {
-        let all = Mutex([NodeFact]())
+    private final class LogEvents: Sendable {
+        let all = Mutex([NodeLogEvent]())
     }
 
     /// - Parameters:
@@ -44,9 +44,11 @@ final class ServedNode {
         options.replica.tickMilliseconds = 10
         options.replica.backendIntervalMilliseconds = 10
         options.machine.quotaBytes = quotaAtApply
-        let facts = Facts()
-        self.facts = facts
-        node = try Node(options: options, report: { fact in facts.all.withLock { $0.append(fact) } }) { fatalError($0) }
+        let logEvents = LogEvents()
+        self.logEvents = logEvents
+        node = try Node(options: options, report: { event in logEvents.all.withLock { $0.append(event) } }) {
+            fatalError($0)
+        }
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory + "/sinks")
         var set = PluginSet(environment: environment)
@@ -59,18 +61,18 @@ final class ServedNode {
                 hooks = [\(hooks)]
                 capabilities = ["file.append", "kv.read"]
                 """
-            let folder = URL(fileURLWithPath: directory + "/plugins/test")
-            try Data(manifest.utf8).write(to: folder.appendingPathComponent("plugin.toml"))
-            try Data(plugin.lua.utf8).write(to: folder.appendingPathComponent("init.lua"))
+            let pluginDirectory = URL(fileURLWithPath: directory + "/plugins/test")
+            try Data(manifest.utf8).write(to: pluginDirectory.appendingPathComponent("plugin.toml"))
+            try Data(plugin.lua.utf8).write(to: pluginDirectory.appendingPathComponent("init.lua"))
             let table = try TOMLDocument.parse(text: "[[plugin]]\nname = \"test\"\n", file: "node.toml")
             let bindings = try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table))
-            set = try PluginSet(bindings: bindings, folder: directory + "/plugins", environment: environment)
+            set = try PluginSet(bindings: bindings, directory: directory + "/plugins", environment: environment)
         }
         policy =
             set.isEmpty
             ? nil
             : PolicyEngine(
-                set: set, folder: directory + "/plugins", environment: environment, node: node, logger: logger,
+                set: set, directory: directory + "/plugins", environment: environment, node: node, logger: logger,
                 fatal: { fatalError($0) })
         try policy?.start()
         var serving = APIOptions()
@@ -105,35 +107,35 @@ final class ServedNode {
         }
     }
 
-    func reply(_ method: Method, _ message: [UInt8] = []) throws -> [UInt8] {
+    func response(_ method: Method, _ message: [UInt8] = []) throws -> [UInt8] {
         try client.unary(method.path, message).get().message
     }
 
     /// Methods of the slow requests that were reported.
     var slowRequests: [SlowRequest] {
-        facts.all.withLock { facts in
-            facts.compactMap { fact in
-                if case .slowRequest(let request) = fact { return request }
+        logEvents.all.withLock { logEvents in
+            logEvents.compactMap { event in
+                if case .slowRequest(let request) = event { return request }
                 return nil
             }
         }
     }
 
-    /// Requests that users and roles refused, as the log has them.
-    var refusals: [RefusedRequest] {
-        facts.all.withLock { facts in
-            facts.compactMap { fact in
-                if case .requestRefused(let request) = fact { return request }
+    /// Requests that users and roles rejected, as the log has them.
+    var rejections: [RejectedRequest] {
+        logEvents.all.withLock { logEvents in
+            logEvents.compactMap { event in
+                if case .requestRejected(let request) = event { return request }
                 return nil
             }
         }
     }
 
     /// Who asked for each change of users and roles, as the log has it.
-    var authorsOfUserChanges: [Asker] {
-        facts.all.withLock { facts in
-            facts.compactMap { fact in
-                if case .usersChanged(_, let asker) = fact { return asker }
+    var authorsOfUserChanges: [Requester] {
+        logEvents.all.withLock { logEvents in
+            logEvents.compactMap { event in
+                if case .usersChanged(_, let requester) = event { return requester }
                 return nil
             }
         }

@@ -6,7 +6,7 @@ import Testing
 
 @testable import MoonraftAPI
 
-struct HTTPAnswer {
+struct HTTPResponseWriter {
     var status = 0
     /// By name in lower case.
     var headers: [String: String] = [:]
@@ -31,7 +31,7 @@ extension Serving {
     /// - Parameter rpc: the server to ask, if it is not the one for clients.
     func http(
         _ method: String, _ path: String, _ headers: [String: String] = [:], body: String = "", on rpc: RPCServer? = nil
-    ) throws -> HTTPAnswer {
+    ) throws -> HTTPResponseWriter {
         let port = try #require(try (rpc ?? server.rpc).bind(host: "127.0.0.1", port: 0)?.port)
         let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(descriptor) }
@@ -53,15 +53,15 @@ extension Serving {
         let sent = send(descriptor, request, request.count, Int32(MSG_NOSIGNAL))
         try #require(sent == request.count)
         var bytes: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: 64 << 10)
+        var chunk = [UInt8](repeating: 0, count: 64 << 10)
         // After a change of protocol the connection stays open.
         while !(bytes.starts(with: "HTTP/1.1 101".utf8) && bytes.suffix(4).elementsEqual("\r\n\r\n".utf8)) {
-            let count = recv(descriptor, &piece, piece.count, 0)
+            let count = recv(descriptor, &chunk, chunk.count, 0)
             if count < 0 && errno == EINTR { continue }
             if count <= 0 { break }
-            bytes += piece.prefix(count)
+            bytes += chunk.prefix(count)
         }
-        return HTTPAnswer(bytes)
+        return HTTPResponseWriter(bytes)
     }
 
     func metrics() throws -> [String: Double] { samples(of: Array(try http("GET", "/metrics").body.utf8)) }

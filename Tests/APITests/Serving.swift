@@ -21,11 +21,11 @@ extension ServedNode: Serving {}
 typealias CallHeaders = [(String, String)]
 
 extension Serving {
-    func ask<Reply: SwiftProtobuf.Message>(
+    func ask<Response: SwiftProtobuf.Message>(
         _ method: MoonraftAPI.Method, _ message: [UInt8] = [], as token: CallHeaders = []
-    ) throws -> Reply {
-        let reply = try client.unary(method.path, message, metadata: token, timeout: .seconds(30)).get()
-        return try Reply(serializedBytes: reply.message)
+    ) throws -> Response {
+        let response = try client.unary(method.path, message, metadata: token, timeout: .seconds(30)).get()
+        return try Response(serializedBytes: response.message)
     }
 
     /// Begins a call. Only a stream with many requests stays open for more.
@@ -77,9 +77,9 @@ extension Serving {
 
 extension BlockingStream {
     /// The next message, which must come.
-    func take<Reply: SwiftProtobuf.Message>(_ type: Reply.Type = Reply.self) throws -> Reply {
+    func take<Response: SwiftProtobuf.Message>(_ type: Response.Type = Response.self) throws -> Response {
         switch receive(timeout: .seconds(30)) {
-        case .message(let bytes): return try Reply(serializedBytes: bytes)
+        case .message(let bytes): return try Response(serializedBytes: bytes)
         case .closed(let status, _): throw status
         case .timedOut: throw RPCStatus(.deadlineExceeded, "no message came")
         }

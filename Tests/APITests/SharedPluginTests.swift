@@ -22,12 +22,12 @@ import Testing
         let digest = try wrong ?? PluginPackage(name: "shared", files: texts.map { ($0.0, Array($0.1.utf8)) }).digest
         var files = Moonraftpb_PluginFiles()
         files.files = texts.map { path, text in .with { ($0.path, $0.data) = (path, Data(text.utf8)) } }
-        var piece = Moonraftpb_PluginPutPieceRequest()
-        (piece.digest, piece.count, piece.data) = (digest, 1, Data(files.encoded))
+        var chunk = Moonraftpb_PluginPutPieceRequest()
+        (chunk.digest, chunk.count, chunk.data) = (digest, 1, Data(files.encoded))
         var new = Moonraftpb_PluginPutSetRequest()
         (new.set.bindings, new.anyBase) = ("[[plugin]]\nname = \"shared\"\n", true)
         new.set.packages = [.with { ($0.name, $0.version, $0.digest) = ("shared", "1.0.0", digest) }]
-        #expect(served.call(.pluginPutPiece, piece.encoded) == .ok && served.call(.pluginPutSet, new.encoded) == .ok)
+        #expect(served.call(.pluginPutPiece, chunk.encoded) == .ok && served.call(.pluginPutSet, new.encoded) == .ok)
         #expect(served.call(.pluginActivate) == .ok)
     }
 
@@ -56,15 +56,15 @@ import Testing
         }
     }
 
-    private func refusing(_ text: String) -> String {
+    private func rejecting(_ text: String) -> String {
         "return { admit_validate = function() return false, '\(text)' end }"
     }
 
-    @Test func aSetJudgesRequestsFromItsActivationUntilTheNextOne() throws {
+    @Test func aSetEvaluatesRequestsFromItsActivationUntilTheNextOne() throws {
         try withNode(plugin: idle) { served in
             try following(served) { settle in
                 for text in ["first", "second"] {
-                    try push(served, lua: refusing(text))
+                    try push(served, lua: rejecting(text))
                     _ = try settle()
                     #expect(served.write("k").message == "plugin shared: \(text)")
                 }
@@ -86,32 +86,32 @@ import Testing
         }
     }
 
-    @Test func aMemberRefusesASetThatIsDamagedDoesNotStartOrFailsItsTests() throws {
+    @Test func aMemberRejectsASetThatIsDamagedDoesNotStartOrFailsItsTests() throws {
         try withNode(plugin: idle) { served in
             try following(served) { settle in
-                func expectRefusal(_ part: String) throws {
+                func expectRejection(_ part: String) throws {
                     let list = try settle()
                     let ended = try #require(list.ended.last)
                     #expect(ended.reason.contains(part) && ended.member == served.node.memberID, "\(ended.reason)")
                     #expect(list.active == 0 && served.write("k") == .ok)
                 }
-                try push(served, lua: refusing("no"), digest: "sha256:" + String(repeating: "a", count: 64))
-                try expectRefusal("has the digest")
+                try push(served, lua: rejecting("no"), digest: "sha256:" + String(repeating: "a", count: 64))
+                try expectRejection("has the digest")
                 try push(served, lua: "error('not today')")
-                try expectRefusal("not today")
-                try push(served, lua: refusing("no"), test: "test('the proof', function(t) t.fail('wrong') end)")
-                try expectRefusal("the proof")
+                try expectRejection("not today")
+                try push(served, lua: rejecting("no"), test: "test('the proof', function(t) t.fail('wrong') end)")
+                try expectRejection("the proof")
             }
         }
     }
 
     /// Here the member learns of the set only from the result of its write.
     @Test(arguments: [true, false])
-    func aWriteThatOtherPluginsHaveJudgedIsJudgedAgain(isLock: Bool) throws {
+    func aWriteThatOtherPluginsHaveEvaluatedIsEvaluatedAgain(isLock: Bool) throws {
         try withNode(plugin: idle) { served in
             #expect(served.grantLease(1) == .ok)
-            try push(served, lua: refusing("too late"))
-            #expect(served.node.propose(Command.pluginVote(1, by: served.node.memberID, refusal: ""), waiter: nil))
+            try push(served, lua: rejecting("too late"))
+            #expect(served.node.propose(Command.pluginVote(1, by: served.node.memberID, rejection: ""), waiter: nil))
             #expect(eventually { served.node.status.plugins.withLock { $0.activation } == 1 })
             let call = try served.open(
                 isLock ? .lock : .put, isLock ? Encoded.campaign("q", lease: 1) : Encoded.put("k"))

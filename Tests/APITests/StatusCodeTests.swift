@@ -18,7 +18,7 @@ import Testing
             ],
             .outOfRange: [.compacted, .futureRevision, .leaseTTLTooLarge],
             .notFound: [.leaseNotFound, .memberNotFound, .pluginSetNotFound],
-            .resourceExhausted: [.noSpace, .tooManyAlarms, .tooManyMembers, .replyTooLarge, .pluginsTooLarge],
+            .resourceExhausted: [.noSpace, .tooManyAlarms, .tooManyMembers, .responseTooLarge, .pluginsTooLarge],
             .failedPrecondition: [
                 .leaseExists, .memberExists, .peerURLExists, .notLearner, .rootUserMissing, .rootRoleMissing,
                 .userExists, .userNotFound, .roleExists, .roleNotFound, .roleNotGranted, .permissionNotGranted,
@@ -30,7 +30,7 @@ import Testing
         ]
         for error in ApplyError.allCases {
             let status = RPCStatus(error)
-            #expect(codes[status.code]?.contains(error) == true && status.message == error.text, "\(error)")
+            #expect(codes[status.code]?.contains(error) == true && status.message == error.message, "\(error)")
         }
     }
 

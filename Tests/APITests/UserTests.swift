@@ -106,7 +106,7 @@ import Testing
         let role = Etcdserverpb_AuthRoleAddRequest.with { $0.name = "new" }
         let root = try served.logIn("root")
         #expect(served.call(.roleAdd, role.encoded, metadata: root) == .ok)
-        func isRoot(_ author: Asker?) -> Bool {
+        func isRoot(_ author: Requester?) -> Bool {
             guard case .client(let text) = author else { return false }
             return text.hasPrefix("127.0.0.1:") && text.hasSuffix(" as root")
         }
@@ -131,8 +131,8 @@ import Testing
         func rolesOfRoot() throws -> String {
             #expect(served.write("k", as: root) == .ok)
             let range = Etcdserverpb_RangeRequest.with { $0.key = Data("k".utf8) }
-            let reply = try served.client.unary(Method.range.path, range.encoded, metadata: root).get()
-            let pair = try #require(try Etcdserverpb_RangeResponse(serializedBytes: reply.message).kvs.first)
+            let response = try served.client.unary(Method.range.path, range.encoded, metadata: root).get()
+            let pair = try #require(try Etcdserverpb_RangeResponse(serializedBytes: response.message).kvs.first)
             return String(decoding: pair.value, as: UTF8.self)
         }
         #expect(try rolesOfRoot() == "root")

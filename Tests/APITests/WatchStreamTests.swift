@@ -1,4 +1,4 @@
-// The conversation on a watch stream: ids, refusals, history, progress, fragments, and clients that do not read.
+// The conversation on a watch stream: ids, rejections, history, progress, fragments, and clients that do not read.
 
 import Foundation
 import MoonraftRPC
@@ -16,7 +16,7 @@ private typealias Response = Etcdserverpb_WatchResponse
         Etcdserverpb_WatchRequest.with { $0.cancelRequest.watchID = id }.encoded
     }
 
-    private func answer(_ stream: BlockingStream, _ request: [UInt8]) throws -> Response {
+    private func response(_ stream: BlockingStream, _ request: [UInt8]) throws -> Response {
         stream.send(request)
         return try stream.take()
     }
@@ -25,14 +25,14 @@ private typealias Response = Etcdserverpb_WatchResponse
         try withStillNode { still in
             let stream = try still.open(.watch)
             let ids = try [Int64(1), 0, 0, 0].map { id in
-                try answer(stream, Encoded.watch("k") { $0.watchID = id }).watchID
+                try response(stream, Encoded.watch("k") { $0.watchID = id }).watchID
             }
             #expect(ids == [1, 0, 2, 3])
             // An unknown id gets no answer.
             stream.send(cancel(9))
-            let cancelled = try answer(stream, cancel(3))
+            let cancelled = try response(stream, cancel(3))
             #expect(cancelled == .with { ($0.header, $0.watchID, $0.canceled) = (still.header(1), 3, true) })
-            let created = try answer(stream, Encoded.watch("k"))
+            let created = try response(stream, Encoded.watch("k"))
             #expect(created == .with { ($0.header, $0.watchID, $0.created) = (still.header(1), 4, true) })
             var statistics = try still.statistics()
             #expect(statistics.watchStreams == 1 && statistics.watchers == 4 && statistics.slowWatchers == 0)
@@ -43,11 +43,11 @@ private typealias Response = Etcdserverpb_WatchResponse
         }
     }
 
-    @Test func aRefusedWatcherIsCreatedAndCancelledInOneResponse() throws {
+    @Test func aRejectedWatcherIsCreatedAndCancelledInOneResponse() throws {
         try withStillNode { still in
             let stream = try still.open(.watch)
-            #expect(try !answer(stream, Encoded.watch("b", to: "\0") { $0.watchID = 5 }).canceled)
-            let refusals = [
+            #expect(try !response(stream, Encoded.watch("b", to: "\0") { $0.watchID = 5 }).canceled)
+            let rejections = [
                 (Encoded.watch("b", to: "a"), "mvcc: watcher range is empty"),
                 (Encoded.watch("b", to: "b"), "mvcc: watcher range is empty"),
                 (Encoded.watch("b") { $0.watchID = 5 }, "mvcc: duplicate watch ID provided on the WatchStream"),
@@ -56,11 +56,11 @@ private typealias Response = Etcdserverpb_WatchResponse
                     "etcdserver: mvcc: required revision has been compacted"
                 ),
             ]
-            for (request, reason) in refusals {
+            for (request, reason) in rejections {
                 var expected = Response()
                 (expected.header, expected.watchID, expected.cancelReason) = (still.header(1), -1, reason)
                 (expected.created, expected.canceled) = (true, true)
-                #expect(try answer(stream, request) == expected)
+                #expect(try response(stream, request) == expected)
             }
         }
     }
@@ -91,17 +91,17 @@ private typealias Response = Etcdserverpb_WatchResponse
             for _ in 2...4 { #expect(served.write("k") == .ok) }
             #expect(served.call(.compact, Encoded.compaction(4)) == .ok)
             let stream = try served.open(.watch)
-            #expect(try answer(stream, Encoded.watch("k") { ($0.watchID, $0.startRevision) = (7, 3) }).created)
+            #expect(try response(stream, Encoded.watch("k") { ($0.watchID, $0.startRevision) = (7, 3) }).created)
             var ended = Response()
             (ended.header, ended.watchID, ended.canceled, ended.compactRevision) = (served.header(0), 7, true, 4)
             #expect(try stream.take(Response.self) == ended)
             #expect(try served.statistics().watchers == 0)
-            #expect(try answer(stream, Encoded.watch("k") { $0.watchID = 7 }).cancelReason.contains("duplicate"))
-            #expect(try !answer(stream, Encoded.watch("k") { $0.startRevision = 4 }).canceled)
+            #expect(try response(stream, Encoded.watch("k") { $0.watchID = 7 }).cancelReason.contains("duplicate"))
+            #expect(try !response(stream, Encoded.watch("k") { $0.startRevision = 4 }).canceled)
             #expect(try stream.take(Response.self).events.map(\.kv.modRevision) == [4])
-            #expect(try answer(stream, Encoded.watch("k")).cancelReason.contains("too many"))
-            #expect(try answer(stream, cancel(7)).canceled)
-            #expect(try !answer(stream, Encoded.watch("k") { $0.watchID = 7 }).canceled)
+            #expect(try response(stream, Encoded.watch("k")).cancelReason.contains("too many"))
+            #expect(try response(stream, cancel(7)).canceled)
+            #expect(try !response(stream, Encoded.watch("k") { $0.watchID = 7 }).canceled)
         }
     }
 
@@ -112,24 +112,24 @@ private typealias Response = Etcdserverpb_WatchResponse
                 .with { ($0.header, $0.watchID) = (served.header(revision), -1) }
             }
             #expect(served.write("other") == .ok)
-            #expect(try answer(stream, progress) == reached(2))
-            #expect(try answer(stream, Encoded.watch("a")).created)
-            #expect(try answer(stream, Encoded.watch("b") { $0.startRevision = 4 }).created)
+            #expect(try response(stream, progress) == reached(2))
+            #expect(try response(stream, Encoded.watch("a")).created)
+            #expect(try response(stream, Encoded.watch("b") { $0.startRevision = 4 }).created)
             #expect(served.write("other") == .ok)
             stream.send(progress)
-            #expect(try answer(stream, Encoded.watch("c")).created)
+            #expect(try response(stream, Encoded.watch("c")).created)
             #expect(served.write("other") == .ok)
-            #expect(try answer(stream, progress) == reached(4))
+            #expect(try response(stream, progress) == reached(4))
         }
     }
 
     @Test func onlyWatchersThatAskedAndHaveBegunAreNotifiedOfProgress() throws {
         try withStillNode(options: { $0.progressNotifyNanoseconds = 5_000_000 }) { still in
             let stream = try still.open(.watch)
-            #expect(try answer(stream, Encoded.watch("k")).created)
+            #expect(try response(stream, Encoded.watch("k")).created)
             #expect(
-                try answer(stream, Encoded.watch("k") { ($0.progressNotify, $0.startRevision) = (true, 2) }).created)
-            #expect(try answer(stream, Encoded.watch("k") { $0.progressNotify = true }).created)
+                try response(stream, Encoded.watch("k") { ($0.progressNotify, $0.startRevision) = (true, 2) }).created)
+            #expect(try response(stream, Encoded.watch("k") { $0.progressNotify = true }).created)
             for _ in 0..<3 {
                 #expect(try stream.take(Response.self) == .with { ($0.header, $0.watchID) = (still.header(1), 2) })
             }
@@ -141,7 +141,7 @@ private typealias Response = Etcdserverpb_WatchResponse
             #expect(served.write("k", "old") == .ok)
             let before = try #require(try served.read("k"))
             let stream = try served.open(.watch)
-            #expect(try answer(stream, Encoded.watch("", to: "\0") { $0.prevKv = true }).created)
+            #expect(try response(stream, Encoded.watch("", to: "\0") { $0.prevKv = true }).created)
             #expect(served.delete("k") == .ok)
             var event = Mvccpb_Event()
             (event.type, event.kv.key, event.kv.modRevision, event.prevKv) = (.delete, before.key, 3, before)
@@ -170,7 +170,7 @@ private typealias Response = Etcdserverpb_WatchResponse
 
     @Test func aWatcherWhoseClientPausesIsShownAsSlowAndMissesNothing() throws {
         try withNode { served in
-            let call = try CarriedCall(served, .watch, Encoded.watch("k", to: "l"), from: "10.0.0.7")
+            let call = try InProcessCall(served, .watch, Encoded.watch("k", to: "l"), from: "10.0.0.7")
             #expect(try call.take(Response.self).created)
             let last = 1 + (try call.clog(with: "k", of: served))
             for key in ["k", "other", "k"] { #expect(served.write(key) == .ok) }
@@ -209,11 +209,11 @@ private typealias Response = Etcdserverpb_WatchResponse
         order.next { done.append("a") }
         let (first, second) = (order.enter(), order.enter())
         order.next { done.append("d") }
-        order.judged(second) { done.append("c") }
+        order.evaluated(second) { done.append("c") }
         #expect(done == ["a"] && order.count == 3)
-        order.judged(first) { done.append("b") }
+        order.evaluated(first) { done.append("b") }
         #expect(done == ["a", "b", "c", "d"] && order.count == 0)
-        order.judged(order.enter()) {
+        order.evaluated(order.enter()) {
             order.next { done.append("f") }
             done.append("e")
         }

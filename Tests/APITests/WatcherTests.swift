@@ -26,14 +26,14 @@ private func watch(
             #expect(try watch(stream, "k", id: id) { $0.prevKv = id % 2 == 0 }?.created == true)
         }
         #expect(served.write("k", "old") == .ok && served.write("k", "new") == .ok)
-        var told: [Int64: [String]] = [:]
+        var reported: [Int64: [String]] = [:]
         for _ in 0..<8 {
             guard let response: Etcdserverpb_WatchResponse = try stream.next() else { break }
-            told[response.watchID, default: []] += response.events.map {
+            reported[response.watchID, default: []] += response.events.map {
                 $0.hasPrevKv ? String(decoding: $0.prevKv.value, as: UTF8.self) : "-"
             }
         }
-        #expect(told == [1: ["-", "-"], 2: ["-", "old"], 3: ["-", "-"], 4: ["-", "old"]])
+        #expect(reported == [1: ["-", "-"], 2: ["-", "old"], 3: ["-", "-"], 4: ["-", "old"]])
         stream.cancel()
     }
 }
@@ -123,13 +123,13 @@ private func watch(
         // The queue of a stream copies the short event and shares the long one.
         for value in ["short", String(repeating: "long", count: 500)] {
             #expect(served.write("k", value) == .ok)
-            var told: Set<Int64> = []
+            var reported: Set<Int64> = []
             for _ in ids {
                 guard let response: Etcdserverpb_WatchResponse = try stream.next() else { break }
                 #expect(response.events.map(\.kv.value) == [Data(value.utf8)] && !response.fragment)
-                told.insert(response.watchID)
+                reported.insert(response.watchID)
             }
-            #expect(told == Set(ids))
+            #expect(reported == Set(ids))
         }
         stream.cancel()
     }

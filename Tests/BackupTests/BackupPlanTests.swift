@@ -8,7 +8,7 @@ import Testing
 struct BackupPlanTests {
     private let hour: Int64 = 3600
     private let now: Int64 = 1_800_000_000
-    /// The data folder of member 1, which also began the history.
+    /// The data directory of member 1, which also began the history.
     private let own: UInt32 = 0xA1
 
     /// A backup of this age. Its revision fits: one is written each second.
@@ -19,15 +19,19 @@ struct BackupPlanTests {
             cluster: cluster, time: now - age, revision: revision ?? 1_000_000 - age, history: history, writer: writer)
     }
 
-    /// What member `member` of three knows, if each has the data folder 0xA0 + its id.
+    /// What member `member` of three knows, if each has the data directory 0xA0 + its id.
     private func view(
-        _ member: UInt64 = 1, leader: UInt64 = 3, reachable: Set<UInt64> = [1, 2, 3], told: [BackupNews] = []
+        _ member: UInt64 = 1, leader: UInt64 = 3, reachable: Set<UInt64> = [1, 2, 3],
+        reported: [BackupAnnouncement] = []
     ) -> BackupView {
-        var standing = Standing()
-        standing.instance = 0xA0 + member
-        for other in 1...3 as ClosedRange<UInt64> where other != member { standing.roster.add(other, 0xA0 + other) }
+        var peerInfo = PeerInfo()
+        peerInfo.incarnation = 0xA0 + member
+        for other in 1...3 as ClosedRange<UInt64> where other != member {
+            peerInfo.incarnations.add(other, 0xA0 + other)
+        }
         return BackupView(
-            member: member, leader: leader, voters: [1, 2, 3], reachable: reachable, standing: standing, told: told)
+            member: member, leader: leader, voters: [1, 2, 3], reachable: reachable, peerInfo: peerInfo,
+            reported: reported)
     }
 
     private func plan(
@@ -71,8 +75,8 @@ struct BackupPlanTests {
 
     @Test func theNextMemberTakesOverWhenNoBackupAppears() {
         func left(_ member: UInt64, overdue: Int64, since: Int64 = 0) -> Int64? {
-            let told = BackupNews(time: now - hour - overdue, history: own)
-            return plan([], view(member, told: [told])).secondsLeft(at: now, since: since)
+            let reported = BackupAnnouncement(time: now - hour - overdue, history: own)
+            return plan([], view(member, reported: [reported])).secondsLeft(at: now, since: since)
         }
         #expect(left(1, overdue: 0) == 0)
         #expect(left(2, overdue: 0) == 600)
@@ -91,10 +95,10 @@ struct BackupPlanTests {
         #expect(secondsLeft([hour]) == 0)
     }
 
-    @Test func aBackupInAnotherMembersFolderCounts() {
-        let told = view(told: [BackupNews(time: now - 600, history: own)])
-        #expect(plan([name(9000)], told).secondsLeft(at: now, since: 0) == hour - 600)
-        #expect(plan([name(9000)], everyMember: true, told).secondsLeft(at: now, since: 0) == 0)
+    @Test func aBackupInAnotherMembersDirectoryCounts() {
+        let reported = view(reported: [BackupAnnouncement(time: now - 600, history: own)])
+        #expect(plan([name(9000)], reported).secondsLeft(at: now, since: 0) == hour - 600)
+        #expect(plan([name(9000)], everyMember: true, reported).secondsLeft(at: now, since: 0) == 0)
     }
 
     @Test func aFileFromTheFutureDoesNotStopTheBackups() {
@@ -107,7 +111,7 @@ struct BackupPlanTests {
         let shared = SharedBackups()
         shared.received(["\(now + 100 * hour) a1"], from: 2, at: now)
         shared.received(["\(now + 100 * hour) a1"], from: 2, at: now + 50)
-        #expect(shared.news == [BackupNews(time: now, history: own)])
+        #expect(shared.news == [BackupAnnouncement(time: now, history: own)])
         shared.received(["nonsense"], from: 2, at: now)
         #expect(shared.news.isEmpty)
     }
@@ -121,7 +125,7 @@ struct BackupPlanTests {
     }
 
     @Test func backupsOfAClusterThatLostItsDataStay() {
-        // All data folders are new, so none of these files was written from one of them.
+        // All data directories are new, so none of these files was written from one of them.
         let old = (1...5).map { name($0 * hour, history: 0xEE, writer: 0xEE) }
         let made = (0...4).map { name($0, revision: 2_000_000 - $0) }
         let plan = plan(old + made)
@@ -138,7 +142,7 @@ struct BackupPlanTests {
     }
 
     @Test func aClusterThatWentBackBeginsANewHistory() {
-        // All members run on older copies of their disks, so their data folders are known.
+        // All members run on older copies of their disks, so their data directories are known.
         let old = (1...5).map { name($0 * hour, revision: 500 - $0, history: 0x70) }
         let before = plan(old)
         #expect(before.name(cluster: 7, at: now, revision: 499).history == 0x70)
@@ -147,7 +151,7 @@ struct BackupPlanTests {
 
         // The old files also stay when the new data has passed their revisions, and after a restart.
         let made = (0...3).map { name($0, revision: 900 - $0, history: 0x71) }
-        let after = plan(old + made, view(told: [BackupNews(time: now, history: 0x70)]))
+        let after = plan(old + made, view(reported: [BackupAnnouncement(time: now, history: 0x70)]))
         #expect(after.surplus(after: made[0]) == [made[3]])
         #expect(after.name(cluster: 7, at: now, revision: 901).history == 0x71)
         #expect(Set(after.otherData(at: 901)) == Set(old))
@@ -167,8 +171,8 @@ struct BackupPlanTests {
         let made = name(0, history: 0xB9)
         #expect(plan(left + [made]).surplus(after: made) == [left[2]])
         // Before that, this member remembers the history, or hears of it.
-        let told = view(told: [BackupNews(time: now, history: 0xB9)])
-        for plan in [plan(left, known: [0xB9]), plan(left, told)] {
+        let reported = view(reported: [BackupAnnouncement(time: now, history: 0xB9)])
+        for plan in [plan(left, known: [0xB9]), plan(left, reported)] {
             #expect(plan.otherData(at: .max).isEmpty)
             #expect(plan.name(cluster: 7, at: now, revision: 2_000_000).history == 0xB9)
         }

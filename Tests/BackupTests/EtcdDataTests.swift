@@ -11,8 +11,8 @@ import Testing
 
 @testable import MoonraftBackup
 
-/// A folder in the form of etcd's data folder.
-private final class Folder {
+/// A directory in the form of etcd's data directory.
+private final class Directory {
     let path = FileManager.default.temporaryDirectory.appendingPathComponent("etcd-\(UUID().uuidString)").path
     var log: String { path + "/member/wal" }
     var database: String { path + "/member/snap/db" }
@@ -94,17 +94,17 @@ private struct LogWriter {
 private let firstSegment = "0000000000000000-0000000000000000.wal"
 
 @Suite struct EtcdDataTests {
-    private let folder: Folder
+    private let directory: Directory
 
-    init() throws { folder = try Folder() }
+    init() throws { directory = try Directory() }
 
     private func save(_ log: LogWriter, name: String = firstSegment, zeros: Int = 4096) throws {
         try Data(log.bytes + [UInt8](repeating: 0, count: zeros)).write(
-            to: URL(fileURLWithPath: folder.log + "/" + name))
+            to: URL(fileURLWithPath: directory.log + "/" + name))
     }
 
     private func keys(after index: UInt64) throws -> [String] {
-        try EtcdCommands.translate(EtcdLog.entries(in: folder.log, after: index), alarms: []).map { command in
+        try EtcdCommands.translate(EtcdLog.entries(in: directory.log, after: index), alarms: []).map { command in
             try command.withUnsafeBytes { bytes in
                 var reader = ProtoReader(try Command.parse(bytes).body)
                 guard let tag = try reader.next() else { return "" }
@@ -151,7 +151,7 @@ private let firstSegment = "0000000000000000-0000000000000000.wal"
         log.put(String(repeating: "x", count: 2000), at: 2)
         // The last sectors of the write did not arrive.
         let torn = log.bytes[..<(whole + 600)] + [UInt8](repeating: 0, count: 8000)
-        let path = URL(fileURLWithPath: folder.log + "/" + firstSegment)
+        let path = URL(fileURLWithPath: directory.log + "/" + firstSegment)
         try Data(torn).write(to: path)
         #expect(try keys(after: 0) == ["whole"])
         // A changed byte is damage, wherever it is.
@@ -174,7 +174,7 @@ private let firstSegment = "0000000000000000-0000000000000000.wal"
         var log = LogWriter()
         log.add(type: 4, [])
         for index in 1...3 { log.put("k\(index)", at: UInt64(index), user: "ann") }
-        let path = URL(fileURLWithPath: folder.log + "/" + firstSegment)
+        let path = URL(fileURLWithPath: directory.log + "/" + firstSegment)
         for position in log.bytes.indices {
             for damage: UInt8 in [1, 0x80, 0xFF] {
                 var bytes = log.bytes
@@ -187,13 +187,13 @@ private let firstSegment = "0000000000000000-0000000000000000.wal"
         #expect(try keys(after: 0) == ["k1", "k2", "k3"])
     }
 
-    /// While etcd is full, it refuses writes, and so must those who repeat its log. A new cluster begins without alarms.
+    /// While etcd is full, it rejects writes, and so must those who repeat its log. A new cluster begins without alarms.
     @Test func alarmsCountOnlyDuringTheReplay() throws {
         var log = LogWriter()
         log.put("refused", at: 1)
         try save(log)
         let alarm = Alarm(member: 7, type: .noSpace)
-        let commands = try EtcdCommands.translate(EtcdLog.entries(in: folder.log, after: 0), alarms: [alarm])
+        let commands = try EtcdCommands.translate(EtcdLog.entries(in: directory.log, after: 0), alarms: [alarm])
         #expect(commands.count == 3)
         #expect(commands.first == Command.alarm(.activate, member: 7, type: .noSpace))
         #expect(commands.last == Command.alarm(.deactivate, member: 7, type: .noSpace))
@@ -203,35 +203,35 @@ private let firstSegment = "0000000000000000-0000000000000000.wal"
 
     /// A compaction can remove the newest records, if they are deletions. Their revisions must not be given out again.
     @Test func theRevisionIsNotBelowTheCompaction() throws {
-        try folder.write([
+        try directory.write([
             ("key", [(revision(2), record("k", 2))]),
             (
                 "meta",
                 [(Array("finishedCompactRev".utf8), revision(9)), (Array("scheduledCompactRev".utf8), revision(9))]
             ),
         ])
-        #expect(try BackupFile(folder.database).inspect().revision == 9)
+        #expect(try BackupFile(directory.database).inspect().revision == 9)
     }
 
     /// `etcdutl snapshot restore --bump-revision` of etcd 3.6 leaves a record without content.
     @Test func aRaisedRevisionOfEtcdIsUnderstood() throws {
-        try folder.write([
+        try directory.write([
             ("key", [(revision(2), record("k", 2)), (revision(1_000_002), [])]),
             ("meta", [(Array("scheduledCompactRev".utf8), revision(1_000_002))]),
         ])
-        let report = try BackupFile(folder.database).inspect()
+        let report = try BackupFile(directory.database).inspect()
         #expect((report.revision, report.totalKeys, report.isFromEtcd) == (1_000_002, 1, true))
     }
 
-    @Test func foreignDatabasesAreRefused() throws {
-        try folder.write([("settings", [([1], [2])])])
-        let error = #expect(throws: SnapshotError.self) { try BackupFile(folder.database).inspect() }
+    @Test func foreignDatabasesAreRejected() throws {
+        try directory.write([("settings", [([1], [2])])])
+        let error = #expect(throws: SnapshotError.self) { try BackupFile(directory.database).inspect() }
         #expect(error?.description.hasSuffix("it is not one of etcd") == true)
     }
 
     @Test func wrongRecordsAreNamed() throws {
-        try folder.write([("key", [(revision(2), record("k", 3))])])
-        let error = #expect(throws: SnapshotError.self) { try BackupFile(folder.database).inspect() }
+        try directory.write([("key", [(revision(2), record("k", 3))])])
+        let error = #expect(throws: SnapshotError.self) { try BackupFile(directory.database).inspect() }
         #expect(error?.description.contains("revision 2_0: the record has version 1") == true)
     }
 }

@@ -95,16 +95,16 @@ private func sample() -> [(String, [Pair])] {
         var damaged = sound
         damaged[40] ^= 1
         damaged[4096 + 40] ^= 1
-        #expect(throws: BackendFileFault.self) { try read(damaged) }
+        #expect(throws: BackendFileError.self) { try read(damaged) }
     }
 
     @Test func cutFilesAreFaults() throws {
         let sound = try write(sample())
         for cut in stride(from: 0, to: sound.count, by: 4096 * 7) {
-            #expect(throws: BackendFileFault.self) { try read(Array(sound.prefix(cut))) }
-            #expect(throws: BackendFileFault.self) { try read(Array(sound.prefix(cut + 100))) }
+            #expect(throws: BackendFileError.self) { try read(Array(sound.prefix(cut))) }
+            #expect(throws: BackendFileError.self) { try read(Array(sound.prefix(cut + 100))) }
         }
-        #expect(throws: BackendFileFault.self) { try read(Array(sound.dropLast())) }
+        #expect(throws: BackendFileError.self) { try read(Array(sound.dropLast())) }
     }
 
     /// Damages every byte of all page headers and of many elements, one at a time, with a valid meta page. The walk ends
@@ -121,7 +121,7 @@ private func sample() -> [(String, [Pair])] {
                 var damaged = sound
                 damaged[page + offset] ^= [0x01, 0x80, 0xFF][tries % 3]
                 tries += 1
-                do { _ = try read(damaged) } catch is BackendFileFault { faults += 1 }
+                do { _ = try read(damaged) } catch is BackendFileError { faults += 1 }
             }
         }
         #expect(faults > tries / 4)
@@ -175,7 +175,7 @@ private func sample() -> [(String, [Pair])] {
     }
 
     private func fault(_ bytes: [UInt8]) -> String {
-        do throws(BackendFileFault) {
+        do throws(BackendFileError) {
             try BoltFile(Image(bytes)).walk { _ in
             } pair: { _, _ in
             }
@@ -214,7 +214,7 @@ private func sample() -> [(String, [Pair])] {
         var random = SystemRandomNumberGenerator()
         for size in [0, 1, 79, 80, 4096, 8192, 65_536, 200_000] {
             let bytes = (0..<size).map { _ in UInt8.random(in: 0...255, using: &random) }
-            #expect(throws: BackendFileFault.self) { try read(bytes) }
+            #expect(throws: BackendFileError.self) { try read(bytes) }
         }
     }
 }

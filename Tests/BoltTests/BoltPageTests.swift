@@ -86,7 +86,7 @@ import Testing
     func eachDamageIsNamed(page: Int, offset: Int, byte: UInt8, fault: String) {
         var damaged = file
         damaged[page * 4096 + offset] = byte
-        let error = #expect(throws: BackendFileFault.self) {
+        let error = #expect(throws: BackendFileError.self) {
             try BoltFile(Image(damaged)).walk(begin: { _ in }, pair: { _, _ in })
         }
         #expect(error?.description.hasSuffix(fault) == true)

@@ -30,7 +30,7 @@ import Testing
                 == "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855")
     }
 
-    @Test func inputInPieces() {
+    @Test func inputInChunks() {
         for (function, expected) in Self.digestsOfABC {
             let hash = RunningHash(function)
             hash.update(Array("ab".utf8))
@@ -84,7 +84,7 @@ import Testing
             for _ in 0..<4 {
                 group.addTask { (0..<50).allSatisfy { key.code([UInt8($0)]).bytes == expected[$0] } }
             }
-            for await isRight in group { #expect(isRight) }
+            for await isCorrect in group { #expect(isCorrect) }
         }
     }
 

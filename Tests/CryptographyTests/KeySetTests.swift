@@ -33,7 +33,7 @@ import Testing
         return Array((text ?? "").utf8)
     }
 
-    private func refusal(_ keys: JWTKeySet, _ token: [UInt8], _ options: JWTOptions = JWTOptions()) -> String? {
+    private func rejection(_ keys: JWTKeySet, _ token: [UInt8], _ options: JWTOptions = JWTOptions()) -> String? {
         problem { try keys.verify(token, options, now: 1000) }
     }
 
@@ -54,12 +54,12 @@ import Testing
         for (algorithm, kind, method) in methods {
             let key = try #require(kind == .rsa ? rsa : PrivateKey(generating: kind))
             let keys = try JWTKeySet(file: Array(key.publicKey.pem.utf8), algorithms: nil)
-            #expect(refusal(keys, signed(algorithm) { key.signature(of: $0, method) }) == nil, "\(algorithm)")
+            #expect(rejection(keys, signed(algorithm) { key.signature(of: $0, method) }) == nil, "\(algorithm)")
         }
         let hashes: [(JWTAlgorithm, HashFunction)] = [(.hs256, .sha256), (.hs384, .sha384), (.hs512, .sha512)]
         for (algorithm, hash) in hashes {
             let keys = try JWTKeySet(secret: secret(1), algorithms: [algorithm])
-            #expect(refusal(keys, signed(algorithm) { HMACKey(hash, secret(1)).code($0).bytes }) == nil)
+            #expect(rejection(keys, signed(algorithm) { HMACKey(hash, secret(1)).code($0).bytes }) == nil)
         }
     }
 
@@ -75,9 +75,9 @@ import Testing
             #expect(problem { try JWTKeySet(secret: secret(1), algorithms: algorithms) } != nil)
         }
         #expect(problem { try keys([entry(1)], [.rs256]) }?.contains("needs its HS algorithm") == true)
-        #expect(refusal(try keys([entry(1)]), token(1, .hs384)) == "the algorithm is not accepted")
+        #expect(rejection(try keys([entry(1)]), token(1, .hs384)) == "the algorithm is not accepted")
         let bound = try keys([entry(1, #","alg":"HS384""#)], [.hs256, .hs384])
-        #expect(refusal(bound, token(1, .hs384)) == nil && refusal(bound, token(1)) == "no key for this token")
+        #expect(rejection(bound, token(1, .hs384)) == nil && rejection(bound, token(1)) == "no key for this token")
     }
 
     @Test func aSetHasAtMost64Keys() {
@@ -87,7 +87,9 @@ import Testing
 
     @Test func theIdOfATokenChoosesItsKey() throws {
         let keys = try keys([entry(1, #","kid":"a""#), entry(2, #","kid":"b""#), entry(3)])
-        func accepted(_ header: String) -> [Int] { (1...3).filter { refusal(keys, token($0, header: header)) == nil } }
+        func accepted(_ header: String) -> [Int] {
+            (1...3).filter { rejection(keys, token($0, header: header)) == nil }
+        }
         #expect(accepted(#","kid":"b""#) == [2])
         #expect(accepted(#","kid":"other""#) == [3])
         #expect(accepted("") == [1, 2, 3])
@@ -95,18 +97,18 @@ import Testing
 
     @Test func atMostEightKeysAreTried() throws {
         let keys = try keys((1...9).map { entry($0) })
-        #expect(refusal(keys, token(8)) == nil && refusal(keys, token(9)) == "the signature does not match")
+        #expect(rejection(keys, token(8)) == nil && rejection(keys, token(9)) == "the signature does not match")
     }
 
     @Test func keysOfUnknownKindsArePassedOver() throws {
         let keys = try keys([#"{"kty":"new"}"#, entry(1, #","alg":"new""#), entry(2)])
-        #expect(refusal(keys, token(1)) != nil && refusal(keys, token(2)) == nil)
+        #expect(rejection(keys, token(1)) != nil && rejection(keys, token(2)) == nil)
     }
 
     @Test func aSPIFFEBundleVerifiesWithItsTokenKeysOnly() throws {
         let keys = try keys([entry(1, #","use":"x509-svid""#), entry(2, #","use":"jwt-svid","kid":"b""#)])
-        #expect(refusal(keys, token(2, header: #","kid":"b""#)) == nil)
-        #expect(refusal(keys, token(1)) == "the signature does not match")
+        #expect(rejection(keys, token(2, header: #","kid":"b""#)) == nil)
+        #expect(rejection(keys, token(1)) == "the signature does not match")
         #expect(keys.skipped == "key 1: its use is neither sig nor jwt-svid")
     }
 
@@ -116,8 +118,8 @@ import Testing
     ])
     func aSkippedKeyVerifiesNothing(_ field: String) throws {
         let keys = try keys([entry(1, #","kid":"a""# + field), entry(2, #","use":null,"alg":null"#)])
-        #expect(refusal(keys, token(2)) == nil && keys.skipped?.hasPrefix("key 1: its ") == true)
-        #expect(refusal(keys, token(1)) != nil && refusal(keys, token(1, header: #","kid":"a""#)) != nil)
+        #expect(rejection(keys, token(2)) == nil && keys.skipped?.hasPrefix("key 1: its ") == true)
+        #expect(rejection(keys, token(1)) != nil && rejection(keys, token(1, header: #","kid":"a""#)) != nil)
     }
 
     @Test(arguments: [
@@ -128,7 +130,7 @@ import Testing
     ])
     func anUnusableKeyIsAnErrorOnlyWithoutAGoodOne(_ key: String) throws {
         let set = try keys([entry(1), key])
-        #expect(refusal(set, token(1)) == nil && set.skipped?.hasPrefix("key 2: ") == true)
+        #expect(rejection(set, token(1)) == nil && set.skipped?.hasPrefix("key 2: ") == true)
         #expect(problem { try keys([key]) }?.hasPrefix("the key set has no usable key (key 1: ") == true)
     }
 
@@ -151,7 +153,7 @@ import Testing
         for key in pair {
             let token = JWTSigningKey.key(key).token(
                 header: #"{"alg":"EdDSA"}"#, claims: #"{"exp":2000}"#, algorithm: .edDSA)
-            #expect(refusal(keys, Array((token ?? "").utf8)) == nil)
+            #expect(rejection(keys, Array((token ?? "").utf8)) == nil)
             #expect(JWTSigningKey.key(key).token(header: "{}", claims: "{}", algorithm: .es256) == nil)
         }
         let cut = Array((text + "-----BEGIN PUBLIC KEY-----\n").utf8)
@@ -160,9 +162,9 @@ import Testing
 
     @Test func aTokenHasAtMost16KiBAndThreeParts() throws {
         let keys = try keys([entry(1)])
-        #expect(refusal(keys, [UInt8](repeating: 65, count: 16_384)) == "not a token of three parts")
-        #expect(refusal(keys, [UInt8](repeating: 65, count: 16_385)) == "the token is too large")
-        #expect(refusal(keys, token(1) + Array(".".utf8)) == "not a token of three parts")
+        #expect(rejection(keys, [UInt8](repeating: 65, count: 16_384)) == "not a token of three parts")
+        #expect(rejection(keys, [UInt8](repeating: 65, count: 16_385)) == "the token is too large")
+        #expect(rejection(keys, token(1) + Array(".".utf8)) == "not a token of three parts")
     }
 
     @Test func claimsThatAreAskedForMustBeThere() throws {
@@ -180,7 +182,7 @@ import Testing
             (#""sub":1,"iss":"me","aud":"kv","iat":900,"exp":940"#, "the token has expired"),
         ]
         for (claims, expected) in cases {
-            #expect(refusal(keys, token(1, claims: "{\(claims)}"), options) == expected, "\(claims)")
+            #expect(rejection(keys, token(1, claims: "{\(claims)}"), options) == expected, "\(claims)")
         }
     }
 

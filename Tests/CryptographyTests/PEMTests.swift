@@ -56,7 +56,7 @@ import Testing
     }
 
     /// The node has nobody to ask for the password.
-    @Test func keysWithPasswordsAreRefused() {
+    @Test func keysWithPasswordsAreRejected() {
         let encrypted = Self.block(
             "ENCRYPTED PRIVATE KEY",
             """

@@ -16,7 +16,7 @@ import Testing
         }
     }
 
-    private func refusal(_ body: () throws(JWTError) -> Void) -> String {
+    private func rejection(_ body: () throws(JWTError) -> Void) -> String {
         do throws(JWTError) {
             try body()
             return "accepted"
@@ -25,8 +25,8 @@ import Testing
         }
     }
 
-    private func refusal(_ value: String, _ files: [String: String] = [:]) -> String {
-        refusal { () throws(JWTError) in _ = try signer(value, files) }
+    private func rejection(_ value: String, _ files: [String: String] = [:]) -> String {
+        rejection { () throws(JWTError) in _ = try signer(value, files) }
     }
 
     private static let rsa = PrivateKey(generating: .rsa)
@@ -53,12 +53,14 @@ import Testing
         #expect(try reader.verify(token, now: Self.now) == claims)
         #expect(!reader.canSign && both.canSign)
         #expect(
-            refusal { () throws(JWTError) in _ = try reader.sign(user: "ann", revision: 7, now: 0) }.contains(
+            rejection { () throws(JWTError) in _ = try reader.sign(user: "ann", revision: 7, now: 0) }.contains(
                 "priv-key"))
         #expect(
-            refusal { () throws(JWTError) in _ = try both.verify(token, now: 1_700_000_090) } == "the token has expired"
+            rejection { () throws(JWTError) in _ = try both.verify(token, now: 1_700_000_090) }
+                == "the token has expired"
         )
-        #expect(refusal { () throws(JWTError) in _ = try both.verify(token.dropLast(8), now: Self.now) } != "accepted")
+        #expect(
+            rejection { () throws(JWTError) in _ = try both.verify(token.dropLast(8), now: Self.now) } != "accepted")
     }
 
     @Test(arguments: [JWTAlgorithm.hs256, .hs384, .hs512])
@@ -70,8 +72,8 @@ import Testing
         #expect(try signer.verify(token, now: Self.now).expires == 1_700_000_300)
         let other = try self.signer(value, ["secret": "other"])
         #expect(
-            refusal { () throws(JWTError) in _ = try other.verify(token, now: 0) } == "the signature does not match")
-        #expect(refusal("jwt,pub-key=secret,sign-method=\(algorithm.rawValue)", ["secret": "x"]).contains("priv-key"))
+            rejection { () throws(JWTError) in _ = try other.verify(token, now: 0) } == "the signature does not match")
+        #expect(rejection("jwt,pub-key=secret,sign-method=\(algorithm.rawValue)", ["secret": "x"]).contains("priv-key"))
     }
 
     /// The form of etcd's own tokens, so that members of both kinds accept them.
@@ -88,7 +90,7 @@ import Testing
         func verify(_ claims: String, _ algorithm: JWTAlgorithm = .hs256) -> String {
             let key = JWTSigningKey.secret(Array("secret".utf8))
             let token = key.token(header: #"{"alg":"\#(algorithm.rawValue)"}"#, claims: claims, algorithm: algorithm)
-            return refusal { () throws(JWTError) in _ = try signer.verify(Array((token ?? "").utf8), now: Self.now) }
+            return rejection { () throws(JWTError) in _ = try signer.verify(Array((token ?? "").utf8), now: Self.now) }
         }
         #expect(verify(#"{"username":"ann","revision":1}"#) == "accepted")
         #expect(verify(#"{"username":"ann","revision":1}"#, .hs512) == "the algorithm is not accepted")
@@ -118,7 +120,7 @@ import Testing
             ("jwt,sign-method=RS256", "RS256 needs pub-key, priv-key or both"),
             ("jwt,sign-method=RS256,pub-key=a", "a: no such file"),
         ] {
-            #expect(refusal(value).hasPrefix(problem), "\(value): \(refusal(value))")
+            #expect(rejection(value).hasPrefix(problem), "\(value): \(rejection(value))")
         }
     }
 
@@ -133,7 +135,7 @@ import Testing
             ("pub-key=text,sign-method=ES256", "text: neither a public key nor a certificate in PEM"),
             ("priv-key=empty,sign-method=HS256", "empty: the secret is empty"),
         ] {
-            #expect(refusal("jwt,\(value)", files) == problem)
+            #expect(rejection("jwt,\(value)", files) == problem)
         }
     }
 }

@@ -122,21 +122,21 @@ private func fullTxn() -> [UInt8] {
 
 @Test func noDamageToAMessageTraps() {
     let message = fullTxn()
-    var refused = 0
+    var rejected = 0
     for cut in 0..<message.count {
-        with(Array(message[..<cut])) { if (try? TxnRequestView($0)) == nil { refused += 1 } }
+        with(Array(message[..<cut])) { if (try? TxnRequestView($0)) == nil { rejected += 1 } }
     }
     for position in 0..<message.count {
         for change in [0x00, 0x7F, 0x80, 0xFF] as [UInt8] {
             var damaged = message
             damaged[position] = change
-            with(damaged) { if (try? TxnRequestView($0)) == nil { refused += 1 } }
+            with(damaged) { if (try? TxnRequestView($0)) == nil { rejected += 1 } }
         }
     }
-    #expect(refused > message.count)
+    #expect(rejected > message.count)
 }
 
-@Test func wrongWireTypesAndGroupsAndLongVarintsAreRefused() {
+@Test func wrongWireTypesAndGroupsAndLongVarintsAreRejected() {
     let cases: [[UInt8]] = [
         [0x08, 1],  // key as a varint
         [0x0B],  // group start
@@ -175,7 +175,7 @@ private func fullTxn() -> [UInt8] {
     }
 }
 
-@Test func nestingBeyondTheBoundIsRefused() {
+@Test func nestingBeyondTheBoundIsRejected() {
     func nest(_ depth: Int) -> [UInt8] {
         var inner: [UInt8] = []
         for _ in 0..<depth {

@@ -7,7 +7,7 @@ import Testing
 @Suite struct FieldNumberTests {
     private func problem(_ bytes: [UInt8]) -> String? {
         bytes.withUnsafeBytes { bytes in
-            do throws(DecodeError) { _ = try CompactionRequestView(bytes) } catch { return error.text }
+            do throws(DecodeError) { _ = try CompactionRequestView(bytes) } catch { return error.message }
             return nil
         }
     }
@@ -53,7 +53,7 @@ import Testing
         }
     }
 
-    @Test func mistakesHaveTheWordsOfGo() {
+    @Test func errorsHaveTheWordsOfGo() {
         #expect(problem([0xF8, 0xFF, 0xFF, 0xFF, 0x0F, 0]) == nil)
         #expect(problem([0x80, 0x80, 0x80, 0x80, 0x10, 0]) == "proto: illegal tag 536870912 (wire type 0)")
         #expect(problem([2]) == "proto: illegal tag 0 (wire type 2)")

@@ -102,7 +102,7 @@ import Testing
         #expect(try copy.hash(revision: 0, reader: copied.reader()).hash == expected)
     }
 
-    @Test func refusesWhatItCannotKnow() throws {
+    @Test func rejectsWhatItCannotKnow() throws {
         put("a", "1")
         put("a", "2")
         try store.compact(to: 3)

@@ -174,15 +174,15 @@ private struct IndexTrial {
         for _ in 0..<150 { trial.write() }
         var whole = Bytes()
         trial.index.writeBlocks(blockBytes: 1024) { whole += $0 }
-        var refused = 0
+        var rejected = 0
         for _ in 0..<300 {
             var damaged = whole
             damaged[trial.below(whole.count)] = UInt8(trial.below(256))
             var loader = IndexLoader(configuration: MVCCConfiguration())
-            if !damaged.withUnsafeBytes({ loader.add($0) }) { refused += 1 }
+            if !damaged.withUnsafeBytes({ loader.add($0) }) { rejected += 1 }
             loader.contents.index.checked()
         }
-        #expect(refused > 0)
+        #expect(rejected > 0)
     }
 
     @Test func agreesWhenInnerNodesSplit() {

@@ -193,17 +193,17 @@ private struct RandomRun {
 
     mutating func range() throws {
         let query = query()
-        let reply: ModelReply
+        let response: ModelResponse
         do throws(MVCCError) {
             var writer = ByteWriter()
             let result = try query.with { built throws(MVCCError) in
                 try store.range(built, reader: reader, into: &writer)
             }
-            reply = .reply(pairs(writer.bytes), result)
+            response = .response(pairs(writer.bytes), result)
         } catch {
-            reply = Self.reply(error)
+            response = Self.response(error)
         }
-        #expect(reply == model.range(query), "seed \(seed): \(query)")
+        #expect(response == model.range(query), "seed \(seed): \(query)")
     }
 
     mutating func rangeInside() throws {
@@ -216,7 +216,7 @@ private struct RandomRun {
             try store.range(inTransaction: built, into: &writer)
         }
         #expect(
-            .reply(pairs(writer.bytes), result) == inside.range(query),
+            .response(pairs(writer.bytes), result) == inside.range(query),
             "seed \(seed): in a transaction, \(query)")
         var seen: [Bytes] = []
         query.with { built in
@@ -229,7 +229,7 @@ private struct RandomRun {
         #expect(seen == live.prefix(3).map(\.key))
     }
 
-    static func reply(_ error: MVCCError) -> ModelReply {
+    static func response(_ error: MVCCError) -> ModelResponse {
         switch error {
         case .compacted(let revision): .compacted(revision)
         case .futureRevision(let current): .future(current)

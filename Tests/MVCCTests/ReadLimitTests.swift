@@ -1,4 +1,4 @@
-// Where reads of keys and of history stop, what a sealed store refuses, and the sizes that a store reports.
+// Where reads of keys and of history stop, what a sealed store rejects, and the sizes that a store reports.
 import MoonraftKVCodec
 import Testing
 
@@ -23,9 +23,9 @@ import Testing
         let store = filled(chunkKeys: chunkKeys)
         let two = 2 * (recordBytes + 2)
         for (size, count) in [(1, 1), (two, 2), (two + 1, 3), (1000, 5)] {
-            let reply = try store.range([0], [0], records.reader()) { $0.maximumBytes = size }
-            #expect(reply.pairs.count == count, "\(size)")
-            #expect(reply.result == RangeResult(count: 5, more: count < 5, revision: 6), "\(size)")
+            let response = try store.range([0], [0], records.reader()) { $0.maximumBytes = size }
+            #expect(response.pairs.count == count, "\(size)")
+            #expect(response.result == RangeResult(count: 5, more: count < 5, revision: 6), "\(size)")
         }
     }
 
@@ -52,15 +52,15 @@ import Testing
         }
         // With the shorter range, the last key is the one that causes a clearing.
         for end in ["11030", "2"] {
-            let reply = try store.range(bytes("1"), bytes(end), records.reader()) {
+            let response = try store.range(bytes("1"), bytes(end), records.reader()) {
                 ($0.sortTarget, $0.sortOrder) = (SortTarget.value, SortOrder.descend)
                 ($0.limit, $0.keysOnly) = (2, true)
             }
-            #expect(reply.pairs.map(\.key) == [bytes("10000"), bytes("10001")] && reply.result.more)
+            #expect(response.pairs.map(\.key) == [bytes("10000"), bytes("10001")] && response.result.more)
         }
     }
 
-    @Test func aSealedStoreRefusesKeysButNotHashesOrHistory() throws {
+    @Test func aSealedStoreRejectsKeysButNotHashesOrHistory() throws {
         let store = filled()
         store.seal(true)
         for end in [[], [0]] as [Bytes] {

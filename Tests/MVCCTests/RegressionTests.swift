@@ -264,26 +264,26 @@ import Testing
         put("a", "1")
         put("b", "2", lease: 7)
         func ask(_ view: inout some KeyView) throws -> [String] {
-            var answers = ["revision \(view.revision) compacted \(view.compactRevision)"]
+            var responses = ["revision \(view.revision) compacted \(view.compactRevision)"]
             try bytes("b").withUnsafeBytes { key in
                 let metadata = try #require(view.metadata(of: key))
-                answers.append("\(metadata)")
-                answers.append(printable(Bytes(view.record(at: metadata.revision))))
+                responses.append("\(metadata)")
+                responses.append(printable(Bytes(view.record(at: metadata.revision))))
                 var writer = ByteWriter()
                 let result = try view.range(
                     RangeQuery(key: key, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0)),
                     into: &writer)
-                answers.append("\(result) \(pairs(writer.bytes))")
+                responses.append("\(result) \(pairs(writer.bytes))")
             }
             bytes("a").withUnsafeBytes { key in
                 bytes("z").withUnsafeBytes { end in
                     view.metadataInRange(key: key, rangeEnd: end) { key, metadata in
-                        answers.append(printable(Bytes(key)) + " \(metadata.lease)")
+                        responses.append(printable(Bytes(key)) + " \(metadata.lease)")
                         return true
                     }
                 }
             }
-            return answers
+            return responses
         }
         let outside = try store.withSnapshot(reader: reader) { try ask(&$0) }
         store.beginBatch()

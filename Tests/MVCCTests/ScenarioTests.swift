@@ -171,13 +171,13 @@ private final class Scenario {
     }
 }
 
-private let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+private let directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
     .appendingPathComponent("testdata")
 
 @Suite struct ScenarioTests {
     @Test(arguments: ["versions", "ranges", "compaction", "restart"])
     func isAsWritten(_ name: String) throws {
-        let file = folder.appendingPathComponent(name + ".txt")
+        let file = directory.appendingPathComponent(name + ".txt")
         let text = try String(contentsOf: file, encoding: .utf8)
         let scenario = Scenario()
         var output: [String] = []

@@ -115,13 +115,13 @@ struct StoreModel {
         versions.keys.flatMap { reachable($0).map(\.revision) }.sorted()
     }
 
-    func range(_ query: ModelQuery) -> ModelReply {
+    func range(_ query: ModelQuery) -> ModelResponse {
         if query.revision > current { return .future(current) }
         let revision = query.revision <= 0 ? current : query.revision
         if revision < compacted { return .compacted(compacted) }
         let all = live(query.key, query.rangeEnd, at: revision)
         if query.countOnly {
-            return .reply([], RangeResult(count: Int64(all.count), more: false, revision: current))
+            return .response([], RangeResult(count: Int64(all.count), more: false, revision: current))
         }
         var found = all
         let hasFilter = [
@@ -161,7 +161,7 @@ struct StoreModel {
             more = true
         }
         if query.keysOnly { for position in found.indices { found[position].value = [] } }
-        return .reply(
+        return .response(
             found, RangeResult(count: Int64(all.count), more: more, revision: current))
     }
 
@@ -230,8 +230,8 @@ struct ModelQuery: CustomStringConvertible {
     }
 }
 
-enum ModelReply: Equatable {
-    case reply([Pair], RangeResult)
+enum ModelResponse: Equatable {
+    case response([Pair], RangeResult)
     case compacted(Int64)
     case future(Int64)
 }

@@ -55,12 +55,12 @@ func printable(_ bytes: Bytes) -> String {
 }
 
 /// The pairs in the field-2 messages that a range wrote.
-func pairs(_ reply: Bytes) -> [Pair] {
-    do { return try decoded(reply) } catch { preconditionFailure("range reply: \(error)") }
+func pairs(_ response: Bytes) -> [Pair] {
+    do { return try decoded(response) } catch { preconditionFailure("range reply: \(error)") }
 }
 
-private func decoded(_ reply: Bytes) throws -> [Pair] {
-    try reply.withUnsafeBytes { all in
+private func decoded(_ response: Bytes) throws -> [Pair] {
+    try response.withUnsafeBytes { all in
         var reader = ProtoReader(all)
         var result: [Pair] = []
         while let tag = try reader.next() {

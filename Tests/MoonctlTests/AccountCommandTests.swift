@@ -51,9 +51,9 @@ import Testing
     }
 
     @Test func rootGetsItsRoleOnlyIfItLacksIt() throws {
-        let lacks = ScriptedServer.Answer.refusal("etcdserver: root user does not have root role")
-        server.on("AuthEnable", lacks, "", .refusal("etcdserver: root user does not exist"), lacks)
-        server.on("RoleAdd", .refusal("etcdserver: role name already exists"), .refusal("etcdserver: no"))
+        let lacks = ScriptedServer.Response.rejection("etcdserver: root user does not have root role")
+        server.on("AuthEnable", lacks, "", .rejection("etcdserver: root user does not exist"), lacks)
+        server.on("RoleAdd", .rejection("etcdserver: role name already exists"), .rejection("etcdserver: no"))
         try console.expect(
             "auth enable",
             sends: ["AuthEnable", "RoleAdd name: 'root'", "UserGrantRole user: 'root' role: 'root'", "AuthEnable"],
@@ -76,9 +76,9 @@ import Testing
     @Test(arguments: [
         "etcdserver: invalid auth token", "auth: revision of auth store is old", "etcdserver: user name is empty",
     ])
-    func aRefusedTokenIsReplaced(reason: String) throws {
+    func aRejectedTokenIsReplaced(reason: String) throws {
         server.on("Authenticate", "token: 'one'", "token: 'two'")
-        server.on("Put", .refusal(reason), "")
+        server.on("Put", .rejection(reason), "")
         try console.expect(
             "put a '' --user u:p", sends: [login, "Put key: 'a' [token=one]", login, "Put key: 'a' [token=two]"],
             .printed("OK"))
@@ -86,28 +86,29 @@ import Testing
 
     @Test func threeNewTokensInARowAreEnough() throws {
         server.on("Authenticate", "token: 't'")
-        server.on("Put", .refusal("etcdserver: invalid auth token"))
+        server.on("Put", .rejection("etcdserver: invalid auth token"))
         try console.expect(
             "put a '' --user u --password p", sends: (1...4).flatMap { _ in [login, "Put key: 'a' [token=t]"] },
             .failed(1, "etcdserver: invalid auth token"))
     }
 
     @Test func anAcceptedTokenBeginsTheCountAnew() throws {
-        let refusal = ScriptedServer.Answer.refusal("etcdserver: invalid auth token")
-        server.on("UserGet", refusal, refusal, "roles: 'r'")
-        server.on("RoleGet", refusal, refusal, "")
+        let rejection = ScriptedServer.Response.rejection("etcdserver: invalid auth token")
+        server.on("UserGet", rejection, rejection, "roles: 'r'")
+        server.on("RoleGet", rejection, rejection, "")
         #expect(try console.run("user get u --detail --user u:p").code == 0)
     }
 
     @Test func aTokenFromElsewhereIsNeverReplaced() throws {
-        server.on("Put", .refusal("etcdserver: invalid auth token"))
+        server.on("Put", .rejection("etcdserver: invalid auth token"))
         try console.expect(
             "put a '' --auth-jwt-token t", sends: ["Put key: 'a' [token=t]"],
             .failed(1, "etcdserver: invalid auth token"))
     }
 
     @Test func aFailedLoginEndsTheCommandUnlessNoneIsNeeded() throws {
-        server.on("Authenticate", .refusal("etcdserver: wrong"), .refusal("etcdserver: authentication is not enabled"))
+        server.on(
+            "Authenticate", .rejection("etcdserver: wrong"), .rejection("etcdserver: authentication is not enabled"))
         try console.expect("get a --user u:p", sends: [login], .failed(2, "etcdserver: wrong"))
         try console.expect(
             "get a --user u", input: " p \n", sends: [login, "Range key: 'a'"], Outcome(err: "Password: \n"))
@@ -123,8 +124,8 @@ import Testing
     // MARK: Calls
 
     @Test func onlyAReadIsRepeatedAndOnlyIfTheServerWasUnavailable() throws {
-        let away = ScriptedServer.Answer.refusal("away", .unavailable)
-        server.on("Range", away, "", .refusal("broken", .internal))
+        let away = ScriptedServer.Response.rejection("away", .unavailable)
+        server.on("Range", away, "", .rejection("broken", .internal))
         server.on("Put", away, "")
         try console.expect("get a", sends: ["Range key: 'a'", "Range key: 'a'"], .printed())
         try console.expect("get a", sends: ["Range key: 'a'"], .failed(1, "rpc error: code = Internal desc = broken"))
@@ -154,7 +155,7 @@ import Testing
         #expect(try console.run("user get u --detail").err == "Warning: plugin quota: 90 %\nWarning: plugin b: c\n")
     }
 
-    @Test func anAnswerThatCannotBePrintedIsAFailure() throws {
+    @Test func aResponseThatCannotBePrintedIsAFailure() throws {
         try console.expect("put a '' >/dev/full", sends: ["Put key: 'a'"], Outcome(code: 6))
     }
 }

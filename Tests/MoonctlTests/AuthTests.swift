@@ -44,7 +44,7 @@ struct AuthTests {
     @Test func theRoleRootMayDoEverythingWithoutAGrant() {
         func shown(_ name: String) -> String {
             var output = Output()
-            RoleReport(name: name, reply: Etcdserverpb_AuthRoleGetResponse()).simple(&output, OutputStyle())
+            RoleReport(name: name, response: Etcdserverpb_AuthRoleGetResponse()).simple(&output, OutputStyle())
             return text(output.bytes)
         }
         #expect(shown("root") == "Role root\nKV Read:\n\t[, <open ended>\nKV Write:\n\t[, <open ended>\n")

@@ -87,20 +87,20 @@ import Testing
     @Test func aReplacementThatGivesUpSaysWhatItWaitedFor() throws {
         let hint = "\nRun the same command again to continue from here."
         server.on(
-            "MemberPromote", .refusal("etcdserver: can only promote a learner member which is in sync with leader"))
+            "MemberPromote", .rejection("etcdserver: can only promote a learner member which is in sync with leader"))
         for (fields, reason) in [("", "has not started"), ("name: 'd'", "is not in sync yet")] {
             server.on("MemberList", "\(old) \(new(fields + " isLearner: true"))")
             let outcome = try console.run(replacement + " --yes --wait 0s")
             #expect(outcome.code == 1 && outcome.err == "Error: the new member \(reason)\(hint)\n")
         }
-        server.on("MemberPromote", .refusal("etcdserver: no"))
+        server.on("MemberPromote", .rejection("etcdserver: no"))
         #expect(try console.run(replacement + " --yes --wait 0s").err == "Error: etcdserver: no\n")
     }
 
     // MARK: Endpoints
 
-    @Test func aRefusalForLackOfRightsIsHealthy() throws {
-        server.on("Range", .refusal("etcdserver: permission denied", .permissionDenied))
+    @Test func aRejectionForLackOfPermissionsIsHealthy() throws {
+        server.on("Range", .rejection("etcdserver: permission denied", .permissionDenied))
         let outcome = try console.run("endpoint health")
         #expect(outcome.out.hasPrefix("\(server.endpoint) is healthy: successfully committed proposal: took = "))
         #expect(outcome.err.isEmpty && outcome.code == 0)
@@ -115,9 +115,9 @@ import Testing
         server.on("Alarm", "alarms { alarm: NOSPACE } alarms { alarm: CORRUPT } alarms { memberID: 1 }")
         try expect("Active Alarm(s): NOSPACE CORRUPT UNKNOWN ")
         #expect(try console.run("endpoint health -w json").out.contains(#""health":false"#))
-        server.on("Alarm", .refusal("etcdserver: no"))
+        server.on("Alarm", .rejection("etcdserver: no"))
         try expect("Unable to fetch the alarm list")
-        server.on("Range", .refusal("etcdserver: no"))
+        server.on("Range", .rejection("etcdserver: no"))
         try expect("etcdserver: no")
     }
 
@@ -125,7 +125,7 @@ import Testing
         let other = try ScriptedServer()
         let (bad, good) = ("http://" + server.endpoint, "http://" + other.endpoint)
         server.on("MemberList", "members { clientURLs: '\(bad)' } members { clientURLs: '\(good)' }")
-        for method in ["HashKV", "Defragment", "Status"] { server.on(method, .refusal("etcdserver: no")) }
+        for method in ["HashKV", "Defragment", "Status"] { server.on(method, .rejection("etcdserver: no")) }
         other.on("HashKV", "hash: 77")
         try console.expect(
             "endpoint hashkv --cluster --rev 4", sends: [list, "HashKV revision: 4"],

@@ -63,7 +63,7 @@ struct CommandLineTests {
         #expect(flags == Set(GlobalFlags.fields.map { "--" + $0.name }))
     }
 
-    @Test func mistakesAreNamed() {
+    @Test func errorsAreNamed() {
         for (line, message) in [
             ("get a --xyzzy", "Unknown option '--xyzzy'"), ("get a -z", "Unknown option '-z'"),
             ("get --xyzzy", "Unknown option '--xyzzy'"), ("put a -3h", "Unknown option '-3'"),
@@ -179,11 +179,13 @@ struct CommandLineTests {
         let question = name("_etcd-client._tcp.test") + [0, 33, 0, 1]
         // "test" stands at the end of the question.
         let inTest: [UInt8] = [0xC0, 12 + UInt8(question.count) - 4 - 6]
-        let answer =
+        let response =
             [0, 1, 0x81, 0x80, 0, 1, 0, 3, 0, 0, 0, 0] + question + record(2, 0, 2379, name("c.test"))
             + record(1, 10, 2379, [1, 0x61] + inTest) + record(1, 20, 2381, [1, 0x62] + inTest)
         #expect(
-            Discovery.urls("http", from: answer) == ["http://b.test:2381", "http://a.test:2379", "http://c.test:2379"])
-        for length in answer.indices { #expect(Discovery.urls("http", from: Array(answer[..<length])).isEmpty) }
+            Discovery.urls("http", from: response) == [
+                "http://b.test:2381", "http://a.test:2379", "http://c.test:2379",
+            ])
+        for length in response.indices { #expect(Discovery.urls("http", from: Array(response[..<length])).isEmpty) }
     }
 }

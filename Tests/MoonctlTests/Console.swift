@@ -13,10 +13,10 @@ struct Outcome: Equatable {
     static func failed(_ code: Int, _ message: String) -> Outcome { Outcome(err: "Error: \(message)\n", code: code) }
 }
 
-/// Runs the program `moonctl` in a home folder of its own, against a server of its own.
+/// Runs the program `moonctl` in a home directory of its own, against a server of its own.
 final class Console {
     let server: ScriptedServer
-    let folder = NSTemporaryDirectory() + "moonctl-\(UUID().uuidString)"
+    let directory = NSTemporaryDirectory() + "moonctl-\(UUID().uuidString)"
 
     /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks of
     /// other tests for a moment.
@@ -34,10 +34,10 @@ final class Console {
 
     init() throws {
         server = try ScriptedServer()
-        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     }
 
-    deinit { try? FileManager.default.removeItem(atPath: folder) }
+    deinit { try? FileManager.default.removeItem(atPath: directory) }
 
     /// - Parameters:
     ///   - line: the arguments, as a shell reads them.
@@ -50,7 +50,7 @@ final class Console {
         try write(input, to: ".in")
         try write("", to: ".code")
         // The shell of the last command reads its script once more after it has written the code. It must not see this one.
-        try? FileManager.default.removeItem(atPath: "\(folder)/.script")
+        try? FileManager.default.removeItem(atPath: "\(directory)/.script")
         try write(
             """
             export HOME="$PWD" TMPDIR="$PWD" ETCDCTL_COMMAND_TIMEOUT=50s ETCDCTL_DIAL_TIMEOUT=50s
@@ -58,7 +58,7 @@ final class Console {
             \(variables) timeout -s KILL 60 '\(program)' <.in >.out 2>.err \(line)
             echo $? >.code
             """, to: ".script")
-        let command = Data("(cd '\(folder)' && . ./.script) &\n".utf8)
+        let command = Data("(cd '\(directory)' && . ./.script) &\n".utf8)
         try #require(Self.shell.withLock { $0?.input.fileHandleForWriting }).write(contentsOf: command)
         let deadline = ContinuousClock.now + .seconds(90)
         while !read(".code").hasSuffix("\n"), ContinuousClock.now < deadline { usleep(2000) }
@@ -77,11 +77,11 @@ final class Console {
     }
 
     func read(_ name: String) -> String {
-        String(decoding: FileManager.default.contents(atPath: "\(folder)/\(name)") ?? Data(), as: UTF8.self)
+        String(decoding: FileManager.default.contents(atPath: "\(directory)/\(name)") ?? Data(), as: UTF8.self)
     }
 
     func write(_ text: String, to name: String) throws {
-        let file = URL(filePath: "\(folder)/\(name)")
+        let file = URL(filePath: "\(directory)/\(name)")
         try FileManager.default.createDirectory(at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
         try Data(text.utf8).write(to: file)
     }
@@ -89,6 +89,6 @@ final class Console {
     /// Nil if there is no such file.
     func mode(of name: String) -> mode_t? {
         var status = stat()
-        return stat("\(folder)/\(name)", &status) == 0 ? status.st_mode & 0o777 : nil
+        return stat("\(directory)/\(name)", &status) == 0 ? status.st_mode & 0o777 : nil
     }
 }

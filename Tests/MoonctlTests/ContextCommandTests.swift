@@ -64,7 +64,7 @@ import Testing
                 && text.hasSuffix("/ca.pem\"\n"))
     }
 
-    @Test func onlyAnAbsoluteFolderTakesThePlaceOfTheUsualOne() throws {
+    @Test func onlyAnAbsoluteDirectoryTakesThePlaceOfTheUsualOne() throws {
         try run("context add a --endpoints a:1", "XDG_CONFIG_HOME=relative")
         try run("context add b --endpoints b:1", "XDG_CONFIG_HOME=$PWD/other")
         #expect(console.read(file).contains("a:1") && console.read("other/moonctl/contexts.toml").contains("b:1"))

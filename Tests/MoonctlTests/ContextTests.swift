@@ -48,7 +48,7 @@ struct ContextTests {
         #expect(file.current.isEmpty && file["prod"] == nil)
     }
 
-    @Test func mistakesInTheFileHaveAPlace() {
+    @Test func errorsInTheFileHaveAPlace() {
         for (text, message) in [
             ("[context.a]\nendpoint = \"b:1\"\n", "f:2:1: a context has no endpoint"),
             ("currant = \"a\"\n", "f:1:1: expected current or [context.NAME], found currant"),

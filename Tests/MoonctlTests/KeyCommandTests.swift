@@ -37,7 +37,7 @@ import Testing
         #expect(try console.run("get a --count-only -w fields").out.hasSuffix("\"Count\" : 4\n"))
     }
 
-    @Test func theChunksOfAStreamAreOneAnswer() throws {
+    @Test func theChunksOfAStreamAreOneResponse() throws {
         let chunks = [
             "range_response { header { revision: 7 } kvs { key: 'a' } more: true count: 3 }",
             "range_response { kvs { key: 'b' } }",
@@ -107,8 +107,8 @@ import Testing
             ("canceled: true created: true cancel_reason: 'no'", "no"),
             ("canceled: true cancel_reason: 'no'", "rpc error: code = FailedPrecondition desc = no"),
         ]
-        for (answer, reason) in reasons {
-            server.on("Watch", "\(answer)")
+        for (response, reason) in reasons {
+            server.on("Watch", "\(response)")
             try console.expect(
                 "watch a --prefix --rev 3 --prev-kv",
                 sends: [
@@ -124,7 +124,7 @@ import Testing
         server.on(
             "Watch", .init([created], then: RPCStatus(.unavailable, "gone")),
             .init(["header { revision: 20 } created: true", "", event], then: RPCStatus(.internal, "reset")),
-            "header { revision: 30 }", .refusal("etcdserver: permission denied", .permissionDenied))
+            "header { revision: 30 }", .rejection("etcdserver: permission denied", .permissionDenied))
         try console.expect(
             "watch a --progress-notify",
             sends: ["", "start_revision: 6 ", "start_revision: 9 ", "start_revision: 31 "].map {
@@ -186,7 +186,7 @@ import Testing
             ("list", "LeaseLeases", .failed(2, "etcdserver: no")),
             ("keep-alive 1", "LeaseKeepAlive", .failed(2, "etcdserver: no")),
         ] {
-            server.on(method, .refusal("etcdserver: no"))
+            server.on(method, .rejection("etcdserver: no"))
             #expect(try console.run("lease " + line) == outcome)
         }
     }
@@ -201,7 +201,7 @@ import Testing
     }
 
     @Test func renewalsOutlastABrokenStreamAndEndWithTheLease() throws {
-        server.on("LeaseKeepAlive", .refusal("gone", .unavailable), "ID: 16")
+        server.on("LeaseKeepAlive", .rejection("gone", .unavailable), "ID: 16")
         let call = "LeaseKeepAlive ID: 16"
         try console.expect(
             "lease keep-alive 10", sends: [call, call], .printed("lease 0000000000000010 expired or revoked."))

@@ -19,13 +19,13 @@ struct MemberTests {
 
     private let plan = ReplacePlan(old: 0xC, name: "d", peerURLs: ["http://d:2380"])
 
-    private var founders: [Etcdserverpb_Member] {
+    private var initialMembers: [Etcdserverpb_Member] {
         [member(0xA, "a", "http://a:2380"), member(0xB, "b", "http://b:2380")]
     }
     private var dead: Etcdserverpb_Member { member(0xC, "c", "http://c:2380") }
 
     @Test func everyInterruptionIsPickedUp() {
-        var members = founders + [dead]
+        var members = initialMembers + [dead]
         #expect(plan.problem(members) == nil)
         #expect(plan.next(members) == .add)
         members.append(member(0xD, "", "http://d:2380", isLearner: true))
@@ -47,7 +47,7 @@ struct MemberTests {
     /// After a disk was replaced, the member returns at its old address, so the old member must be removed first.
     @Test func aMemberWithTheSameAddressIsRemovedFirst() {
         let plan = ReplacePlan(old: 0xC, name: "c", peerURLs: ["http://c:2380"])
-        var members = founders + [dead]
+        var members = initialMembers + [dead]
         #expect(plan.problem(members) == nil)
         #expect(plan.next(members) == .remove)
         #expect(plan.lines(members).first == "1. remove the old member: moonctl member remove c")
@@ -63,10 +63,10 @@ struct MemberTests {
         #expect(plan.next(members) == nil)
     }
 
-    @Test func whatCannotBeMeantIsRefused() {
-        let all = founders + [dead]
+    @Test func whatCannotBeMeantIsRejected() {
+        let all = initialMembers + [dead]
         #expect(
-            plan.problem(founders)
+            plan.problem(initialMembers)
                 == "there is no member c, and none with the peer URLs of a new one. If it was removed to be "
                 + "replaced, continue with: moonctl member add d --learner --peer-urls=http://d:2380")
         #expect(
@@ -81,7 +81,7 @@ struct MemberTests {
     }
 
     @Test func theStepsSayWhatIsDone() {
-        let members = founders + [dead, member(0xD, "d", "http://d:2380", isLearner: true)]
+        let members = initialMembers + [dead, member(0xD, "d", "http://d:2380", isLearner: true)]
         let lines = plan.lines(members)
         #expect(lines.map { $0.contains("[done]") } == [true, true, false, false])
         #expect(lines[2].hasSuffix("moonctl member promote d"))
@@ -125,7 +125,7 @@ struct MemberTests {
     @Test func aNewMemberIsToldHowToStart() {
         let lines = MemberAddReport.environment(
             name: "d", id: 0xD, peerURLs: ["http://d:2380"],
-            members: founders + [member(0xD, "", "http://d:2380")])
+            members: initialMembers + [member(0xD, "", "http://d:2380")])
         #expect(
             lines == [
                 #"ETCD_NAME="d""#,

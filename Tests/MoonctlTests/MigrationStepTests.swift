@@ -25,8 +25,8 @@ import Testing
         return source
     }
 
-    private func steps<Fact>(_ fact: (ImportStep) -> Fact) throws -> [Fact] {
-        try server.messages("Import").map { message in try message.withUnsafeBytes { fact(try ImportStep($0)) } }
+    private func steps<Field>(_ field: (ImportStep) -> Field) throws -> [Field] {
+        try server.messages("Import").map { message in try message.withUnsafeBytes { field(try ImportStep($0)) } }
     }
 
     @Test func eachStepBuildsOnTheLastAnswer() async throws {
@@ -80,8 +80,8 @@ import Testing
         let source = try await source()
         let own = "memberID: \(0x6D6F_6F6E_7261_6674) alarm: CORRUPT"
         server.on("Alarm", "alarms { memberID: 1 alarm: CORRUPT }", "alarms { \(own) }")
-        #expect(try [source.refusesWrites(), source.refusesWrites()] == [false, true])
-        try source.refuseWrites()
+        #expect(try [source.rejectsWrites(), source.rejectsWrites()] == [false, true])
+        try source.rejectWrites()
         try source.acceptWrites()
         #expect(
             server.calls() == ["Alarm", "Alarm", "Alarm action: ACTIVATE \(own)", "Alarm action: DEACTIVATE \(own)"])
@@ -91,7 +91,7 @@ import Testing
         let source = try await source()
         server.on(
             "Range", "header { cluster_id: 1 member_id: 2 revision: 3 }", "count: 4", "",
-            .refusal("etcdserver: mvcc: required revision has been compacted"), .refusal("etcdserver: no"))
+            .rejection("etcdserver: mvcc: required revision has been compacted"), .rejection("etcdserver: no"))
         let place = try source.place()
         #expect(try place.cluster == 1 && place.revision == 3 && source.keyCount() == 4)
         #expect(
@@ -116,8 +116,8 @@ import Testing
     }
 
     /// The records that a watch from revision 5 on brings, as revision and stored bytes, and why it ends.
-    private func follow(_ answers: [String]) async throws -> (records: [String], end: SourceChanges.Ended?) {
-        server.on("Watch", .init(answers))
+    private func follow(_ responses: [String]) async throws -> (records: [String], end: SourceChanges.Ended?) {
+        server.on("Watch", .init(responses))
         let changes = try await SourceChanges(try await session(), from: 5)
         var batch = RecordBatch()
         var end: SourceChanges.Ended?
@@ -167,21 +167,21 @@ import Testing
         server.on("MemberList", "members {}")
         console.server.on("Import", "", "", "7 0 5")
         console.server.on("Range", "header { revision: 1 }", "header { revision: 3 }")
-        for state in ["empty", "not empty, so it would be refused", "has data up to revision 7, and waits for more"] {
+        for state in ["empty", "not empty, so it would be rejected", "has data up to revision 7, and waits for more"] {
             let outcome = try console.run("migrate --dry-run --from \(server.endpoint)")
             #expect(
                 outcome
                     == .printed(
                         "moves:     revision 9, 8 keys with their history", "           1 leases, 2 users, 3 roles",
                         "stays:     1 members, 0 alarms, tokens of users",
-                        "refused:   the name \(String(repeating: "c", count: 32))... is longer than 511 bytes",
+                        "rejected:  the name \(String(repeating: "c", count: 32))... is longer than 511 bytes",
                         "new cluster: \(state)"))
         }
         #expect(console.server.calls().allSatisfy { $0 == "Import ask" || $0.hasPrefix("Range") })
     }
 
     @Test func aRevisionThatIsNoNumberIsUnknown() async throws {
-        server.on("AuthStatus", .refusal("unknown method", .unimplemented))
+        server.on("AuthStatus", .rejection("unknown method", .unimplemented))
         server.serve("/metrics", "\netcd_debugging_auth_revision NaN\n")
         #expect(try await source().accountsVersion() == nil)
     }

@@ -34,12 +34,12 @@ import Testing
             Outcome(out: "Set 4 is active after revision 9\n", err: away.joined()))
     }
 
-    @Test func aRefusedOrUnfinishedActivationFails() throws {
+    @Test func aRejectedOrUnfinishedActivationFails() throws {
         server.on("Activate", "activation { id: 7 set: 4 }")
         server.on("List", "ended { id: 7 set: 4 member: 26 reason: 'no room' }")
-        server.on("MemberList", .refusal("etcdserver: no"))
+        server.on("MemberList", .rejection("etcdserver: no"))
         #expect(
-            try console.run("plugin activate") == .failed(1, "member 1a refuses the set: no room\nNothing has changed.")
+            try console.run("plugin activate") == .failed(1, "member 1a rejects the set: no room\nNothing has changed.")
         )
         #expect(
             try console.run("plugin activate --wait 0s")
@@ -48,7 +48,7 @@ import Testing
 
     // MARK: Sets
 
-    private func piece(_ path: String, _ data: [UInt8], of count: UInt32 = 1) throws -> ScriptedServer.Answer {
+    private func chunk(_ path: String, _ data: [UInt8], of count: UInt32 = 1) throws -> ScriptedServer.Response {
         let file = Moonraftpb_PluginFile.with { ($0.path, $0.data) = (path, Data(data)) }
         let files: Data = try Moonraftpb_PluginFiles.with { $0.files = [file] }.serializedBytes()
         return .init(encoded: [
@@ -63,7 +63,7 @@ import Testing
             active: 1 head: 2 sets { number: 1 bindings: 'a\\n' }
             sets { number: 2 bindings: 'b\\n' packages { name: 'p' digest: 'd' } } sets { number: 3 bindings: 'a\\n' }
             """)
-        server.on("GetPiece", try piece("x", Array("1\n".utf8), of: 2), try piece("y", [0xFF], of: 2))
+        server.on("GetPiece", try chunk("x", Array("1\n".utf8), of: 2), try chunk("y", [0xFF], of: 2))
         try console.expect(
             "plugin diff", sends: ["List", "GetPiece digest: 'd'", "GetPiece digest: 'd' index: 1"],
             .printed(
@@ -97,17 +97,18 @@ import Testing
         let package = try #require(request.set.packages.first)
         #expect(request.base == 3 && request.set.bindings == "[[plugin]]\nname = \"p\"\n")
         #expect(package.name == "p" && package.version == "1.2.3")
-        let piece = try Moonraftpb_PluginPutPieceRequest(
+        let chunk = try Moonraftpb_PluginPutPieceRequest(
             serializedBytes: try #require(server.messages("PutPiece").first))
-        #expect(piece.digest == package.digest && piece.index == 0 && piece.count == 1)
+        #expect(chunk.digest == package.digest && chunk.index == 0 && chunk.count == 1)
         #expect(
-            try Moonraftpb_PluginFiles(serializedBytes: piece.data).files.map(\.path) == ["init.lua", "plugin.toml"])
+            try Moonraftpb_PluginFiles(serializedBytes: chunk.data).files.map(\.path) == ["init.lua", "plugin.toml"])
 
         // The set before has a plugin whose package is gone, so only a set that leaves it out can be pushed.
         server.on(
             "List", "head: 4 packages: '\(package.digest)' sets { number: 4 bindings: '[[plugin]]\\nname = \"q\"\\n' }")
         let inherited = try console.run("plugin push p")
-        #expect(inherited.code == 1 && inherited.err.contains(#"the bindings name "q", but its folder was not given"#))
+        #expect(
+            inherited.code == 1 && inherited.err.contains(#"the bindings name "q", but its directory was not given"#))
         let warning = "Warning: p has no [[plugin]] table, so it gets the simplest one and is enforced\n"
         #expect(try console.run("plugin push p --replace") == Outcome(out: done, err: warning))
         #expect(try pushedSet().base == 4 && server.messages("PutPiece").count == 1)

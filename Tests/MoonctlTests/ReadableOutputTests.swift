@@ -12,25 +12,25 @@ struct ReadableOutputTests {
         return String(decoding: output.bytes, as: UTF8.self)
     }
 
-    private var reply: Etcdserverpb_RangeResponse {
-        var reply = Etcdserverpb_RangeResponse()
-        reply.header.clusterID = 0xAB
-        reply.header.revision = 7
-        reply.count = 2
+    private var response: Etcdserverpb_RangeResponse {
+        var response = Etcdserverpb_RangeResponse()
+        response.header.clusterID = 0xAB
+        response.header.revision = 7
+        response.count = 2
         for (key, value) in [("a", Data("<b>: \"c\"".utf8)), ("no", Data([0xFF, 0]))] {
             var pair = Mvccpb_KeyValue()
             pair.key = Data(key.utf8)
             pair.value = value
             pair.modRevision = 7
             pair.lease = key == "a" ? 0x77 : 0
-            reply.kvs.append(pair)
+            response.kvs.append(pair)
         }
-        return reply
+        return response
     }
 
     @Test func jsonHasTextsAndAllFields() throws {
         #expect(
-            try text(reply, .readableJSON) == """
+            try text(response, .readableJSON) == """
                 {"header":{"cluster_id":"ab","member_id":null,"revision":7,"raft_term":0},"kvs":[\
                 {"key":"a","create_revision":0,"mod_revision":7,"version":0,"value":"<b>: \\"c\\"",\
                 "lease":"0000000000000077"},\
@@ -39,7 +39,7 @@ struct ReadableOutputTests {
 
                 """)
         #expect(
-            try text(reply, .json) == """
+            try text(response, .json) == """
                 {"header":{"cluster_id":171,"revision":7},"kvs":[{"key":"YQ==","mod_revision":7,\
                 "value":"PGI+OiAiYyI=","lease":119},{"key":"bm8=","mod_revision":7,"value":"/wA="}],"count":2}
 
@@ -48,7 +48,7 @@ struct ReadableOutputTests {
 
     @Test func yamlQuotesWhatWouldBeSomethingElse() throws {
         #expect(
-            try text(reply, .yaml) == """
+            try text(response, .yaml) == """
                 ---
                 header:
                   cluster_id: ab
@@ -77,7 +77,7 @@ struct ReadableOutputTests {
 
     @Test func columnsAreForPeopleAndAwk() throws {
         #expect(
-            try text(reply, .columns) == """
+            try text(response, .columns) == """
                 KEY  CREATE_REVISION  MOD_REVISION  VERSION  VALUE              LEASE
                 a    0                7             0        <b>: "c"           0000000000000077
                 no   0                7             0        {"base64":"/wA="}

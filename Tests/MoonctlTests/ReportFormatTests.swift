@@ -40,28 +40,28 @@ import Testing
     }
 
     @Test func aTransactionWithAnotherInIt() throws {
-        let reply = try Etcdserverpb_TxnResponse(
+        let response = try Etcdserverpb_TxnResponse(
             textFormatString: "succeeded: true responses { response_put { prev_kv \(pair) } } "
                 + "responses { response_txn { responses { response_range { count: 1 } } } } responses {}")
-        #expect(try text(reply, .simple) == "SUCCESS\n\nOK\nk\nv\n\nFAILURE\n\n")
+        #expect(try text(response, .simple) == "SUCCESS\n\nOK\nk\nv\n\nFAILURE\n\n")
         #expect(
-            try text(reply, .json)
+            try text(response, .json)
                 == "{'succeeded':true,'responses':[{'Response':{'response_put':{'prev_kv':\(pairJSON)}}},{'Response':"
                 + "{'response_txn':{'responses':[{'Response':{'response_range':{'count':1}}}]}}},{'Response':null}]}")
     }
 
     @Test func anEventWithItsPreviousPair() throws {
         let event = "events { type: DELETE kv { key: 'n' } prev_kv \(pair) } compact_revision: 9 canceled: true "
-        let reply = try Etcdserverpb_WatchResponse(
+        let response = try Etcdserverpb_WatchResponse(
             textFormatString: header + event + "watch_id: 2 cancel_reason: 'r' fragment: true")
-        #expect(try text(reply, .simple) == "DELETE\nk\nv\nn\n")
-        #expect(try fields(reply).hasPrefix(headerFields + "Type=DELETE " + pairFields("Prev") + "Key='n' "))
+        #expect(try text(response, .simple) == "DELETE\nk\nv\nn\n")
+        #expect(try fields(response).hasPrefix(headerFields + "Type=DELETE " + pairFields("Prev") + "Key='n' "))
         #expect(
-            try text(reply, .json)
+            try text(response, .json)
                 == "{'Header':{\(headerJSON)},'Events':[{'type':1,'kv':{'key':'bg=='},'prev_kv':\(pairJSON)}],"
                 + "'CompactRevision':9,'Canceled':true,'Created':false}")
         let shown: [UInt8] = try Etcdserverpb_WatchResponse(textFormatString: header + event).serializedBytes()
-        #expect(try reply.protobuf() == shown)
+        #expect(try response.protobuf() == shown)
     }
 
     @Test func grantedRenewedAndListedLeases() throws {
@@ -79,7 +79,7 @@ import Testing
 
     @Test func theTimeOfALease() throws {
         func report(_ text: String) throws -> LeaseTimeReport {
-            LeaseTimeReport(reply: try .init(textFormatString: header + "ID: 16 " + text), showsKeys: false)
+            LeaseTimeReport(response: try .init(textFormatString: header + "ID: 16 " + text), showsKeys: false)
         }
         let live = try report("TTL: 8 grantedTTL: 9 keys: 'k'")
         #expect(try fields(live) == headerFields + "ID=16 TTL=8 GrantedTTL=9 Key='k' ")
@@ -90,18 +90,19 @@ import Testing
     }
 
     @Test func members() throws {
-        let reply = try Etcdserverpb_MemberListResponse(
+        let response = try Etcdserverpb_MemberListResponse(
             textFormatString: header + "members { ID: 16 name: 'a' peerURLs: ['p', 'q'] clientURLs: 'c' } "
                 + "members { ID: 17 isLearner: true }")
-        #expect(try text(reply, .simple) == "10, started, a, p,q, c, false\n11, unstarted, , , , true")
+        #expect(try text(response, .simple) == "10, started, a, p,q, c, false\n11, unstarted, , , , true")
         #expect(
-            try fields(reply) == headerFields
+            try fields(response) == headerFields
                 + "ID=16 Name='a' PeerURL='p' PeerURL='q' ClientURL='c' IsLearner=false ID=17 Name='' IsLearner=true ")
         #expect(
-            try text(reply, .json) == "{'header':{\(headerJSON)},'members':[{'ID':16,'name':'a','peerURLs':['p','q'],"
+            try text(response, .json)
+                == "{'header':{\(headerJSON)},'members':[{'ID':16,'name':'a','peerURLs':['p','q'],"
                 + "'clientURLs':['c']},{'ID':17,'isLearner':true}]}")
         #expect(
-            try text(reply, .json, isHex: true)
+            try text(response, .json, isHex: true)
                 == "{'header':{'cluster_id':'1a','member_id':'1b','raft_term':4},'members':[{'ID':'10','name':'a',"
                 + "'peerURLs':['p','q'],'clientURLS':['c']},{'ID':'11','name':'','peerURLs':null,'clientURLS':null}]}")
     }
@@ -111,7 +112,7 @@ import Testing
         #expect(try fields(alarms) == headerFields + "MemberID=9 AlarmType=CORRUPT ")
         #expect(try text(alarms, .json) == "{'header':{\(headerJSON)},'alarms':[{'memberID':9,'alarm':2}]}")
         let role = RoleReport(
-            name: "r", reply: try .init(textFormatString: "perm { permType: WRITE key: 'k' range_end: 'v' }"))
+            name: "r", response: try .init(textFormatString: "perm { permType: WRITE key: 'k' range_end: 'v' }"))
         #expect(try fields(role).hasSuffix("PermType= WRITE Key='k' RangeEnd='v' "))
         #expect(try text(role, .readableJSON) == "{'perm':[{'permType':'WRITE','key':'k','range_end':'v'}]}")
     }
@@ -148,7 +149,7 @@ import Testing
     }
 
     @Test func eachSetOfPluginsHasItsState() throws {
-        let reply = try Moonraftpb_PluginListResponse(
+        let response = try Moonraftpb_PluginListResponse(
             textFormatString: """
                 sets { number: 1 created: 86400 bindings: 'b'
                     packages { name: 'n' version: 'v' digest: 'sha256:0123456789abcdef' } }
@@ -160,9 +161,9 @@ import Testing
             "\($0), \($1), 1970-01-01T00:00:00Z, \n"
         }
         #expect(
-            try text(reply, .simple) == "1, old, 1970-01-02T00:00:00Z, n v 0123456789ab\n" + states.joined()
+            try text(response, .simple) == "1, old, 1970-01-02T00:00:00Z, n v 0123456789ab\n" + states.joined()
                 + "Set 4 is checked by the members; 2 have agreed\nSet 3 was refused by member 1a: no")
-        let json = try text(reply, .json)
+        let json = try text(response, .json)
         #expect(
             json.contains(
                 "{'number':1,'state':'old','created':86400,'bindings':'b','packages':[{'name':'n','version':'v',"))
@@ -186,8 +187,9 @@ import Testing
     }
 
     @Test func aPreviousPairHasColumnsOfItsOwn() throws {
-        let reply = try Etcdserverpb_WatchResponse(textFormatString: "events { kv { key: 'a' } prev_kv { key: 'b' } }")
-        let headings = try text(reply, .columns).prefix { $0 != "\n" }.split(separator: " ")
+        let response = try Etcdserverpb_WatchResponse(
+            textFormatString: "events { kv { key: 'a' } prev_kv { key: 'b' } }")
+        let headings = try text(response, .columns).prefix { $0 != "\n" }.split(separator: " ")
         #expect(headings.filter { $0.hasSuffix("KEY") } == ["KEY", "PREV_KV.KEY"])
     }
 

@@ -10,12 +10,12 @@ struct ScriptedMethod: Sendable {
 
     var name: String { String(path.split(separator: "/").last ?? "") }
 
-    private init<Request: SwiftProtobuf.Message, Reply: SwiftProtobuf.Message>(
-        _ path: String, _: Request.Type, _: Reply.Type
+    private init<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
+        _ path: String, _: Request.Type, _: Response.Type
     ) {
         self.path = "/" + path
         describe = { (try? Request(serializedBytes: $0))?.textFormatString() ?? "undecodable" }
-        encode = { try Reply(textFormatString: $0).serializedBytes() }
+        encode = { try Response(textFormatString: $0).serializedBytes() }
     }
 
     /// The steps of a migration have no generated messages. A step shows its action, and an answer is a list of the

@@ -9,7 +9,7 @@ import Testing
 /// A server that notes every request and answers as a test has told it. Messages are written in protobuf's text format,
 /// with single quotes.
 final class ScriptedServer {
-    struct Answer: Sendable, ExpressibleByStringInterpolation {
+    struct Response: Sendable, ExpressibleByStringInterpolation {
         var texts: [String] = []
         /// Messages that follow those of `texts`.
         var encoded: [[UInt8]] = []
@@ -26,13 +26,13 @@ final class ScriptedServer {
             (self.texts, self.encoded, self.status, self.trailers) = (texts, encoded, status, trailers)
         }
 
-        static func refusal(_ text: String, _ code: RPCCode = .failedPrecondition) -> Answer {
-            Answer(then: RPCStatus(code, text))
+        static func rejection(_ text: String, _ code: RPCCode = .failedPrecondition) -> Response {
+            Response(then: RPCStatus(code, text))
         }
     }
 
     private struct State {
-        var answers: [String: [Answer]] = [:]
+        var responses: [String: [Response]] = [:]
         var pages: [String: (status: Int, body: String)] = [:]
         var calls: [String] = []
         var messages: [String: [[UInt8]]] = [:]
@@ -67,7 +67,7 @@ final class ScriptedServer {
     deinit { try? server.close() }
 
     /// The answers to the next requests of a method. The last one is repeated. Without any, the answer is empty.
-    func on(_ method: String, _ answers: Answer...) { script.state.withLock { $0.answers[method] = answers } }
+    func on(_ method: String, _ responses: Response...) { script.state.withLock { $0.responses[method] = responses } }
 
     func serve(_ path: String, _ body: String, status: Int = 200) {
         script.state.withLock { $0.pages[path] = (status, body) }
@@ -97,22 +97,22 @@ final class ScriptedServer {
                 .map { "[\($0.name)=\($0.value)]" }
             let fields = method.describe(bytes).replacing("\"", with: "'").split(whereSeparator: \.isWhitespace)
             let line = ([method.name] + fields.map(String.init) + metadata).joined(separator: " ")
-            let answer: Answer = script.state.withLock { [name = method.name] state in
+            let response: Response = script.state.withLock { [name = method.name] state in
                 state.calls.append(line)
                 state.messages[name, default: []].append(bytes)
-                let answers = state.answers[name] ?? []
-                if answers.count > 1 { state.answers[name] = Array(answers.dropFirst()) }
-                return answers.first ?? ""
+                let responses = state.responses[name] ?? []
+                if responses.count > 1 { state.responses[name] = Array(responses.dropFirst()) }
+                return responses.first ?? ""
             }
-            for text in answer.texts {
+            for text in response.texts {
                 do {
                     call.send(try method.encode(text))
                 } catch {
                     return call.finish(RPCStatus(.internal, "\(text) is no answer to \(method.name)"))
                 }
             }
-            for message in answer.encoded { call.send(message) }
-            if let status = answer.status { call.finish(status, trailers: answer.trailers) }
+            for message in response.encoded { call.send(message) }
+            if let status = response.status { call.finish(status, trailers: response.trailers) }
         }
 
         func closed(_ call: ServerCall) {}

@@ -63,7 +63,7 @@ struct TopTests {
         """
     }
 
-    @Test func figuresAreThoseBetweenTwoLooks() throws {
+    @Test func statisticsAreThoseBetweenTwoLooks() throws {
         var down = MemberHistory()
         down.add(.failure(ProbeFailure(reason: "Connection refused")))
         let overview = ClusterOverview([

@@ -12,7 +12,7 @@ import Testing
 @testable import MoonraftNode
 
 /// Notes what the node publishes at the moment of the answer.
-private final class Witness: ReplyWaiter {
+private final class Witness: ResponseWaiter {
     let loopIndex = 0
     let seen = Mutex<(auth: AuthState, active: UInt64, user: AuthName?)?>(nil)
     private let node: Node
@@ -20,10 +20,10 @@ private final class Witness: ReplyWaiter {
 
     init(_ node: Node) { self.node = node }
 
-    func replicaAnswered(_ answer: ReplicaAnswer) {
+    func replicaResponded(_ response: ReplicaResponse) {
         let (active, auth) = (node.status.authRevision.load(ordering: .acquiring), node.auth)
         seen.withLock { $0 = (auth, active, node.tokens.user(of: Array("token".utf8))) }
-        waiter.replicaAnswered(answer)
+        waiter.replicaResponded(response)
     }
 
     func wait() -> ApplyResult? {
@@ -57,7 +57,7 @@ private final class Witness: ReplyWaiter {
         return try #require(witness.seen.withLock { $0 })
     }
 
-    @Test func usersAreKnownBeforeTheAnswer() throws {
+    @Test func usersAreKnownBeforeTheResponse() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         var node = try open()
         #expect(node.waitUntilReady(seconds: 10))

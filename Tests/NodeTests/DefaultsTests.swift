@@ -27,7 +27,7 @@ import Testing
         #expect(replica.catchUpEntries == UInt64(raft.snapshotCatchUpEntries))
         #expect(replica.strictReconfiguration == cluster.strictReconfigurationCheck)
         #expect(replica.maximumLearners == cluster.maximumLearners)
-        #expect(.milliseconds(replica.foundingWaitMilliseconds) == cluster.foundingWait)
+        #expect(.milliseconds(replica.bootstrapWaitMilliseconds) == cluster.bootstrapWait)
     }
 
     @Test func compactionAndLeasesHaveTheDefaultsOfTheSettings() {

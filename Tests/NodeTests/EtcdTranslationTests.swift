@@ -1,4 +1,5 @@
-// etcd's requests, members and folders in our terms, and ours in etcd's. Numbers are from etcd's raft_internal.proto.
+// etcd's requests, members and directories in our terms, and ours in etcd's. Numbers are from etcd's
+// raft_internal.proto.
 import CMoonraftSupport
 import Foundation
 import MoonraftKVCodec
@@ -69,8 +70,8 @@ import Testing
                     Command.userAdd("ann", passwordHash: "hash"),
                     Command.userChangePassword("ann", passwordHash: "hash"),
                 ])
-        #expect(throws: EtcdCommands.Refusal.self) { try translate(request(1100, hashField: 4, hash: "")) }
-        #expect(throws: EtcdCommands.Refusal.self) { try translate(request(1103, hashField: 3, hash: "")) }
+        #expect(throws: EtcdCommands.Rejection.self) { try translate(request(1100, hashField: 4, hash: "")) }
+        #expect(throws: EtcdCommands.Rejection.self) { try translate(request(1103, hashField: 3, hash: "")) }
     }
 
     @Test func exactlyTheAlarmsThatRemainAreClearedAtTheEnd() throws {
@@ -140,53 +141,53 @@ import Testing
         return bytes
     }
 
-    private func indexes(_ folder: TemporaryFolder, after applied: UInt64) throws -> [UInt64] {
-        try EtcdLog.entries(in: folder.path, after: applied).map(\.index)
+    private func indexes(_ directory: TemporaryDirectory, after applied: UInt64) throws -> [UInt64] {
+        try EtcdLog.entries(in: directory.path, after: applied).map(\.index)
     }
 
     @Test func theLogIsReadAcrossSegmentsAndOnlyTheLastMayBeCut() throws {
-        let folder = try TemporaryFolder()
+        let directory = try TemporaryDirectory()
         let names = ["0000000000000000-0000000000000001.wal", "0000000000000001-0000000000000004.wal"]
         var checksum: UInt32 = 0
         let (first, second) = (segment([1, 2, 3], &checksum), segment([4, 5], &checksum))
-        try folder.write(names[0], first)
-        try folder.write(names[1], second)
-        try folder.write("0000000000000002-0000000000000005.tmp", [1, 2, 3, 4, 5, 6, 7, 8, 9])
-        #expect(try indexes(folder, after: 0) == [1, 2, 3, 4, 5] && indexes(folder, after: 2) == [3, 4, 5])
+        try directory.write(names[0], first)
+        try directory.write(names[1], second)
+        try directory.write("0000000000000002-0000000000000005.tmp", [1, 2, 3, 4, 5, 6, 7, 8, 9])
+        #expect(try indexes(directory, after: 0) == [1, 2, 3, 4, 5] && indexes(directory, after: 2) == [3, 4, 5])
 
-        try folder.write(names[1], second.dropLast())
-        #expect(try indexes(folder, after: 2) == [3, 4])
-        try folder.write(names[0], first.dropLast())
-        #expect(throws: SnapshotError.self) { try indexes(folder, after: 2) }
-        #expect(try indexes(folder, after: 3) == [4], "the first segment is not needed")
+        try directory.write(names[1], second.dropLast())
+        #expect(try indexes(directory, after: 2) == [3, 4])
+        try directory.write(names[0], first.dropLast())
+        #expect(throws: SnapshotError.self) { try indexes(directory, after: 2) }
+        #expect(try indexes(directory, after: 3) == [4], "the first segment is not needed")
 
         // A segment of another log has another checksum at its beginning.
         checksum = 1
-        try folder.write(names[0], first)
-        try folder.write(names[1], segment([4, 5], &checksum))
-        #expect(throws: SnapshotError.self) { try indexes(folder, after: 2) }
+        try directory.write(names[0], first)
+        try directory.write(names[1], segment([4, 5], &checksum))
+        #expect(throws: SnapshotError.self) { try indexes(directory, after: 2) }
     }
 
-    @Test func aGapOrASnapshotBeyondTheDatabaseIsRefused() throws {
-        let folder = try TemporaryFolder()
+    @Test func aGapOrASnapshotBeyondTheDatabaseIsRejected() throws {
+        let directory = try TemporaryDirectory()
         var checksum: UInt32 = 0
-        try folder.write("0000000000000000-0000000000000000.wal", segment([1, 2, 4], snapshot: 4, &checksum))
-        let gap = #expect(throws: SnapshotError.self) { try indexes(folder, after: 1) }
+        try directory.write("0000000000000000-0000000000000000.wal", segment([1, 2, 4], snapshot: 4, &checksum))
+        let gap = #expect(throws: SnapshotError.self) { try indexes(directory, after: 1) }
         #expect(gap?.description.hasSuffix("entries 3 to 3 are missing") == true)
-        let behind = #expect(throws: SnapshotError.self) { try indexes(folder, after: 3) }
+        let behind = #expect(throws: SnapshotError.self) { try indexes(directory, after: 3) }
         #expect(behind?.description.contains("a snapshot up to entry 4, but its database ends at entry 3") == true)
-        #expect(try indexes(folder, after: 4).isEmpty)
+        #expect(try indexes(directory, after: 4).isEmpty)
     }
 
     // MARK: Advice
 
-    @Test func theAdviceForAFolderOfEtcdIsACommandForAShell() throws {
-        let folder = try TemporaryFolder()
-        #expect(EtcdDataFolder(folder.path) == nil)
-        try folder.write("my data.etcd/member/snap/db")
-        let root = folder.path + "/my data"
-        let etcd = try #require(EtcdDataFolder(root + ".etcd/"))
-        var options = folder.options
+    @Test func theAdviceForADirectoryOfEtcdIsACommandForAShell() throws {
+        let directory = try TemporaryDirectory()
+        #expect(EtcdDataDirectory(directory.path) == nil)
+        try directory.write("my data.etcd/member/snap/db")
+        let root = directory.path + "/my data"
+        let etcd = try #require(EtcdDataDirectory(root + ".etcd/"))
+        var options = directory.options
         options.name = "it's"
         options.clusterToken = ""
         options.initialMembers = [("a_1", ["http://a:1", "http://A:2"])]

@@ -87,10 +87,10 @@ import Testing
     @Test func droppedEventsAreReportedOnce() {
         let subscriber = subscriber(events: 2)
         subscriber.publish((1...5).map { .compaction(revision: $0) })
-        #expect(subscriber.take().droppedFacts == 3)
+        #expect(subscriber.take().droppedEvents == 3)
         subscriber.publish([.auth(revision: 1), .auth(revision: 2)])
         let delivery = subscriber.take()
-        #expect(delivery.droppedFacts == 0 && delivery.events.count == 2 && wakeUps == 2)
+        #expect(delivery.droppedEvents == 0 && delivery.events.count == 2 && wakeUps == 2)
     }
 
     @Test func eventsHaveTheirNames() throws {

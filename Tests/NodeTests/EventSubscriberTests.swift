@@ -64,7 +64,7 @@ private func revisions(_ delivery: EventDelivery) -> [Int64] {
     let subscriber = EventSubscriber(
         maxEvents: 1, maxBytes: 1 << 20, startRevision: 1, isActive: true, notify: {})
     subscriber.publish([.compaction(revision: 1), .compaction(revision: 2)])
-    #expect(subscriber.take().droppedFacts == 1)
+    #expect(subscriber.take().droppedEvents == 1)
 }
 
 @Test func activationTellsWhatWillNotBeDelivered() {
@@ -103,5 +103,5 @@ private func revisions(_ delivery: EventDelivery) -> [Int64] {
     #expect(delivery.events.map(\.name) == ["revision", "revision", "auth_changed"])
     guard case .auth(revision: 8)? = delivery.events.last else { return #expect(Bool(false), "the newest must stay") }
     #expect(delivery.gap == 4...5)
-    #expect(delivery.droppedFacts == 1)
+    #expect(delivery.droppedEvents == 1)
 }

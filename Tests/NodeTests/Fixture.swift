@@ -5,23 +5,23 @@ import MoonraftReplica
 @testable import MoonraftNode
 
 /// Passes answers to their waiters on the thread that delivers them.
-final class CollectingSink: AnswerSink {
-    func deliver(_ answers: [PendingAnswer]) {
-        for answer in answers { answer.waiter.replicaAnswered(answer.answer) }
+final class CollectingSink: ResponseSink {
+    func deliver(_ responses: [PendingResponse]) {
+        for response in responses { response.waiter.replicaResponded(response.response) }
     }
 }
 
 /// Waits for one answer, five seconds at most.
-final class Waiter: ReplyWaiter {
+final class Waiter: ResponseWaiter {
     let loopIndex = 0
-    private let box = Mailbox<ReplicaAnswer>(capacity: 1)
+    private let box = Mailbox<ReplicaResponse>(capacity: 1)
 
-    func replicaAnswered(_ answer: ReplicaAnswer) { box.post(answer) }
+    func replicaResponded(_ response: ReplicaResponse) { box.post(response) }
 
-    func wait() -> ReplicaAnswer? {
-        var answers: [ReplicaAnswer] = []
+    func wait() -> ReplicaResponse? {
+        var responses: [ReplicaResponse] = []
         let deadline = monotonicNanoseconds() + 60_000_000_000
-        while answers.isEmpty && monotonicNanoseconds() < deadline { box.take(into: &answers, deadline: deadline) }
-        return answers.first
+        while responses.isEmpty && monotonicNanoseconds() < deadline { box.take(into: &responses, deadline: deadline) }
+        return responses.first
     }
 }

@@ -110,7 +110,7 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
 
     /// A database that is older than the log. If the log still has the missing entries, replay adds them; otherwise
     /// the start fails with an error that says so. The member never serves an old state.
-    @Test func etcd11652_everyDatabaseOlderThanTheLogIsBroughtUpOrRefused() throws {
+    @Test func etcd11652_everyDatabaseOlderThanTheLogIsBroughtUpOrRejected() throws {
         try withDirectory { directory in
             let value = String(repeating: "v", count: 120)
             let count = 2_400
@@ -137,9 +137,9 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
                     node.onBackend { backend in
                         done.post((try? backend.copy(toFile: path, compacting: false)) != nil)
                     })
-                var answers: [Bool] = []
-                done.take(into: &answers, deadline: monotonicNanoseconds() + 60_000_000_000)
-                #expect(answers == [true])
+                var responses: [Bool] = []
+                done.take(into: &responses, deadline: monotonicNanoseconds() + 60_000_000_000)
+                #expect(responses == [true])
                 copies.append(path)
             }
             let revision = node.store.currentRevision
@@ -147,7 +147,7 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
 
             let files = FileManager.default
             var broughtUp = 0
-            var refused = 0
+            var rejected = 0
             for copy in copies {
                 let data = directory + "/again"
                 try files.copyItem(atPath: directory + "/data", toPath: data)
@@ -163,11 +163,11 @@ private func putCommand(_ key: String, _ value: String) -> [UInt8] {
                     // Once one copy is new enough, so are all later ones.
                     #expect(broughtUp == 0, "\(copy): \(error)")
                     #expect("\(error)".contains("log"), "\(error)")
-                    refused += 1
+                    rejected += 1
                 }
                 try files.removeItem(atPath: data)
             }
-            #expect(broughtUp > 0 && refused > 0, "\(broughtUp) brought up, \(refused) refused")
+            #expect(broughtUp > 0 && rejected > 0, "\(broughtUp) brought up, \(rejected) refused")
         }
     }
 }

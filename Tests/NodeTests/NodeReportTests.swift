@@ -11,19 +11,19 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct NodeReportTests {
-    private let folder: TemporaryFolder
+    private let directory: TemporaryDirectory
 
-    init() throws { folder = try TemporaryFolder() }
+    init() throws { directory = try TemporaryDirectory() }
 
     // MARK: Counters
 
     @Test func everyCounterOfTheReplicaIsPublishedUnderItsOwnName() throws {
-        let opened = try OpenedData(options: folder.options) { fatalError($0) }
+        let opened = try OpenedData(options: directory.options) { fatalError($0) }
         defer { try? opened.directory.close() }
         let replica = opened.recovered.replica
         replica.statistics = ReplicaStatistics(
             leaderChanges: 1, failedProposals: 2, proposedBytes: 99, failedReads: 3, slowReads: 4, lateHeartbeats: 5,
-            leasesGranted: 6, leasesRevoked: 7, leasesExpired: 8, leasesRenewed: 9, refusedMessages: 10,
+            leasesGranted: 6, leasesRevoked: 7, leasesExpired: 8, leasesRenewed: 9, rejectedMessages: 10,
             snapshotsInstalled: 11, stallResignations: 12)
         let status = NodeStatus()
         status.publish(replica)
@@ -32,7 +32,7 @@ import Testing
             status.failedReadRounds.load(ordering: .relaxed), status.slowReadRounds.load(ordering: .relaxed),
             status.lateHeartbeats.load(ordering: .relaxed), status.leasesGranted.load(ordering: .relaxed),
             status.leasesRevoked.load(ordering: .relaxed), status.leasesExpired.load(ordering: .relaxed),
-            status.leasesRenewed.load(ordering: .relaxed), status.refusedMessages.load(ordering: .relaxed),
+            status.leasesRenewed.load(ordering: .relaxed), status.rejectedMessages.load(ordering: .relaxed),
             status.snapshotsInstalled.load(ordering: .relaxed), status.stallResignations.load(ordering: .relaxed),
         ]
         #expect(published == Array(1...12))
@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test func operationsOnKeysAreCounted() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             for key in ["a", "b", "c", "d", "e"] { try observed.put(key, "123") }
             try observed.delete("a")
             try observed.delete("b")
@@ -57,8 +57,10 @@ import Testing
                 status.queuedBytes.load(ordering: .relaxed),
             ]
             #expect(counted == [5, 20, 2, 3, 1, 0, 0])
-            let answer = try observed.ask { observed.node.propose(Command.compact(revision: 99), waiter: $0) }
-            guard case .applied(_, let index, let term) = answer else { throw NodeStartError(description: "\(answer)") }
+            let response = try observed.ask { observed.node.propose(Command.compact(revision: 99), waiter: $0) }
+            guard case .applied(_, let index, let term) = response else {
+                throw NodeStartError(description: "\(response)")
+            }
             let position: [UInt64] = [
                 status.appliedIndex.load(ordering: .relaxed), status.commitIndex.load(ordering: .relaxed),
                 status.term.load(ordering: .relaxed), status.leader.load(ordering: .relaxed),
@@ -91,7 +93,7 @@ import Testing
     // MARK: Events
 
     @Test func leasesCompactionsAndTheLeaderReachTheBus() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             for id in [7, 8] as [Int64] { try observed.apply(Command.leaseGrant(id: id, ttlSeconds: 100 * id)) }
             try observed.apply(Command.leaseRevoke(id: 7))
             try observed.apply(Command.leaseRevoke(id: 8, origin: .core))
@@ -116,12 +118,12 @@ import Testing
     @Test func alarmsArePublishedWhenTheyChangeAndAfterARestart() throws {
         let (full, corrupt) = (Alarm(member: 5, type: .noSpace), Alarm(member: 6, type: .corrupt))
         func expect(_ alarms: [Alarm], _ node: Node) {
-            let standing = node.status.standingAlarms.withLock { $0 }
-            #expect(standing == alarms)
+            let active = node.status.activeAlarms.withLock { $0 }
+            #expect(active == alarms)
             #expect(node.status.hasNoSpaceAlarm == alarms.contains(full))
             #expect(node.status.hasCorruptAlarm == alarms.contains(corrupt))
         }
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             try observed.apply(Command.alarm(.activate, member: 5, type: .noSpace))
             expect([full], observed.node)
             try observed.apply(Command.alarm(.activate, member: 6, type: .corrupt))
@@ -132,11 +134,11 @@ import Testing
             #expect(events.map(\.raised) == [true, true, false])
             #expect(events.map(\.memberID) == [5, 6, 5] && events.map(\.type) == [1, 2, 1])
         }
-        try ObservedNode.run(in: folder) { expect([corrupt], $0.node) }
+        try ObservedNode.run(in: directory) { expect([corrupt], $0.node) }
     }
 
     @Test func changesOfMembersReachTheBusAndTheTransport() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             let node = observed.node
             let learner = Member(id: 9, name: "", peerURLs: ["http://m9"], clientURLs: [], isLearner: true)
             try observed.ask { node.changeMembership(.add(learner), $0) }
@@ -149,24 +151,24 @@ import Testing
             #expect(events.filter { $0.memberID == 9 }.map(\.kind) == [.added, .updated, .removed])
             let last = try #require(observed.links.members.all.last)
             #expect(last.ids == [node.memberID] && last.removed == [9])
-            #expect(observed.links.standings.all.count == 2)
+            #expect(observed.links.peerInfos.all.count == 2)
         }
     }
 
     @Test func slowWorkIsReportedInNanosecondsAndPublishedInMicroseconds() throws {
-        var options = folder.options
+        var options = directory.options
         options.slowDiskNanoseconds = 1
         options.slowApplyNanoseconds = 2
         var stopped: ObservedNode?
-        try ObservedNode.run(in: folder, options) { observed in
+        try ObservedNode.run(in: directory, options) { observed in
             try observed.put("a")
             try observed.ask { observed.node.commitToBackend($0) }
             stopped = observed
         }
         let observed = try #require(stopped)
         var reported: [String: [UInt64]] = [:]
-        for fact in observed.facts.all {
-            switch fact {
+        for logEvent in observed.logEvents.all {
+            switch logEvent {
             case .slowSync(let took, limit: 1): reported["wal_sync", default: []].append(took / 1000)
             case .slowCommit(let took, limit: 1): reported["backend_commit", default: []].append(took / 1000)
             case .slowApply(_, _, let took, limit: 2): reported["apply", default: []].append(took / 1000)
@@ -186,7 +188,7 @@ import Testing
     // MARK: Sessions
 
     @Test func sessionsEndWithTheirUserAndWithAuthentication() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             let node = observed.node
             for user in ["root", "ann", "bob"] { try observed.apply(Command.userAdd(user, passwordHash: "h")) }
             try observed.apply(Command.userGrantRole("root", to: "root"))
@@ -205,8 +207,8 @@ import Testing
 
     // MARK: Limits
 
-    @Test func proposalsAreRefusedBeyondTheirBytesAndGiveThemBack() throws {
-        var options = folder.options
+    @Test func proposalsAreRejectedBeyondTheirBytesAndGiveThemBack() throws {
+        var options = directory.options
         let entry = Command.leaseRevoke(id: 7)
         options.replica.maxPendingBytes = 3 * entry.count
         func fill(_ node: Node) {
@@ -214,13 +216,13 @@ import Testing
             let queued = node.status.queuedBytes.load(ordering: .relaxed)
             #expect(queued == UInt64(3 * entry.count))
         }
-        try ObservedNode.run(in: folder, options, beforeStart: fill) { observed in
+        try ObservedNode.run(in: directory, options, beforeStart: fill) { observed in
             try waitFor { observed.node.status.queuedBytes.load(ordering: .relaxed) == 0 }
         }
     }
 
     @Test func messagesOfPeersMayFillTheMailboxTwiceAndTheRestIsCounted() throws {
-        var options = folder.options
+        var options = directory.options
         options.mailboxCapacity = 4
         func fill(_ node: Node) {
             #expect((0..<5).count { _ in node.propose(Command.leaseRevoke(id: 7), waiter: nil) } == 4)
@@ -231,13 +233,13 @@ import Testing
             }
             #expect(dropped == [0, 2, 7])
         }
-        try ObservedNode.run(in: folder, options, beforeStart: fill) { _ in }
+        try ObservedNode.run(in: directory, options, beforeStart: fill) { _ in }
     }
 
     @Test func theQuotaCountsTheSizeOfTheDatabase() throws {
-        var options = folder.options
+        var options = directory.options
         options.machine.quotaBytes = 1 << 20
-        try ObservedNode.run(in: folder, options) { observed in
+        try ObservedNode.run(in: directory, options) { observed in
             // Each write is committed before the next, so only the size of the database can reach the quota.
             let errors = try (0..<14).map { number in
                 defer { _ = try? observed.ask { observed.node.commitToBackend($0) } }
@@ -248,7 +250,7 @@ import Testing
     }
 
     @Test func aDefragmentationReturnsWhatACompactionHasFreed() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             let node = observed.node
             for _ in 0..<10 { try observed.put("k", String(repeating: "v", count: 100_000)) }
             try observed.ask { node.commitToBackend($0) }
@@ -261,7 +263,7 @@ import Testing
 
             #expect("\(try observed.ask { node.defragment($0) })" == "defragmented(failure: nil)")
             let after = node.status.backendBytes.load(ordering: .relaxed)
-            let sizes = observed.facts.all.compactMap {
+            let sizes = observed.logEvents.all.compactMap {
                 if case .defragmented(let a, let b, _) = $0 { [a, b] } else { nil }
             }
             #expect(sizes == [[before, after]] && after < 500_000)

@@ -1,4 +1,4 @@
-// How a node finds its place in a cluster, and the starts that it refuses.
+// How a node finds its place in a cluster, and the starts that it rejects.
 import Foundation
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -9,9 +9,9 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct NodeStartTests {
-    private let folder: TemporaryFolder
+    private let directory: TemporaryDirectory
 
-    init() throws { folder = try TemporaryFolder() }
+    init() throws { directory = try TemporaryDirectory() }
 
     private static let members = [
         Member(id: 0xA, name: "a", peerURLs: ["http://a"], clientURLs: []),
@@ -19,19 +19,19 @@ import Testing
     ]
 
     /// Member b, which was added to cluster 0xC1.
-    private func joining(cluster: UInt64 = 0xC1, roster: Roster = Roster()) -> NodeOptions {
-        var options = folder.options
+    private func joining(cluster: UInt64 = 0xC1, incarnations: IncarnationTable = IncarnationTable()) -> NodeOptions {
+        var options = directory.options
         options.name = "b"
         options.joinsExisting = true
         options.ownPeerURLs = ["http://b1", "http://b2"]
         options.initialMembers = [("a", ["http://a"]), ("b", ["http://b1"])]
-        options.lookup = { (cluster, Self.members, roster) }
+        options.lookup = { (cluster, Self.members, incarnations) }
         return options
     }
 
-    private func refusal(_ options: NodeOptions) -> String {
+    private func rejection(_ options: NodeOptions) -> String {
         do {
-            try ObservedNode.run(in: folder, options) { _ in }
+            try ObservedNode.run(in: directory, options) { _ in }
             return ""
         } catch {
             return "\(error)"
@@ -52,7 +52,7 @@ import Testing
     }
 
     @Test func theSettingsOfRaftComeFromTheOptions() throws {
-        var options = folder.options
+        var options = directory.options
         options.preVote = false
         options.replica.electionTicks = 17
         options.replica.catchUpEntries = 123
@@ -63,15 +63,15 @@ import Testing
         #expect(!raft.preVote && [raft.electionTicks, raft.maxRetainedEntries, raft.maxEntryBytes] == [17, 123, 4321])
     }
 
-    @Test func aFoundingMemberMustBeInTheInitialCluster() {
-        var options = folder.options
+    @Test func anInitialMemberMustBeInTheInitialCluster() {
+        var options = directory.options
         options.name = "other"
-        #expect(refusal(options) == "couldn't find local name \"other\" in the initial cluster")
+        #expect(rejection(options) == "couldn't find local name \"other\" in the initial cluster")
     }
 
     @Test func aJoiningMemberTakesItsIdsFromTheClusterAndAsksAgainAfterARestart() throws {
         for _ in 0..<2 {
-            try ObservedNode.run(in: folder, joining()) { observed in
+            try ObservedNode.run(in: directory, joining()) { observed in
                 let node = observed.node
                 #expect(node.clusterID == 0xC1 && node.memberID == 0xB && node.members == Self.members)
                 // After this answer the first turn is over.
@@ -80,16 +80,18 @@ import Testing
             }
         }
         #expect(
-            refusal(joining(cluster: 0xC2))
-                == "the initial cluster is cluster c2, but \"\(folder.path)/data\" belongs to cluster c1")
+            rejection(joining(cluster: 0xC2))
+                == "the initial cluster is cluster c2, but \"\(directory.path)/data\" belongs to cluster c1")
     }
 
-    enum Mistake: CaseIterable { case nobodyToAsk, notAdded, ranBefore, tooFewMembers, tooManyMembers, otherMember }
+    enum Misconfiguration: CaseIterable {
+        case nobodyToAsk, notAdded, ranBefore, tooFewMembers, tooManyMembers, otherMember
+    }
 
-    @Test(arguments: Mistake.allCases) func aJoinThatDoesNotFitTheClusterIsRefused(mistake: Mistake) {
+    @Test(arguments: Misconfiguration.allCases) func aJoinThatDoesNotFitTheClusterIsRejected(error: Misconfiguration) {
         var options = joining()
         var expected = "but the members of cluster c1 are http://a http://b2,http://b1"
-        switch mistake {
+        switch error {
         case .nobodyToAsk:
             options.lookup = nil
             expected = "there is no other member to ask"
@@ -97,23 +99,24 @@ import Testing
             options.ownPeerURLs = ["http://b1"]
             expected = "cluster c1 has no member with the peer URLs http://b1; add it first"
         case .ranBefore:
-            var roster = Roster()
-            roster.add(0xB, 77)
-            options = joining(roster: roster)
+            var incarnations = IncarnationTable()
+            incarnations.add(0xB, 77)
+            options = joining(incarnations: incarnations)
             expected = "moonctl member replace b b --peer-urls=http://b1,http://b2 --yes"
         case .tooFewMembers: options.initialMembers = [("b", ["http://a", "http://b1"])]
         case .tooManyMembers: options.initialMembers.append(("c", ["http://c"]))
         case .otherMember: options.initialMembers = [("c", ["http://c"]), ("b", ["http://b1"])]
         }
-        let text = refusal(options)
+        let text = rejection(options)
         #expect(text.contains(expected), "\(text)")
     }
 
     @Test func aRemovedMemberDoesNotStart() throws {
         var id: NodeID = 0
-        try ObservedNode.run(in: folder) { id = $0.node.memberID }
+        try ObservedNode.run(in: directory) { id = $0.node.memberID }
         do {
-            let backend = try Backend(path: folder.path + "/data/member/db", configuration: folder.options.backend)
+            let backend = try Backend(
+                path: directory.path + "/data/member/db", configuration: directory.options.backend)
             let reader = try backend.makeReader()
             try reader.renew()
             var meta = try #require(try reader.storedMeta())
@@ -124,74 +127,77 @@ import Testing
                 for change in changes { try transaction.write(change) }
             }
         }
-        #expect(refusal(folder.options).hasPrefix("member \(String(id, radix: 16)) has been removed from the cluster"))
+        #expect(
+            rejection(directory.options).hasPrefix("member \(String(id, radix: 16)) has been removed from the cluster"))
     }
 
     @Test func aStartRemovesSnapshotsThatACrashLeftBehind() throws {
-        try ObservedNode.run(in: folder) { _ in }
-        let files = ReceivedSnapshots(directory: folder.path + "/data/member/snap")
-        try folder.write("data/member/snap/0000000000000003-00000000000000ff.snapshot")
+        try ObservedNode.run(in: directory) { _ in }
+        let files = ReceivedSnapshots(directory: directory.path + "/data/member/snap")
+        try directory.write("data/member/snap/0000000000000003-00000000000000ff.snapshot")
         #expect(files.exists(index: 255, term: 3) && !files.exists(index: 3, term: 255))
-        try ObservedNode.run(in: folder) { _ in }
-        #expect(try folder.list("data/member/snap").isEmpty)
+        try ObservedNode.run(in: directory) { _ in }
+        #expect(try directory.list("data/member/snap").isEmpty)
     }
 
     @Test func aSnapshotThatIsNotNeededIsRemoved() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             let name = "data/member/snap/0000000000000001-0000000000000001.snapshot"
-            try folder.write(name)
+            try directory.write(name)
             let own = observed.node.memberID
             let metadata = SnapshotMetadata(index: 1, term: 1, confState: ConfState(voters: [own]))
             observed.node.snapshotArrived(
-                Message(from: 9, to: own, term: 1, body: .snapshot(metadata)), file: folder.path + "/" + name)
-            try waitFor { try folder.list("data/member/snap").isEmpty }
+                Message(from: 9, to: own, term: 1, body: .snapshot(metadata)), file: directory.path + "/" + name)
+            try waitFor { try directory.list("data/member/snap").isEmpty }
         }
     }
 
     // MARK: Greetings
 
     private var pair: (options: NodeOptions, other: NodeID) {
-        var options = folder.options
+        var options = directory.options
         options.initialMembers.append(("other", ["http://other"]))
         return (options, Identity.memberID(peerURLs: ["http://other"], token: options.clusterToken))
     }
 
     @Test func aPeerThatWasLetInIsRememberedAfterARestart() throws {
-        var standing = Standing()
-        standing.instance = 77
-        try ObservedNode.run(in: folder, pair.options) { observed in
-            observed.node.greeted(PeerGreeting(peer: pair.other, standing: standing, handshake: 5))
+        var peerInfo = PeerInfo()
+        peerInfo.incarnation = 77
+        try ObservedNode.run(in: directory, pair.options) { observed in
+            observed.node.receivedHello(PeerHello(peer: pair.other, peerInfo: peerInfo, handshake: 5))
             try observed.ask { observed.node.members($0) }
-            let answer = try #require(observed.links.answers.all.first)
-            #expect(answer.handshake == 5 && answer.refusal == nil)
-            #expect(observed.links.standings.all.last?.roster[pair.other] == 77)
+            let response = try #require(observed.links.responses.all.first)
+            #expect(response.handshake == 5 && response.rejection == nil)
+            #expect(observed.links.peerInfos.all.last?.incarnations[pair.other] == 77)
         }
-        try ObservedNode.run(in: folder, pair.options) { #expect($0.node.standing.roster[pair.other] == 77) }
+        try ObservedNode.run(in: directory, pair.options) { #expect($0.node.peerInfo.incarnations[pair.other] == 77) }
     }
 
-    @Test func aMemberThatLostItsDiskIsExpelledOnce() throws {
-        try ObservedNode.run(in: folder, pair.options) { observed in
-            var standing = Standing()
-            standing.roster.add(observed.node.memberID, observed.node.standing.instance ^ 2)
-            for _ in 0..<2 { observed.node.greeted(PeerGreeting(peer: pair.other, standing: standing, handshake: 5)) }
+    @Test func aMemberThatLostItsDiskIsEvictedOnce() throws {
+        try ObservedNode.run(in: directory, pair.options) { observed in
+            var peerInfo = PeerInfo()
+            peerInfo.incarnations.add(observed.node.memberID, observed.node.peerInfo.incarnation ^ 2)
+            for _ in 0..<2 {
+                observed.node.receivedHello(PeerHello(peer: pair.other, peerInfo: peerInfo, handshake: 5))
+            }
             try observed.ask { observed.node.members($0) }
-            #expect(observed.links.answers.all.map(\.refusal?.reason) == [.otherFolder, .otherFolder])
-            #expect(observed.expulsions.all.map { $0.contains("knows another data folder") } == [true])
+            #expect(observed.links.responses.all.map(\.rejection?.reason) == [.otherDirectory, .otherDirectory])
+            #expect(observed.evictions.all.map { $0.contains("knows another data directory") } == [true])
         }
     }
 
-    @Test func aStopRefusesWhatStillWaits() throws {
+    @Test func aStopRejectsWhatStillWaits() throws {
         var options = pair.options
         options.replica.tickMilliseconds = 600_000
-        let answers = Noted<ReplicaAnswer>()
-        try ObservedNode.run(in: folder, options) { observed in
-            #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: answers))
-            #expect(observed.node.confirmRead(answers))
+        let responses = Noted<ReplicaResponse>()
+        try ObservedNode.run(in: directory, options) { observed in
+            #expect(observed.node.propose(Command.leaseRevoke(id: 7), waiter: responses))
+            #expect(observed.node.confirmRead(responses))
             try observed.ask { observed.node.members($0) }
             let pending = observed.node.status.pendingProposals.load(ordering: .relaxed)
-            #expect(pending == 2 && answers.all.isEmpty)
+            #expect(pending == 2 && responses.all.isEmpty)
             #expect(!observed.node.waitUntilPublished(seconds: 600, unless: { true }))
         }
-        #expect(answers.all.map { if case .refused(.stopped) = $0 { true } else { false } } == [true, true])
+        #expect(responses.all.map { if case .rejected(.stopped) = $0 { true } else { false } } == [true, true])
     }
 }

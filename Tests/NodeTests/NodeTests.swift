@@ -79,7 +79,7 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     QueuedProposal(proposal: Proposal(entry: [], waiter: waiter), since: since)
 }
 
-@Test func waitersGetTheAnswersOfTheirEntries() {
+@Test func waitersGetTheResponsesOfTheirEntries() {
     var queue = WaiterQueue()
     let first = Waiter()
     let second = Waiter()
@@ -107,7 +107,7 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     #expect(queue.take(index: 2, term: 1) { _ in } != nil)
 }
 
-@Test func mailboxRefusesAtItsBoundAndWakesItsConsumer() {
+@Test func mailboxRejectsAtItsBoundAndWakesItsConsumer() {
     let mailbox = Mailbox<Int>(capacity: 2)
     #expect(mailbox.offer(1) && mailbox.offer(2))
     #expect(!mailbox.offer(3))

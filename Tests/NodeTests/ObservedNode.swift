@@ -1,4 +1,4 @@
-// A node in a folder of its own, with everything that it reports: facts, events and calls to the transport.
+// A node in a directory of its own, with everything that it reports: facts, events and calls to the transport.
 import Foundation
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -10,8 +10,8 @@ import Testing
 
 @testable import MoonraftNode
 
-/// A folder that is removed with this object.
-final class TemporaryFolder: Sendable {
+/// A directory that is removed with this object.
+final class TemporaryDirectory: Sendable {
     let path = FileManager.default.temporaryDirectory.appendingPathComponent("moonraft-\(UUID().uuidString)").path
 
     init() throws { try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true) }
@@ -29,7 +29,7 @@ final class TemporaryFolder: Sendable {
         return options
     }
 
-    /// Writes a file, and the folders above it.
+    /// Writes a file, and the directories above it.
     func write(_ name: String, _ bytes: [UInt8] = []) throws {
         let url = URL(fileURLWithPath: path + "/" + name)
         try FileManager.default.createDirectory(at: url.deletingLastPathComponent(), withIntermediateDirectories: true)
@@ -56,20 +56,20 @@ final class Noted<Value: Sendable>: Sendable {
     var all: [Value] { values.withLock { $0 } }
 }
 
-extension Noted: ReplyWaiter where Value == ReplicaAnswer {
+extension Noted: ResponseWaiter where Value == ReplicaResponse {
     var loopIndex: Int { 0 }
-    func replicaAnswered(_ answer: ReplicaAnswer) { add(answer) }
+    func replicaResponded(_ response: ReplicaResponse) { add(response) }
 }
 
 /// A transport that sends nothing.
 final class NotedLinks: PeerLinks {
     let members = Noted<(ids: [NodeID], removed: [NodeID])>()
-    let answers = Noted<(handshake: UInt64, refusal: HandshakeRefusal?)>()
-    let standings = Noted<Standing>()
+    let responses = Noted<(handshake: UInt64, rejection: HandshakeRejection?)>()
+    let peerInfos = Noted<PeerInfo>()
 
     func send(_ messages: [PeerMessage]) {}
-    func greet(as standing: Standing) { standings.add(standing) }
-    func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) { answers.add((handshake, refusal)) }
+    func sendHello(as peerInfo: PeerInfo) { peerInfos.add(peerInfo) }
+    func respond(handshake: UInt64, _ rejection: HandshakeRejection?) { responses.add((handshake, rejection)) }
     func setMembers(_ members: [Member], removed: [NodeID]) { self.members.add((members.map(\.id), removed)) }
     func sendSnapshot(_ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void) {
         completion(false)
@@ -80,31 +80,31 @@ final class NotedLinks: PeerLinks {
 
 final class ObservedNode {
     let node: Node
-    let facts = Noted<NodeFact>()
+    let logEvents = Noted<NodeLogEvent>()
     let links = NotedLinks()
-    let expulsions = Noted<String>()
+    let evictions = Noted<String>()
     private let subscriber = EventSubscriber(
         maxEvents: 10_000, maxBytes: 64 << 20, startRevision: 1, isActive: true, notify: {})
     private var taken: [NodeEvent] = []
 
     private init(_ options: NodeOptions) throws {
-        node = try Node(options: options, report: { [facts] in facts.add($0) }, fatal: { fatalError($0) })
+        node = try Node(options: options, report: { [logEvents] in logEvents.add($0) }, fatal: { fatalError($0) })
         node.bus.add(subscriber)
     }
 
-    /// Runs a node during `body`. It has stopped before its folder can go.
+    /// Runs a node during `body`. It has stopped before its directory can go.
     ///
     /// - Parameter beforeStart: gets the node while it takes no input yet.
     static func run(
-        in folder: TemporaryFolder, _ options: NodeOptions? = nil, beforeStart: (Node) -> Void = { _ in },
+        in directory: TemporaryDirectory, _ options: NodeOptions? = nil, beforeStart: (Node) -> Void = { _ in },
         _ body: (ObservedNode) throws -> Void
     ) throws {
-        let observed = try ObservedNode(options ?? folder.options)
+        let observed = try ObservedNode(options ?? directory.options)
         let node = observed.node
         beforeStart(node)
         node.start(
-            sinks: [CollectingSink()], peers: observed.links, expelled: { [e = observed.expulsions] in e.add($0) })
-        defer { withExtendedLifetime(folder) { node.stop() } }
+            sinks: [CollectingSink()], peers: observed.links, evicted: { [e = observed.evictions] in e.add($0) })
+        defer { withExtendedLifetime(directory) { node.stop() } }
         if node.isSoleVoter { try #require(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60)) }
         try body(observed)
     }
@@ -116,18 +116,18 @@ final class ObservedNode {
     }
 
     @discardableResult
-    func ask(_ request: (Noted<ReplicaAnswer>) -> Bool) throws -> ReplicaAnswer {
-        let answers = Noted<ReplicaAnswer>()
-        try #require(request(answers))
-        try waitFor { !answers.all.isEmpty }
-        return try #require(answers.all.first)
+    func ask(_ request: (Noted<ReplicaResponse>) -> Bool) throws -> ReplicaResponse {
+        let responses = Noted<ReplicaResponse>()
+        try #require(request(responses))
+        try waitFor { !responses.all.isEmpty }
+        return try #require(responses.all.first)
     }
 
     /// Applies a command and returns its error.
     @discardableResult
     func apply(_ entry: [UInt8]) throws -> ApplyError? {
-        let answer = try ask { node.propose(entry, waiter: $0) }
-        guard case .applied(let result, _, _) = answer else { throw NodeStartError(description: "\(answer)") }
+        let response = try ask { node.propose(entry, waiter: $0) }
+        guard case .applied(let result, _, _) = response else { throw NodeStartError(description: "\(response)") }
         return result.error
     }
 

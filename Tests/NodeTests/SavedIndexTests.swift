@@ -9,15 +9,16 @@ import Testing
 @testable import MoonraftNode
 
 @Suite final class SavedIndexTests {
-    private let folder = FileManager.default.temporaryDirectory.appendingPathComponent("moonraft-\(UUID().uuidString)")
-    private var file: URL { folder.appendingPathComponent("member/index") }
+    private let directory = FileManager.default.temporaryDirectory.appendingPathComponent(
+        "moonraft-\(UUID().uuidString)")
+    private var file: URL { directory.appendingPathComponent("member/index") }
     private var isSaved: Bool { FileManager.default.fileExists(atPath: file.path) }
 
-    deinit { try? FileManager.default.removeItem(at: folder) }
+    deinit { try? FileManager.default.removeItem(at: directory) }
 
     private var options: NodeOptions {
         var options = NodeOptions()
-        options.dataDirectory = folder.path
+        options.dataDirectory = directory.path
         options.initialMembers = [("default", ["http://localhost:2380"])]
         options.backend.mapBytes = 1 << 30
         options.wal.segmentBytes = 1 << 20
@@ -53,10 +54,10 @@ import Testing
     }
 
     private func loads() throws -> Bool {
-        let directory = try DataDirectory(root: folder.path, disk: PosixDisk())
-        defer { try? directory.close() }
-        return try SavedIndex(directory, options).load { _ in
-            try Backend(path: directory.database, configuration: options.backend)
+        let dataDirectory = try DataDirectory(root: directory.path, disk: PosixDisk())
+        defer { try? dataDirectory.close() }
+        return try SavedIndex(dataDirectory, options).load { _ in
+            try Backend(path: dataDirectory.database, configuration: options.backend)
         }.1 != nil
     }
 
@@ -79,7 +80,7 @@ import Testing
     @Test func aDatabaseThatAnotherProgramHasWrittenIsIndexedAgain() throws {
         try run(writing: "abc")
         try FileManager.default.setAttributes(
-            [.modificationDate: Date(timeIntervalSinceNow: 1)], ofItemAtPath: folder.path + "/member/db/data.mdb")
+            [.modificationDate: Date(timeIntervalSinceNow: 1)], ofItemAtPath: directory.path + "/member/db/data.mdb")
         #expect(try !run(finding: "abc"))
     }
 
@@ -110,7 +111,7 @@ import Testing
     /// - Parameter target: gets the position of the last record, and returns that of the byte.
     private func damage(_ target: (Int) -> Int) throws {
         try run(writing: "abZ")
-        let path = folder.path + "/member/db/data.mdb"
+        let path = directory.path + "/member/db/data.mdb"
         var before = stat()
         #expect(stat(path, &before) == 0)
         let sound = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
@@ -124,7 +125,7 @@ import Testing
     }
 
     private var damageMessage: String {
-        "backend: the record of revision 4 in \"\(folder.path)/member/db/data.mdb\" is damaged"
+        "backend: the record of revision 4 in \"\(directory.path)/member/db/data.mdb\" is damaged"
     }
 
     /// Starts from the saved index, and returns the message with which the node would stop the process.

@@ -10,28 +10,28 @@ import Testing
 @testable import MoonraftNode
 
 @Suite struct ScheduledBackupTests {
-    private let folder: TemporaryFolder
+    private let directory: TemporaryDirectory
 
-    init() throws { folder = try TemporaryFolder() }
+    init() throws { directory = try TemporaryDirectory() }
 
     private func view(of node: Node) -> BackupView {
         BackupView(
             member: node.memberID, leader: node.memberID, voters: [node.memberID], reachable: [],
-            standing: node.standing)
+            peerInfo: node.peerInfo)
     }
 
     private func thread(_ node: Node, into name: String, shared: SharedBackups = SharedBackups()) -> BackupThread {
         var options = BackupOptions()
-        options.folder = folder.path + "/" + name
+        options.directory = directory.path + "/" + name
         options.keep = 2
         let view = self.view(of: node)
         return BackupThread(options, node: node, shared: shared) { view }
     }
 
     @Test func aBackupHasEveryWriteAndRemovesOnlyWhatIsItsOwn() throws {
-        var options = folder.options
+        var options = directory.options
         options.replica.backendIntervalMilliseconds = 3_600_000
-        try ObservedNode.run(in: folder, options) { observed in
+        try ObservedNode.run(in: directory, options) { observed in
             let node = observed.node
             for key in ["a", "b", "c", "d"] { try observed.put(key) }
             let own = view(of: node).writer
@@ -46,22 +46,22 @@ import Testing
                 name(3, by: own), name(90, by: other), name(80, time: 2000, by: other), name(4, by: other) + ".part",
                 name(4, by: own, cluster: 1) + ".part", "notes.part",
             ]
-            for file in going + staying { try folder.write("backups/" + file) }
+            for file in going + staying { try directory.write("backups/" + file) }
 
-            let (shared, told) = (SharedBackups(), Noted<[String]>())
-            shared.send { told.add($0) }
+            let (shared, reported) = (SharedBackups(), Noted<[String]>())
+            shared.send { reported.add($0) }
             let thread = self.thread(node, into: "backups", shared: shared)
             thread.start()
             defer { thread.stop() }
-            // It tells the others what is in the folder before the backup, and again after it.
-            try waitFor { told.all.count == 2 || thread.statistics.failures > 0 }
+            // It tells the others what is in the directory before the backup, and again after it.
+            try waitFor { reported.all.count == 2 || thread.statistics.failures > 0 }
 
-            let files = try folder.list("backups")
+            let files = try directory.list("backups")
             let made = try #require(files.filter { !staying.contains($0) }.first.flatMap { BackupName($0) })
             #expect(Set(files) == Set(staying + [name(5, time: made.time, by: own)]))
-            #expect(told.all == [1000, made.time].map { ["\($0) \(String(own, radix: 16))"] })
+            #expect(reported.all == [1000, made.time].map { ["\($0) \(String(own, radix: 16))"] })
 
-            let path = folder.path + "/backups/" + made.text
+            let path = directory.path + "/backups/" + made.text
             let file = try BackupFile(path)
             try file.checkDigest()
             let report = try file.inspect()
@@ -69,46 +69,48 @@ import Testing
             let counted = thread.statistics
             #expect(counted.lastTime == made.time && counted.lastBytes == report.totalBytes)
             #expect(counted.successes == 1 && counted.failures == 0 && counted.lastNanoseconds > 0)
-            let saved = NodeFact.backupSaved(
+            let saved = NodeLogEvent.backupSaved(
                 file: path, revision: 5, bytes: report.totalBytes, took: counted.lastNanoseconds, removed: 2)
-            let others = NodeFact.backupsOfOtherData(
-                folder: folder.path + "/backups", count: 2, newest: name(90, by: other))
-            #expect(observed.facts.all.filter { $0.topic.kind == .backup } == [saved, others])
+            let others = NodeLogEvent.backupsOfOtherData(
+                directory: directory.path + "/backups", count: 2, newest: name(90, by: other))
+            #expect(observed.logEvents.all.filter { $0.topic.kind == .backup } == [saved, others])
         }
     }
 
     /// A missing parent is probably a disk that is not mounted.
-    @Test func aFolderWithoutItsParentIsNotMadeAndTheFailureIsCounted() throws {
-        try ObservedNode.run(in: folder) { observed in
+    @Test func aDirectoryWithoutItsParentIsNotMadeAndTheFailureIsCounted() throws {
+        try ObservedNode.run(in: directory) { observed in
             let thread = self.thread(observed.node, into: "disk/backups")
             thread.start()
             defer { thread.stop() }
-            try waitFor { observed.facts.all.contains { $0.topic.kind == .backup } }
-            let failed = observed.facts.all.compactMap { if case .backupFailed(let path, _) = $0 { path } else { nil } }
-            #expect(failed == [folder.path + "/disk/backups"])
+            try waitFor { observed.logEvents.all.contains { $0.topic.kind == .backup } }
+            let failed = observed.logEvents.all.compactMap {
+                if case .backupFailed(let path, _) = $0 { path } else { nil }
+            }
+            #expect(failed == [directory.path + "/disk/backups"])
             #expect(thread.statistics.failures == 1 && thread.statistics.successes == 0)
-            #expect(try folder.list("") == ["data"])
+            #expect(try directory.list("") == ["data"])
         }
     }
 
     @Test func aCopyNeedsItsOwnSizeAndAReserve() throws {
-        let error = #expect(throws: DiskSpace.Missing.self) { try DiskSpace.check(folder.path, for: 1 << 60) }
+        let error = #expect(throws: DiskSpace.Missing.self) { try DiskSpace.check(directory.path, for: 1 << 60) }
         let missing = try #require(error)
         #expect(missing.needed == 1 << 60 + 128 << 20)
         #expect(
-            missing.description.hasPrefix("a copy needs \(missing.needed) free bytes on the disk of \(folder.path)"))
+            missing.description.hasPrefix("a copy needs \(missing.needed) free bytes on the disk of \(directory.path)"))
     }
 
     // MARK: The plan
 
-    /// The plan of the second member in line, whose data folder is 0xA1.
+    /// The plan of the second member in line, whose data directory is 0xA1.
     private func plan(_ names: [BackupName], interval: Int64 = 3600, keep: Int = 24) -> BackupPlan {
-        var standing = Standing()
-        standing.instance = 0x7777_7777_0000_00A1
+        var peerInfo = PeerInfo()
+        peerInfo.incarnation = 0x7777_7777_0000_00A1
         var options = BackupOptions()
         options.intervalSeconds = interval
         options.keep = keep
-        let view = BackupView(member: 3, leader: 1, voters: [3, 1, 2], reachable: [1, 2], standing: standing)
+        let view = BackupView(member: 3, leader: 1, voters: [3, 1, 2], reachable: [1, 2], peerInfo: peerInfo)
         return BackupPlan(names.map(\.text), cluster: 7, view: view, options: options)
     }
 
@@ -144,11 +146,11 @@ import Testing
     // MARK: News
 
     @Test func othersAreToldOnlyWhenTheNewestBackupChanges() {
-        let (shared, told) = (SharedBackups(), Noted<[String]>())
-        shared.send { told.add($0) }
-        let (first, second) = (BackupNews(time: 10, history: 0xAB), BackupNews(time: 20, history: 0xAB))
-        for news in [nil, first, first, second, nil, nil] { shared.tell(news) }
-        #expect(told.all == [["10 ab"], ["20 ab"], []])
+        let (shared, reported) = (SharedBackups(), Noted<[String]>())
+        shared.send { reported.add($0) }
+        let (first, second) = (BackupAnnouncement(time: 10, history: 0xAB), BackupAnnouncement(time: 20, history: 0xAB))
+        for news in [nil, first, first, second, nil, nil] { shared.report(news) }
+        #expect(reported.all == [["10 ab"], ["20 ab"], []])
     }
 
     @Test func newsLastsUntilItsMemberReplacesItOrLeaves() {

@@ -12,14 +12,14 @@ import Testing
 @testable import MoonraftNode
 
 @Suite struct StoppedDataTests {
-    private let folder: TemporaryFolder
-    private var backup: String { folder.path + "/backup.db" }
+    private let directory: TemporaryDirectory
+    private var backup: String { directory.path + "/backup.db" }
 
-    init() throws { folder = try TemporaryFolder() }
+    init() throws { directory = try TemporaryDirectory() }
 
     /// Leaves a stopped node at revision 6 that is compacted at 3. Only key c exists.
     private func writeHistory() throws {
-        try ObservedNode.run(in: folder) { observed in
+        try ObservedNode.run(in: directory) { observed in
             try observed.apply(Command.leaseGrant(id: 7, ttlSeconds: 600))
             try observed.put("a", "1")
             try observed.put("a", "2")
@@ -32,9 +32,9 @@ import Testing
 
     private func restore(members: [(name: String, peerURLs: [String])] = [("a", ["http://a"])]) -> SnapshotRestore {
         var restore = SnapshotRestore(
-            snapshot: backup, dataDirectory: folder.path + "/new", name: "a", members: members, clusterToken: "t")
-        restore.wal = folder.options.wal
-        restore.backend = folder.options.backend
+            snapshot: backup, dataDirectory: directory.path + "/new", name: "a", members: members, clusterToken: "t")
+        restore.wal = directory.options.wal
+        restore.backend = directory.options.backend
         return restore
     }
 
@@ -43,12 +43,12 @@ import Testing
     @Test(arguments: [BackendCopyFormat.moonraft, .etcd])
     func aBackupInEitherFormatIsPrivateAndComesBackWhole(format: BackendCopyFormat) throws {
         try writeHistory()
-        try folder.write("backup.db.part", [1])
-        let outcome = try SnapshotSave.run(folder.options, to: backup, format: format)
+        try directory.write("backup.db.part", [1])
+        let outcome = try SnapshotSave.run(directory.options, to: backup, format: format)
         var status = stat()
         #expect(stat(backup, &status) == 0 && status.st_mode & 0o777 == 0o600)
         #expect(outcome.missingEntries == 0 && outcome.byteCount + 32 == UInt64(status.st_size))
-        #expect(try folder.list("") == ["backup.db", "data"])
+        #expect(try directory.list("") == ["backup.db", "data"])
 
         let report = try BackupFile(backup).inspect()
         #expect(report.revision == 6 && report.totalKeys == 1 && report.records == 5)
@@ -61,13 +61,13 @@ import Testing
     }
 
     @Test func aBackupCountsTheEntriesThatOnlyTheLogHas() throws {
-        var options = folder.options
+        var options = directory.options
         options.replica.backendIntervalMilliseconds = 3_600_000
-        let old = folder.path + "/old.mdb"
+        let old = directory.path + "/old.mdb"
         let database = options.dataDirectory + "/member/db/data.mdb"
-        try ObservedNode.run(in: folder, options) { _ in }
+        try ObservedNode.run(in: directory, options) { _ in }
         try FileManager.default.copyItem(atPath: database, toPath: old)
-        try ObservedNode.run(in: folder, options) { for key in ["a", "b"] { try $0.put(key) } }
+        try ObservedNode.run(in: directory, options) { for key in ["a", "b"] { try $0.put(key) } }
         try #require(rename(old, database) == 0)
         // The second start has an entry of its own.
         #expect(try SnapshotSave.run(options, to: backup).missingEntries == 3)
@@ -75,14 +75,14 @@ import Testing
         #expect(history.missingEntries == 3)
     }
 
-    @Test func aFolderWithoutAMemberIsNotSaved() {
-        let error = #expect(throws: SnapshotError.self) { try SnapshotSave.run(folder.options, to: backup) }
-        #expect(error?.description == "\"\(folder.path)/data\" contains no member")
+    @Test func aDirectoryWithoutAMemberIsNotSaved() {
+        let error = #expect(throws: SnapshotError.self) { try SnapshotSave.run(directory.options, to: backup) }
+        #expect(error?.description == "\"\(directory.path)/data\" contains no member")
     }
 
     @Test func aRestoreNeedsADigestAndDistinctMembersAndRoomForRevisions() throws {
         try writeHistory()
-        let saved = try SnapshotSave.run(folder.options, to: backup)
+        let saved = try SnapshotSave.run(directory.options, to: backup)
         let twins = #expect(throws: SnapshotError.self) {
             try self.restore(members: [("a", ["http://a"]), ("b", ["http://a"])]).run()
         }
@@ -103,7 +103,7 @@ import Testing
 
     @Test func eachStepOfACheckReportsItsProgressFromTheBeginning() throws {
         try writeHistory()
-        let saved = try SnapshotSave.run(folder.options, to: backup)
+        let saved = try SnapshotSave.run(directory.options, to: backup)
         let calls = Noted<(step: String, done: UInt64, total: UInt64)>()
         let file = try BackupFile(backup) { calls.add(($0, $1, $2)) }
         try file.checkDigest()
@@ -118,10 +118,10 @@ import Testing
 
     @Test(arguments: [false, true]) func theHistoryBeginsAtTheCompactionAndRepeatsEachChange(ofBackup: Bool) throws {
         try writeHistory()
-        if ofBackup { _ = try SnapshotSave.run(folder.options, to: backup) }
-        let path = ofBackup ? backup : folder.options.dataDirectory
+        if ofBackup { _ = try SnapshotSave.run(directory.options, to: backup) }
+        let path = ofBackup ? backup : directory.options.dataDirectory
         do {
-            let history = try StoredHistory(path, folder.options, at: .oldest) { fatalError($0) }
+            let history = try StoredHistory(path, directory.options, at: .oldest) { fatalError($0) }
             #expect(history.store.currentRevision == 3 && history.store.keyCount == 1)
             #expect(history.next?.revision == 4)
             #expect(history.next?.changes == [StoredChange(key: [0x62], value: [0x33], lease: 7, isDelete: false)])
@@ -133,13 +133,15 @@ import Testing
             history.advance(to: 99)
             #expect(history.store.currentRevision == 6 && history.store.keyCount == 1 && history.next == nil)
         }
-        let newest = try StoredHistory(path, folder.options, at: .newest) { fatalError($0) }
+        let newest = try StoredHistory(path, directory.options, at: .newest) { fatalError($0) }
         #expect(newest.store.currentRevision == 6 && newest.store.compactRevision == 3 && newest.next == nil)
     }
 
     @Test func aKeyOfTheHistoryHasTheRevisionsVersionAndLeaseThatItHadThen() throws {
         try writeHistory()
-        let history = try StoredHistory(folder.options.dataDirectory, folder.options, at: .oldest) { fatalError($0) }
+        let history = try StoredHistory(directory.options.dataDirectory, directory.options, at: .oldest) {
+            fatalError($0)
+        }
         history.advance(to: 4)
         let known = ["a", "b", "c"].map { key in
             Array(key.utf8).withUnsafeBytes { history.store.metadata(of: $0) }
@@ -171,11 +173,11 @@ import Testing
 
     @Test func aRecordNeedsAKeyAVersionAndRevisionsThatFit() throws {
         _ = try inspected(at: 1, created: 1, modified: 1)
-        #expect(throws: BackendFileFault.self) { try inspected(key: "") }
-        #expect(throws: BackendFileFault.self) { try inspected(version: 0) }
-        #expect(throws: BackendFileFault.self) { try inspected(created: 0) }
-        #expect(throws: BackendFileFault.self) { try inspected(created: 6) }
-        #expect(throws: BackendFileFault.self) { try inspected(created: 4, modified: 4) }
+        #expect(throws: BackendFileError.self) { try inspected(key: "") }
+        #expect(throws: BackendFileError.self) { try inspected(version: 0) }
+        #expect(throws: BackendFileError.self) { try inspected(created: 0) }
+        #expect(throws: BackendFileError.self) { try inspected(created: 6) }
+        #expect(throws: BackendFileError.self) { try inspected(created: 4, modified: 4) }
     }
 
     @Test func theRevisionIsNeitherBelowARecordNorBelowTheCompaction() throws {
@@ -192,7 +194,7 @@ import Testing
 
     @Test func aCopyFromTheMiddleOfAMigrationIsNoBackup() {
         var inspection = SnapshotInspection()
-        let error = #expect(throws: BackendFileFault.self) {
+        let error = #expect(throws: BackendFileError.self) {
             try check(&inspection, "meta", Array(StateKey.importing.utf8), [1])
         }
         #expect(error.map { "\($0)".contains("while data was being imported from etcd") } == true)

@@ -24,14 +24,14 @@ private final class Round: TurnScheduler {
 }
 
 /// Counts the applied requests, and remembers the thread that delivered the last answer.
-private final class CountingSink: AnswerSink {
+private final class CountingSink: ResponseSink {
     let count = Atomic<Int>(0)
     let thread = Atomic<UInt>(0)
 
-    func deliver(_ batch: [PendingAnswer]) {
+    func deliver(_ batch: [PendingResponse]) {
         thread.store(UInt(pthread_self()), ordering: .relaxed)
         for pending in batch {
-            guard case .applied = pending.answer else { continue }
+            guard case .applied = pending.response else { continue }
             count.add(1, ordering: .releasing)
         }
     }
@@ -54,10 +54,10 @@ private final class TestLoop: TurnLoop {
     func wakeForTurn() { wakes.add(1, ordering: .releasing) }
 }
 
-private final class Nobody: ReplyWaiter {
+private final class Nobody: ResponseWaiter {
     let loopIndex: Int
     init(_ loopIndex: Int) { self.loopIndex = loopIndex }
-    func replicaAnswered(_ answer: ReplicaAnswer) {}
+    func replicaResponded(_ response: ReplicaResponse) {}
 }
 
 private func withNode(
@@ -182,7 +182,7 @@ private func put(_ key: String) -> [UInt8] {
 
 /// Requests make a backend commit due without the replica's thread seeing them. The thread must be woken for the
 /// commit, although its own next deadline is far away.
-@Test func theReplicaThreadIsWokenForANearerDuty() throws {
+@Test func theReplicaThreadIsWokenForANearerTimer() throws {
     let sink = CountingSink()
     try withNode(
         [sink],

@@ -1,4 +1,4 @@
-// Who is let in and with which code the others are refused, and the exact limits of queues and retries.
+// Who is let in and with which code the others are rejected, and the exact limits of queues and retries.
 import MoonraftRaftCore
 import MoonraftStateMachine
 import NIOCore
@@ -11,15 +11,15 @@ import Testing
 @Suite struct AdmissionRuleTests {
     /// What member 2, of release 0.2.0, says to member 1; nil if it lets it in. Member 7 was removed.
     private func code(_ purpose: PeerPurpose = .messages, target: NodeID = 2, _ change: (inout PeerIdentity) -> Void)
-        -> RefusalCode?
+        -> RejectionCode?
     {
         var (sender, own) = (identity(1), identity(2))
-        own.standing.membershipIndex = 5
+        own.peerInfo.membershipIndex = 5
         change(&sender)
         let directory = PeerDirectory([identity(1).asMember], removed: [7])
-        do throws(Refusal) {
+        do throws(Rejection) {
             try Admission.acceptor(
-                Greeting(purpose: purpose, sender: sender, targetID: target), own: own, directory: directory)
+                Hello(purpose: purpose, sender: sender, targetID: target), own: own, directory: directory)
             return nil
         } catch {
             return error.code
@@ -33,9 +33,9 @@ import Testing
         #expect(
             code { $0.clusterID = 9 } == .clusterMismatch && code(.snapshot) { $0.clusterID = 9 } == .clusterMismatch)
         #expect(code(target: 3) { _ in } == .targetMismatch)
-        #expect(code { ($0.memberID, $0.standing.membershipIndex) = (4, 5) } == .unknownMember)
-        #expect(code { ($0.memberID, $0.standing.membershipIndex) = (4, 6) } == nil)
-        #expect(code { ($0.memberID, $0.standing.membershipIndex) = (7, 6) } == .removed)
+        #expect(code { ($0.memberID, $0.peerInfo.membershipIndex) = (4, 5) } == .unknownMember)
+        #expect(code { ($0.memberID, $0.peerInfo.membershipIndex) = (4, 6) } == nil)
+        #expect(code { ($0.memberID, $0.peerInfo.membershipIndex) = (7, 6) } == .removed)
     }
 
     @Test func aLookupNeedsNoIdsButAFittingReleaseAndToken() {
@@ -45,12 +45,12 @@ import Testing
     }
 
     @Test func theDiallerChecksTheWelcomeAsWell() {
-        func code(ownToken: String = "token", _ change: (inout PeerIdentity) -> Void) -> RefusalCode? {
+        func code(ownToken: String = "token", _ change: (inout PeerIdentity) -> Void) -> RejectionCode? {
             var (sender, own) = (identity(2), identity(1))
             own.clusterToken = ownToken
             change(&sender)
-            do throws(Refusal) {
-                try Admission.dialler(Greeting(purpose: .messages, sender: sender, targetID: 1), target: 2, own: own)
+            do throws(Rejection) {
+                try Admission.dialler(Hello(purpose: .messages, sender: sender, targetID: 1), target: 2, own: own)
                 return nil
             } catch {
                 return error.code
@@ -62,20 +62,20 @@ import Testing
             code { $0.clusterToken = "x" } == .tokenMismatch && code { $0.lowestVersion = "1.0.0" } == .productVersion)
     }
 
-    @Test func membersContradictEachOtherByTheFolderOfOneOfThemOrOfAThird() {
+    @Test func membersContradictEachOtherByTheDirectoryOfOneOfThemOrOfAThird() {
         var own = identity(1)
-        own.standing.instance = 11
-        own.standing.roster.add(3, 33)
-        let rosters: [[NodeID: UInt64]] = [[:], [1: 11, 3: 33, 4: 44], [1: 12], [1: 11, 3: 34]]
-        let found = rosters.map { roster in
+        own.peerInfo.incarnation = 11
+        own.peerInfo.incarnations.add(3, 33)
+        let incarnationTables: [[NodeID: UInt64]] = [[:], [1: 11, 3: 33, 4: 44], [1: 12], [1: 11, 3: 34]]
+        let found = incarnationTables.map { incarnations in
             var other = identity(2)
-            for (id, instance) in roster { other.standing.roster.add(id, instance) }
+            for (id, incarnation) in incarnations { other.peerInfo.incarnations.add(id, incarnation) }
             return own.contradicts(other)
         }
         #expect(found == [false, false, true, true])
     }
 
-    @Test func whatAStrangerSaysCannotBreakOrFillTheLog() {
+    @Test func whatAnUnauthenticatedClientSaysCannotBreakOrFillTheLog() {
         #expect(printable("\u{1F} ~\u{7F}\u{9F}\u{A0}é\n") == "? ~??\u{A0}é?")
         #expect(printable(String(repeating: "x", count: 201)).count == 200)
         var stranger = identity(0x1F)

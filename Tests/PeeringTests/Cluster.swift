@@ -20,11 +20,11 @@ final class RecordingInbox: PeerInbox {
         var removal: [String] = []
         var plugins: [[String]] = []
         var notes: [String] = []
-        var greetings: [PeerGreeting] = []
+        var hellos: [PeerHello] = []
     }
 
     /// The replica's answer to a greeting; nil accepts the peer.
-    let verdict = NIOLockedValueBox<@Sendable (PeerGreeting) -> HandshakeRefusal?>({ _ in nil })
+    let verdict = NIOLockedValueBox<@Sendable (PeerHello) -> HandshakeRejection?>({ _ in nil })
     let transport = NIOLockedValueBox<PeerTransport?>(nil)
     let seen = NIOLockedValueBox(Seen())
     let cluster: ClusterDescription
@@ -39,20 +39,20 @@ final class RecordingInbox: PeerInbox {
             seen.calls += 1
         }
     }
-    func introduced(_ greeting: PeerGreeting) {
-        seen.withLockedValue { $0.greetings.append(greeting) }
-        guard let handshake = greeting.handshake else { return }
-        let refusal = verdict.withLockedValue { $0 }(greeting)
-        transport.withLockedValue { $0 }?.answer(handshake: handshake, refusal)
+    func introduced(_ hello: PeerHello) {
+        seen.withLockedValue { $0.hellos.append(hello) }
+        guard let handshake = hello.handshake else { return }
+        let rejection = verdict.withLockedValue { $0 }(hello)
+        transport.withLockedValue { $0 }?.respond(handshake: handshake, rejection)
     }
     func peerReachable(_ id: NodeID) { seen.withLockedValue { $0.reachable.append(id) } }
     func peerUnreachable(_ id: NodeID) { seen.withLockedValue { $0.unreachable.append(id) } }
     func snapshotArrived(_ message: Message, file: String, from: NodeID) {
         seen.withLockedValue { $0.snapshots.append((message, file, from)) }
     }
-    func greeted(_ peer: PeerIdentity) { seen.withLockedValue { $0.plugins.append(peer.plugins) } }
+    func receivedHello(_ peer: PeerIdentity) { seen.withLockedValue { $0.plugins.append(peer.plugins) } }
     func removedFromCluster(_ text: String) { seen.withLockedValue { $0.removal.append(text) } }
-    func report(_ fact: NodeFact) { seen.withLockedValue { $0.notes.append("\(fact)") } }
+    func report(_ event: NodeLogEvent) { seen.withLockedValue { $0.notes.append("\(event)") } }
 
     func note(_ level: PeerNoteLevel, _ text: String) { seen.withLockedValue { $0.notes.append(text) } }
     func lookup() -> ClusterDescription { cluster }
@@ -244,7 +244,7 @@ final class RawSocket {
 
     /// Sends `bytes`. If they begin with a valid greeting, waits for the welcome before it sends the rest, as a
     /// member does.
-    func greet(_ bytes: [UInt8], hello: [UInt8]) {
+    func sendHello(_ bytes: [UInt8], hello: [UInt8]) {
         guard bytes.starts(with: hello) else { return send(bytes) }
         send(hello)
         #expect(readFrame()?.kind == .welcome)

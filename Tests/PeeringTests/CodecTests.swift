@@ -47,8 +47,8 @@ func sampleMessages(from: NodeID = 0x8e9e_05c5_2164_694d, to: NodeID = 3) -> [Pe
         .propose([[1, 2, 3], [], [UInt8](repeating: 7, count: 200)]), .propose([]),
         .changeMembership([9, 9]), .renewLease(-1), .leaseTimeToLive(.min, withKeys: true),
     ]
-    let replies: [PeerReply.Body] =
-        NodeError.allCases.map { .refused($0) } + [
+    let responses: [PeerResponse.Body] =
+        NodeError.allCases.map { .rejected($0) } + [
             .leaseRenewed(timeToLiveSeconds: nil), .leaseRenewed(timeToLiveSeconds: 60),
             .leaseTimeToLive(nil),
             .leaseTimeToLive(.init(grantedTTLSeconds: 10, remainingSeconds: nil, keys: [])),
@@ -56,7 +56,7 @@ func sampleMessages(from: NodeID = 0x8e9e_05c5_2164_694d, to: NodeID = 3) -> [Pe
         ]
     return bodies.map { .raft(Message(from: from, to: to, term: 77, body: $0)) }
         + requests.map { .request(PeerRequest(from: from, to: to, term: 5, run: .max, number: 300, body: $0)) }
-        + replies.map { .reply(PeerReply(from: from, to: to, run: 1, number: 2, count: 3, body: $0)) }
+        + responses.map { .response(PeerResponse(from: from, to: to, run: 1, number: 2, count: 3, body: $0)) }
         + [.report(CompactionReport(from: from, to: to, compactRevision: -5, hash: .max))]
 }
 
@@ -119,7 +119,7 @@ private func decode(_ bytes: [UInt8]) throws(PeerMessageError) -> PeerMessage {
         }
     }
 
-    @Test func hostileCountsAreRefusedBeforeAllocation() {
+    @Test func hostileCountsAreRejectedBeforeAllocation() {
         let header: [UInt8] = [3] + [UInt8](repeating: 1, count: 16)
         let most: [UInt8] = [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1]
         #expect(throws: PeerMessageError.countTooLarge(.max)) { try decode(header + [1, 1, 1, 1] + most) }

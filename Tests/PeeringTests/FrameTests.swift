@@ -31,14 +31,14 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         #expect(found.map(\.1) == [[1, 2, 3], []])
     }
 
-    @Test func cutsWaitAndFlipsAreRefused() throws {
+    @Test func cutsWaitAndFlipsAreRejected() throws {
         let whole = frame(.message, Array(0..<40))
         for length in whole.indices { #expect(try frames(Array(whole[..<length])).isEmpty) }
         for position in whole.indices {
             for bit in 0..<8 {
                 var flipped = whole
                 flipped[position] ^= 1 << bit
-                // A flipped length may make the decoder wait for more bytes. All other changes are refused.
+                // A flipped length may make the decoder wait for more bytes. All other changes are rejected.
                 #expect((try? frames(flipped))?.isEmpty != false)
             }
         }
@@ -56,26 +56,26 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         }
     }
 
-    @Test func greetingsComeBackAndHostileOnesDoNot() throws {
+    @Test func hellosComeBackAndHostileOnesDoNot() throws {
         let member = Member(
             id: 5, name: "five", peerURLs: ["http://a:1", "http://b:2"], clientURLs: ["http://c:3"],
             isLearner: true)
         var sender = identity(9)
         sender.run = .max
-        sender.standing.instance = 7
-        sender.standing.isWaiting = true
-        sender.standing.membershipIndex = 8
-        let roster: [[UInt8]] = [[8, 1, 16, 5], [8, 3, 16, 6]]
-        for entry in roster { #expect(try entry.withUnsafeBytes { try sender.standing.roster.take($0) }) }
-        var greeting = Greeting(
+        sender.peerInfo.incarnation = 7
+        sender.peerInfo.isWaiting = true
+        sender.peerInfo.membershipIndex = 8
+        let incarnations: [[UInt8]] = [[8, 1, 16, 5], [8, 3, 16, 6]]
+        for entry in incarnations { #expect(try entry.withUnsafeBytes { try sender.peerInfo.incarnations.take($0) }) }
+        var hello = Hello(
             purpose: .lookup, sender: sender, targetID: .max, members: [member, member])
-        let bytes = greeting.encoded()
+        let bytes = hello.encoded()
         #expect(Array(bytes[..<8]) == Array("MRPEER".utf8) + [1, 0])
-        #expect(try decode(bytes) == greeting)
-        greeting.refusal = Refusal(code: .busy, text: "later")
-        #expect(try decode(greeting.encoded(), isRefusal: true) == greeting)
+        #expect(try decode(bytes) == hello)
+        hello.rejection = Rejection(code: .busy, message: "later")
+        #expect(try decode(hello.encoded(), isRejection: true) == hello)
         for length in 0..<8 {
-            #expect(throws: GreetingError.notMoonraft) { try decode(Array(bytes[..<length])) }
+            #expect(throws: HelloError.notMoonraft) { try decode(Array(bytes[..<length])) }
         }
         for length in 8..<bytes.count { _ = try? decode(Array(bytes[..<length])) }
         for position in bytes.indices {
@@ -85,16 +85,16 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
                 if let other = try? decode(flipped) { #expect((try? decode(other.encoded())) == other) }
             }
         }
-        #expect(throws: GreetingError.protocolVersion(2)) { try decode(Array("MRPEER".utf8) + [2, 0]) }
-        #expect(throws: GreetingError.malformed) { try decode(Array(bytes[..<8])) }
+        #expect(throws: HelloError.protocolVersion(2)) { try decode(Array("MRPEER".utf8) + [2, 0]) }
+        #expect(throws: HelloError.malformed) { try decode(Array(bytes[..<8])) }
         // A name that is not valid UTF-8.
-        #expect(throws: GreetingError.malformed) { try decode(Array(bytes[..<8]) + [8, 1, 0x2A, 1, 0xFF]) }
+        #expect(throws: HelloError.malformed) { try decode(Array(bytes[..<8]) + [8, 1, 0x2A, 1, 0xFF]) }
         let urls = [[UInt8]](repeating: [0x32, 1, 0x61], count: 65).flatMap { $0 }
-        #expect(throws: GreetingError.malformed) { try decode(Array(bytes[..<8]) + [8, 1] + urls) }
+        #expect(throws: HelloError.malformed) { try decode(Array(bytes[..<8]) + [8, 1] + urls) }
     }
 
-    private func decode(_ bytes: [UInt8], isRefusal: Bool = false) throws -> Greeting {
-        try bytes.withUnsafeBytes { try Greeting(decoding: $0, isRefusal: isRefusal) }
+    private func decode(_ bytes: [UInt8], isRejection: Bool = false) throws -> Hello {
+        try bytes.withUnsafeBytes { try Hello(decoding: $0, isRejection: isRejection) }
     }
 
     @Test func versionsAreCompared() {

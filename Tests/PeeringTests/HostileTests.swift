@@ -10,7 +10,7 @@ import Testing
 /// Input on the peer port from a process that is not a member, or from a faulty member.
 @Suite struct HostilePeerTests {
     private func hello(_ purpose: PeerPurpose = .messages, from: NodeID = 1) -> [UInt8] {
-        Greeting(purpose: purpose, sender: identity(from), targetID: 2).encoded()
+        Hello(purpose: purpose, sender: identity(from), targetID: 2).encoded()
     }
 
     private func victim(_ configuration: PeerConfiguration = quickConfiguration()) throws -> TestPeer {
@@ -68,7 +68,7 @@ import Testing
         ]
         for (name, bytes, note) in table {
             let socket = RawSocket(port: two.port)
-            socket.greet(bytes, hello: good)
+            socket.sendHello(bytes, hello: good)
             #expect(socket.readToEnd() != nil, "\(name) kept its connection")
             if let note { #expect(eventually { two.inbox.hasNote(note) }, "\(name): \(two.inbox.now.notes)") }
         }
@@ -76,7 +76,7 @@ import Testing
         #expect(two.inbox.now.snapshots.isEmpty)
         // After all that, a member can still connect.
         let member = RawSocket(port: two.port)
-        member.greet(
+        member.sendHello(
             good + frame(.message, heartbeat(1, 2, 7).encoded()) + frame(.ping, [1, 2, 3, 4, 5, 6, 7, 8]), hello: good)
         let pong = member.readFrame()
         #expect(pong?.kind == .pong && pong?.payload == [1, 2, 3, 4, 5, 6, 7, 8])
@@ -89,7 +89,7 @@ import Testing
         defer { two.close() }
         let socket = RawSocket(port: two.port)
         let good = frame(.hello, hello())
-        socket.greet(
+        socket.sendHello(
             good + frame(.message, heartbeat(1, 2, 1).encoded()) + frame(.message, heartbeat(3, 2, 2).encoded())
                 + frame(.message, heartbeat(1, 2, 3).encoded()), hello: good)
         #expect(socket.readToEnd() != nil)
@@ -137,9 +137,9 @@ import Testing
         #expect(silent[1].readFrame()?.kind == .welcome)
     }
 
-    @Test func linesAboutStrangersAreBounded() throws {
+    @Test func linesAboutUnauthenticatedClientsAreBounded() throws {
         var configuration = quickConfiguration()
-        configuration.maxStrangerNotesPerMinute = 5
+        configuration.maxUnknownPeerNotesPerMinute = 5
         let two = try victim(configuration)
         defer { two.close() }
         func offend(length: Int) {

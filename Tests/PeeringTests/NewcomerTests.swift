@@ -15,7 +15,7 @@ import Testing
         defer { withExtendedLifetime(port) {} }
         var own = identity(id)
         own.peerURLs = ["http://127.0.0.1:\(port.number)"]
-        own.standing.membershipIndex = index
+        own.peerInfo.membershipIndex = index
         return try TestPeer(id, identity: own, configuration: configuration, port: port.number)
     }
 
@@ -44,16 +44,16 @@ import Testing
         for peer in [four, five] { peer.transport.setMembers([one.member], removed: []) }
         #expect(eventually { one.inbox.now.reachable.sorted() == [4, 5] })
         // Member 4 has been removed again, and the log does not know a member 5.
-        var standing = Standing()
-        standing.membershipIndex = 9
-        one.transport.greet(as: standing)
+        var peerInfo = PeerInfo()
+        peerInfo.membershipIndex = 9
+        one.transport.sendHello(as: peerInfo)
         one.transport.setMembers([one.member], removed: [4])
         #expect(eventually { four.inbox.now.removal.count == 1 })
         #expect(eventually { five.inbox.hasNote("is not a member of the cluster") })
         #expect(eventually { one.transport.counters.isEmpty })
     }
 
-    @Test func whoKnowsNoLaterMembershipIsAStranger() throws {
+    @Test func whoKnowsNoLaterMembershipIsAnUnauthenticatedClient() throws {
         let (one, four) = (try peer(1, knows: 5), try peer(4, knows: 5))
         defer { one.close(); four.close() }
         four.transport.setMembers([one.member], removed: [])

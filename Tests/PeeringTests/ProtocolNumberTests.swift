@@ -37,7 +37,7 @@ import Testing
         }
     }
 
-    @Test func requestsAndRepliesKeepTheirBytes() throws {
+    @Test func requestsAndResponsesKeepTheirBytes() throws {
         let requests: [(PeerRequest.Body, UInt8, [UInt8])] = [
             (.propose([[9], []]), 16, [2, 1, 9, 0]), (.changeMembership([9]), 17, [1, 9]), (.renewLease(9), 18, [9]),
             (.leaseTimeToLive(9, withKeys: true), 19, [9, 1]),
@@ -47,46 +47,47 @@ import Testing
                 .request(PeerRequest(from: 1, to: 2, term: 4, run: 5, number: 6, body: body)), kind, [4, 5, 6] + fields)
         }
         let status = LeaseStatus(grantedTTLSeconds: 9, remainingSeconds: 8, keys: [[7]])
-        let replies: [(PeerReply.Body, UInt8, [UInt8])] = [
-            (.refused(.timedOut), 24, [3]), (.leaseRenewed(timeToLiveSeconds: 9), 25, [1, 9]),
+        let responses: [(PeerResponse.Body, UInt8, [UInt8])] = [
+            (.rejected(.timedOut), 24, [3]), (.leaseRenewed(timeToLiveSeconds: 9), 25, [1, 9]),
             (.leaseTimeToLive(status), 26, [1, 9, 1, 8, 1, 1, 7]),
         ]
-        for (body, kind, fields) in replies {
+        for (body, kind, fields) in responses {
             try expect(
-                .reply(PeerReply(from: 1, to: 2, run: 4, number: 5, count: 6, body: body)), kind, [4, 5, 6] + fields)
+                .response(PeerResponse(from: 1, to: 2, run: 4, number: 5, count: 6, body: body)), kind,
+                [4, 5, 6] + fields)
         }
         try expect(.report(CompactionReport(from: 1, to: 2, compactRevision: 4, hash: 5)), 32, [4, 5])
     }
 
-    @Test func errorsAndRefusalsKeepTheirNumbers() {
+    @Test func errorsAndRejectionsKeepTheirNumbers() {
         let errors = """
             noLeader leaderChanged timedOut stopped tooManyRequests requestTooLarge timedOutByLeaderFailure notLeader \
             badTransferTarget transferTimedOut unhealthyCluster notEnoughStartedMembers learnerNotReady memberNotFound \
             memberExists peerURLExists notLearner tooManyLearners notCapable
             """
         #expect((1...19).compactMap { NodeError(rawValue: $0).map { "\($0)" } }.joined(separator: " ") == errors)
-        let refusals = """
+        let rejections = """
             malformed protocolVersion productVersion clusterMismatch tokenMismatch targetMismatch pluginMismatch \
-            unknownMember removed busy otherFolder otherHistory waiting runsTwice otherCertificate
+            unknownMember removed busy otherDirectory otherHistory waiting runsTwice otherCertificate
             """
-        let codes = (1...15).compactMap { RefusalCode(rawValue: $0) }
-        #expect(codes.map { "\($0)" }.joined(separator: " ") == refusals)
-        #expect(codes.filter(\.concernsData) == [.otherFolder, .otherHistory, .runsTwice])
-        let reasons: [HandshakeRefusal.Reason] = [.otherFolder, .otherHistory, .oldRelease, .waiting]
-        #expect(reasons.map { RefusalCode($0) } == [.otherFolder, .otherHistory, .productVersion, .waiting])
+        let codes = (1...15).compactMap { RejectionCode(rawValue: $0) }
+        #expect(codes.map { "\($0)" }.joined(separator: " ") == rejections)
+        #expect(codes.filter(\.concernsData) == [.otherDirectory, .otherHistory, .runsTwice])
+        let reasons: [HandshakeRejection.Reason] = [.otherDirectory, .otherHistory, .oldRelease, .waiting]
+        #expect(reasons.map { RejectionCode($0) } == [.otherDirectory, .otherHistory, .productVersion, .waiting])
     }
 
-    @Test func everyFieldOfAGreetingHasItsNumber() throws {
+    @Test func everyFieldOfAHelloHasItsNumber() throws {
         var sender = PeerIdentity(
             clusterID: 2, memberID: 3, name: "e", peerURLs: ["f"], productVersion: "g", lowestVersion: "h",
             clusterToken: "i", pluginDigest: "j", plugins: ["t"])
         (sender.feeds, sender.rates, sender.backups, sender.run) = (["u"], ["v"], ["w"], 15)
-        (sender.standing.instance, sender.standing.isWaiting) = (14, true)
-        (sender.standing.newestCommand, sender.standing.membershipIndex) = (18, 19)
+        (sender.peerInfo.incarnation, sender.peerInfo.isWaiting) = (14, true)
+        (sender.peerInfo.newestCommand, sender.peerInfo.membershipIndex) = (18, 19)
         let entry: [UInt8] = [8, 1, 16, 5, 24, 30]
-        #expect(try entry.withUnsafeBytes { try sender.standing.roster.take($0) })
-        let greeting = Greeting(
-            purpose: .snapshot, sender: sender, targetID: 4, refusal: Refusal(code: .busy, text: "m"))
+        #expect(try entry.withUnsafeBytes { try sender.peerInfo.incarnations.take($0) })
+        let hello = Hello(
+            purpose: .snapshot, sender: sender, targetID: 4, rejection: Rejection(code: .busy, message: "m"))
 
         func tag(_ field: UInt8, _ type: UInt8) -> [UInt8] {
             field < 16 ? [field << 3 | type] : [field << 3 | type, 1]
@@ -100,11 +101,11 @@ import Testing
             number(18, 18), number(19, 19), text(20), text(21), text(22), text(23), number(12, 10), text(13),
         ]
         let bytes = fields.flatMap { $0 }
-        #expect(greeting.encoded() == bytes)
-        #expect(try bytes.withUnsafeBytes { try Greeting(decoding: $0, isRefusal: true) } == greeting)
+        #expect(hello.encoded() == bytes)
+        #expect(try bytes.withUnsafeBytes { try Hello(decoding: $0, isRejection: true) } == hello)
     }
 
-    @Test func theListsOfAGreetingHaveExactLimits() {
+    @Test func theListsOfAHelloHaveExactLimits() {
         let lists: [(WritableKeyPath<PeerIdentity, [String]>, Int)] = [
             (\.peerURLs, 64), (\.plugins, 1024), (\.feeds, 1024), (\.rates, 1024), (\.backups, 1024),
         ]
@@ -112,21 +113,22 @@ import Testing
             for count in [limit, limit + 1] {
                 var sender = identity(1)
                 sender[keyPath: list] = Array(repeating: "x", count: count)
-                let bytes = Greeting(purpose: .messages, sender: sender, targetID: 2).encoded()
-                let read = bytes.withUnsafeBytes { try? Greeting(decoding: $0, isRefusal: false) }
+                let bytes = Hello(purpose: .messages, sender: sender, targetID: 2).encoded()
+                let read = bytes.withUnsafeBytes { try? Hello(decoding: $0, isRejection: false) }
                 #expect((read != nil) == (count == limit), "\(count) of \(list)")
             }
         }
     }
 
-    @Test func aRosterTakesEachMemberOnceInOrderAndAtMost256() throws {
-        var roster = Roster()
-        func take(_ id: UInt64, instance: UInt8 = 1) throws -> Bool {
-            let entry: [UInt8] = [8, UInt8(id & 0x7F) | 0x80, UInt8(id >> 7), 16, instance]
-            return try entry.withUnsafeBytes { try roster.take($0) }
+    @Test func anIncarnationTableTakesEachMemberOnceInOrderAndAtMost256() throws {
+        var incarnations = IncarnationTable()
+        func take(_ id: UInt64, incarnation: UInt8 = 1) throws -> Bool {
+            let entry: [UInt8] = [8, UInt8(id & 0x7F) | 0x80, UInt8(id >> 7), 16, incarnation]
+            return try entry.withUnsafeBytes { try incarnations.take($0) }
         }
-        #expect(try [take(0), take(9, instance: 0), take(9), take(9), take(3)] == [false, false, true, false, true])
-        #expect(roster.entries.map(\.id) == [3, 9])
+        #expect(
+            try [take(0), take(9, incarnation: 0), take(9), take(9), take(3)] == [false, false, true, false, true])
+        #expect(incarnations.entries.map(\.id) == [3, 9])
         #expect(try (10...300).count { try take($0) } == 254)
     }
 }

@@ -38,8 +38,8 @@ import Testing
             let context = side == .accepting ? server : client
             var transport = TLSTransport(side == .accepting ? .server : .client, on: Self.threads) { context }
             if case .dialling(let host) = side { transport.host = host }
-            transport.refused = {
-                channel.pipeline.fireUserInboundEventTriggered(PeerSecurityRefusal("TLS: \($0)"))
+            transport.rejected = {
+                channel.pipeline.fireUserInboundEventTriggered(PeerSecurityRejection("TLS: \($0)"))
             }
             let handler = transport.makeHandler()
             guard side == .accepting else { return PeerSecurity(handlers: [handler]) }
@@ -122,7 +122,7 @@ import Testing
         #expect(eventually { one.inbox.now.reachable == [2] && two.inbox.now.reachable == [1] })
     }
 
-    @Test func aStrangersCertificateIsRefusedAndBothSidesSaySo() throws {
+    @Test func anUnauthenticatedClientsCertificateIsRejectedAndBothSidesSaySo() throws {
         let one = try TestPeer(1, configuration: configuration(), isSecure: true)
         let two = try TestPeer(
             2, configuration: configuration(Self.make(["127.0.0.1"])), isSecure: true)
@@ -138,7 +138,7 @@ import Testing
     @Test func aKnownMemberNeedsACertificateForItsKnownHost() {
         var sender = identity(2)
         sender.peerURLs = ["https://claimed.test:2380"]
-        let hello = Greeting(purpose: .messages, sender: sender, targetID: 1)
+        let hello = Hello(purpose: .messages, sender: sender, targetID: 1)
         func isAdmitted(certificateFor host: String, among members: [Member]) -> Bool {
             let directory = PeerDirectory(members)
             return (try? Admission.certificate(hello, at: "10.0.0.2", directory: directory) { $0 == host }) != nil
@@ -170,8 +170,8 @@ import Testing
         func isAdmitted(_ purpose: PeerPurpose, as id: NodeID, certificate host: String) -> Bool {
             var sender = identity(id)
             sender.peerURLs = ["https://n\(id):2380"]
-            let hello = Greeting(purpose: purpose, sender: sender, targetID: 3)
-            do throws(Refusal) {
+            let hello = Hello(purpose: purpose, sender: sender, targetID: 3)
+            do throws(Rejection) {
                 try Admission.certificate(hello, at: "10.0.0.9", directory: directory) { $0 == host }
                 return true
             } catch {

@@ -11,17 +11,17 @@ final class SilentPeer {
     private let channel: any Channel
 
     init(
-        id: NodeID, cluster: UInt64 = clusterID, refusal: Refusal? = nil, answers: Bool = true
+        id: NodeID, cluster: UInt64 = clusterID, rejection: Rejection? = nil, responses: Bool = true
     ) throws {
         var own = identity(id)
         own.clusterID = cluster
-        let greeting = Greeting(purpose: .messages, sender: own, targetID: 1, refusal: refusal)
-        let answer = frame(refusal == nil ? .welcome : .refusal, greeting.encoded())
+        let hello = Hello(purpose: .messages, sender: own, targetID: 1, rejection: rejection)
+        let response = frame(rejection == nil ? .welcome : .rejection, hello.encoded())
         channel = try ServerBootstrap(group: group)
             .childChannelOption(.autoRead, value: false)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(Answerer(answer: answers ? answer : []))
+                    try channel.pipeline.syncOperations.addHandler(Responder(response: responses ? response : []))
                 }
             }
             .bind(host: "127.0.0.1", port: 0).wait()
@@ -34,14 +34,14 @@ final class SilentPeer {
         try? group.syncShutdownGracefully()
     }
 
-    private final class Answerer: ChannelInboundHandler {
+    private final class Responder: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
         typealias OutboundOut = ByteBuffer
-        let answer: [UInt8]
-        init(answer: [UInt8]) { self.answer = answer }
+        let response: [UInt8]
+        init(response: [UInt8]) { self.response = response }
 
         func channelActive(context: ChannelHandlerContext) {
-            context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: answer)), promise: nil)
+            context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: response)), promise: nil)
         }
     }
 }

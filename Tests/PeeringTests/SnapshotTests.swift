@@ -47,7 +47,7 @@ import Testing
     /// A connection of member 1 that was accepted for a snapshot.
     private func welcomed(_ peer: TestPeer) -> RawSocket {
         let socket = RawSocket(port: peer.port)
-        socket.send(.hello, Greeting(purpose: .snapshot, sender: identity(1), targetID: 2).encoded())
+        socket.send(.hello, Hello(purpose: .snapshot, sender: identity(1), targetID: 2).encoded())
         #expect(socket.readFrame()?.kind == .welcome)
         return socket
     }
@@ -135,8 +135,8 @@ import Testing
         // The slow transfer continues undisturbed; after it the next one is accepted.
         socket.send(.snapshotChunk, Array(content(1000)[10...]))
         socket.send(.snapshotEnd, checksum(content(1000)))
-        let answer = socket.readFrame()
-        #expect(answer?.kind == .snapshotResult && answer?.payload == [0])
+        let response = socket.readFrame()
+        #expect(response?.kind == .snapshotResult && response?.payload == [0])
         #expect(two.inbox.now.snapshots.count == 1)
         #expect(send(one, content(1000)) == true)
     }
@@ -148,23 +148,23 @@ import Testing
         for peer in peers { peer.transport.setMembers(peers.map(\.member), removed: []) }
         let (one, two, three) = (peers[0], peers[1], peers[2])
         #expect(eventually { peers.allSatisfy { $0.inbox.now.reachable.count == 2 } })
-        func tell(_ peer: TestPeer, term: Term, _ body: Message.Body) {
+        func report(_ peer: TestPeer, term: Term, _ body: Message.Body) {
             let message = PeerMessage.raft(Message(from: peer.id, to: 2, term: term, body: body))
             peer.transport.send([message])
             #expect(eventually { two.inbox.now.messages.contains(message) })
         }
         let socket = welcomed(two)
         // The heartbeat of an earlier leader may come late, before the header or after it.
-        tell(three, term: 7, .heartbeat(commit: 0, round: 1))
+        report(three, term: 7, .heartbeat(commit: 0, round: 1))
         socket.send(.snapshotHeader, header(1000))
         socket.send(.snapshotChunk, content(10))
         #expect(eventually { two.directory.names.count == 1 })
-        tell(three, term: 7, .heartbeat(commit: 0, round: 2))
-        tell(one, term: 8, .heartbeat(commit: 0, round: 1))
-        tell(three, term: 9, .heartbeatResponse(round: 1))
+        report(three, term: 7, .heartbeat(commit: 0, round: 2))
+        report(one, term: 8, .heartbeat(commit: 0, round: 1))
+        report(three, term: 9, .heartbeatResponse(round: 1))
         #expect(two.counters(1)?[.snapshotsReceiving] == 1, "none of these shows a new leader")
 
-        tell(three, term: 9, .heartbeat(commit: 0, round: 1))
+        report(three, term: 9, .heartbeat(commit: 0, round: 1))
         #expect(socket.readFrame()?.payload == [1] + Array("member 3 leads in term 9".utf8))
         let next = Message(from: 3, to: 2, term: 9, body: .snapshot(metadata))
         #expect(send(three, BytesSource(content(1000)), as: next) == true)
@@ -215,10 +215,10 @@ import Testing
         for (name, frames, text) in table {
             let socket = welcomed(two)
             for (kind, payload) in frames { socket.send(kind, payload) }
-            let answer = socket.readFrame()
-            #expect(answer?.kind == .snapshotResult && answer?.payload.first == 1, "\(name)")
-            let told = String(decoding: answer?.payload.dropFirst() ?? [], as: UTF8.self)
-            #expect(told.contains(text), "\(name): \(told)")
+            let response = socket.readFrame()
+            #expect(response?.kind == .snapshotResult && response?.payload.first == 1, "\(name)")
+            let reported = String(decoding: response?.payload.dropFirst() ?? [], as: UTF8.self)
+            #expect(reported.contains(text), "\(name): \(reported)")
             #expect(socket.readToEnd() == [], "\(name)")
             #expect(eventually { two.directory.names.isEmpty }, "\(name)")
         }
@@ -249,8 +249,8 @@ import Testing
         let socket = welcomed(two)
         socket.send(.snapshotHeader, header(1000))
         socket.send(.snapshotChunk, content(500))
-        let answer = socket.readFrame()
-        #expect(answer.map { String(decoding: $0.payload.dropFirst(), as: UTF8.self) } == "no progress")
+        let response = socket.readFrame()
+        #expect(response.map { String(decoding: $0.payload.dropFirst(), as: UTF8.self) } == "no progress")
         #expect(eventually { two.directory.names.isEmpty })
     }
 
@@ -299,7 +299,7 @@ import Testing
         var configuration = quickConfiguration()
         configuration.handshakeTimeout = .seconds(1)
         let one = try TestPeer(1, configuration: configuration)
-        let mute = try SilentPeer(id: 2, answers: false)
+        let mute = try SilentPeer(id: 2, responses: false)
         defer { one.close(); mute.close() }
         one.transport.setMembers(
             [Member(id: 2, name: "n2", peerURLs: ["http://127.0.0.1:1", mute.url], clientURLs: [])], removed: [])

@@ -173,8 +173,8 @@ import Testing
 
     // MARK: Handshake
 
-    /// The refusal that member 1 gets from member 2 if part of its identity is changed.
-    private func refusal(
+    /// The rejection that member 1 gets from member 2 if part of its identity is changed.
+    private func rejection(
         _ change: (inout PeerIdentity) -> Void, known: Bool = true, removed: Set<NodeID> = []
     ) throws -> (one: TestPeer, two: TestPeer) {
         var own = identity(1)
@@ -188,7 +188,7 @@ import Testing
         return (one, two)
     }
 
-    @Test func refusalsNameBothSides() throws {
+    @Test func rejectionsNameBothSides() throws {
         let table: [((inout PeerIdentity) -> Void, Bool, String)] = [
             (
                 { $0.clusterID = 0x7e27_6521_22e8_b2ae }, true,
@@ -216,21 +216,21 @@ import Testing
             ),
         ]
         for (change, known, text) in table {
-            let (one, two) = try refusal(change, known: known)
+            let (one, two) = try rejection(change, known: known)
             #expect(eventually { one.inbox.hasNote(text) }, "\(text)\n\(one.inbox.now.notes)")
             #expect(two.inbox.hasNote(text))
             #expect(one.inbox.now.reachable.isEmpty)
             #expect(one.inbox.now.unreachable == [2])
             #expect(one.inbox.now.removal.isEmpty)
-            // The dialling member logs it once, however often it is refused.
+            // The dialling member logs it once, however often it is rejected.
             #expect(one.inbox.now.notes.count { $0.contains(text) } == 1)
             one.close()
             two.close()
         }
     }
 
-    @Test func aRefusedMemberGetsInOnceItIsKnown() throws {
-        let (one, two) = try refusal({ _ in }, known: false)
+    @Test func aRejectedMemberGetsInOnceItIsKnown() throws {
+        let (one, two) = try rejection({ _ in }, known: false)
         defer { one.close(); two.close() }
         #expect(eventually { one.inbox.hasNote("is not a member") })
         two.transport.setMembers([Member(id: 1, name: "n1", peerURLs: [], clientURLs: [])], removed: [])
@@ -264,7 +264,7 @@ import Testing
     }
 
     @Test func aRemovedMemberIsToldToStop() throws {
-        let (one, two) = try refusal({ _ in }, known: false, removed: [1])
+        let (one, two) = try rejection({ _ in }, known: false, removed: [1])
         defer { one.close(); two.close() }
         try #require(eventually { one.inbox.now.removal.count == 1 })
         #expect(
@@ -289,8 +289,8 @@ import Testing
         #expect(eventually { two.transport.counters.isEmpty })
     }
 
-    @Test func aPeerThatNeverAnswersTheGreetingIsGivenUp() throws {
-        let mute = try SilentPeer(id: 2, answers: false)
+    @Test func aPeerThatNeverAnswersTheHelloIsGivenUp() throws {
+        let mute = try SilentPeer(id: 2, responses: false)
         var configuration = quickConfiguration()
         configuration.handshakeTimeout = .milliseconds(200)
         let one = try TestPeer(1, configuration: configuration)
@@ -299,9 +299,9 @@ import Testing
         #expect(eventually { one.inbox.hasNote("no answer to the handshake") })
     }
 
-    @Test func aStrangersWordDoesNotRemoveAnybody() throws {
+    @Test func anUnauthenticatedClientsWordDoesNotRemoveAnybody() throws {
         // A member of another cluster, behind the URL of member 2.
-        let stranger = try SilentPeer(id: 2, cluster: 99, refusal: Refusal(code: .removed, text: "go away"))
+        let stranger = try SilentPeer(id: 2, cluster: 99, rejection: Rejection(code: .removed, message: "go away"))
         let one = try TestPeer(1)
         defer { one.close(); stranger.close() }
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [stranger.url], clientURLs: [])], removed: [])
@@ -309,7 +309,7 @@ import Testing
         #expect(one.inbox.now.removal.isEmpty)
     }
 
-    @Test func aStrangerBehindAURLIsNotTalkedTo() throws {
+    @Test func anUnauthenticatedClientBehindAURLIsNotTalkedTo() throws {
         let stranger = try SilentPeer(id: 7)
         let one = try TestPeer(1)
         defer { one.close(); stranger.close() }
@@ -343,11 +343,11 @@ import Testing
     @Test func aPeerWithOtherDataIsToldWhy() throws {
         let (one, two) = (try TestPeer(1), try TestPeer(2))
         defer { one.close(); two.close() }
-        let refusal = HandshakeRefusal(reason: .otherFolder, text: "it has lost its data")
-        one.inbox.verdict.withLockedValue { $0 = { _ in refusal } }
+        let rejection = HandshakeRejection(reason: .otherDirectory, message: "it has lost its data")
+        one.inbox.verdict.withLockedValue { $0 = { _ in rejection } }
         for peer in [one, two] { peer.transport.setMembers([one.member, two.member], removed: []) }
-        // The peer is refused again and again, and the answer goes to its replica each time.
-        #expect(eventually { two.inbox.now.greetings.count { $0.peer == 1 && $0.handshake == nil } > 3 })
+        // The peer is rejected again and again, and the answer goes to its replica each time.
+        #expect(eventually { two.inbox.now.hellos.count { $0.peer == 1 && $0.handshake == nil } > 3 })
         #expect(one.inbox.now.notes.count { $0.contains("it has lost its data") } == 1)
         #expect(two.inbox.now.notes.count { $0.contains("it has lost its data") } == 1)
         #expect(two.inbox.now.reachable.isEmpty)
@@ -355,7 +355,7 @@ import Testing
         #expect(eventually { two.inbox.now.reachable == [1] })
     }
 
-    /// A copied data folder would give one member two votes. The process that connected first stays, and the
+    /// A copied data directory would give one member two votes. The process that connected first stays, and the
     /// message names both addresses.
     @Test func ofTwoProcessesWithOneIdentityOnlyOneIsLetIn() throws {
         var (first, second) = (identity(2), identity(2))
@@ -401,7 +401,7 @@ import Testing
     }
 
     @Test func aLookupDoesNotWaitForEver() throws {
-        let mute = try SilentPeer(id: 2, answers: false)
+        let mute = try SilentPeer(id: 2, responses: false)
         defer { mute.close() }
         #expect(throws: ClusterLookupError.self) {
             try lookupCluster(at: [mute.url], identity: identity(1), timeout: .milliseconds(200))

@@ -78,14 +78,14 @@ import Testing
         #expect(try find(files) { $0.user = "" } == [2])
         #expect(try find(files) { $0.prefix = "/a/" } == [0, 2, 3, 5, 8])
         #expect(try find(files) { $0.prefix = "/b/2" } == [2, 4])
-        #expect(try find(files) { $0.isRefused = true } == [4])
+        #expect(try find(files) { $0.isRejected = true } == [4])
         #expect(try find(files) { $0.plugin = "night" } == [4])
         #expect(try find(files) { $0.rpc = "range" } == [2, 3])
         #expect(try find(files) { $0.id = "run-0.7" } == [7])
         #expect(try find(files) { $0.id = "m1/run-0.7" } == [7])
         #expect(try find(files) { $0.id = "m2/run-0.7" } == [])
         #expect(try find(files) { $0.id = "0.7" } == [])
-        #expect(try find(files) { ($0.user, $0.prefix, $0.isRefused) = ("bob", "/b/", true) } == [4])
+        #expect(try find(files) { ($0.user, $0.prefix, $0.isRejected) = ("bob", "/b/", true) } == [4])
         let times = [2.0, 5].map { Timestamp.rfc3339(Self.start + $0) }
         #expect(try find(files) { ($0.since, $0.until) = (times[0], times[1]) } == [2, 3, 4])
     }
@@ -192,7 +192,7 @@ import Testing
             AuditView.rows(two).map(AuditView.line) == ["2023-11-14 22:13:20.000Z  done     \"a\\u{1B}b\"    [id r]"])
     }
 
-    @Test func aLineShowsARefusalThatDidNotCount() {
+    @Test func aLineShowsARejectionThatDidNotCount() {
         let record = """
             {"id":"r","time":"2023-11-14T22:13:20.000000Z","code":0,"plugins":[{"id":"a","verdict":"allow"},\
             {"id":"night","verdict":"would_deny","text":"not now"}]}

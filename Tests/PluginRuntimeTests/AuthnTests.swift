@@ -50,7 +50,7 @@ import Testing
             case .pass: return "pass"
             case .deny(let text): return text
             case .needsWorker: return "worker"
-            case .needsReadPoint: return "read point"
+            case .needsReadIndex: return "read point"
             }
         }
         #expect(ask("good") == "u1" && ask("good") == "u1")
@@ -110,7 +110,7 @@ import Testing
         #expect(text.contains("must be"), "\(text)")
     }
 
-    @Test func failingAuthnRefuses() throws {
+    @Test func failingAuthnRejects() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(hook: "authn", body: "error('x')")
         if case .deny = loop.authenticate(AuthnRequest(.token([1]))) {} else { Issue.record("not refused") }

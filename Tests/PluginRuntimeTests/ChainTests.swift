@@ -61,7 +61,7 @@ import Testing
                 #expect(
                     try decide(body, binding).0 == .deny(code: .invalidArgument, text: "plugin p: denied"), "\(body)")
             }
-            // A malformed refusal still refuses, even where a failure would let the request pass.
+            // A malformed rejection still rejects, even where a failure would let the request pass.
             for body in ["return nil, {}", "return false, 'no', 'unavailable'", "return false, 'no', 7"] {
                 #expect(try !decide(body, binding).0.isAllowed, "\(body)")
             }
@@ -78,8 +78,8 @@ import Testing
         #expect(try decide("return 'no'", relaxed).0 == .allow, "an error of the hook, which its policy lets pass")
     }
 
-    /// If refusals could open the circuit breaker, the sixth request would pass.
-    @Test func malformedRefusalsDoNotOpenTheBreaker() throws {
+    /// If rejections could open the circuit breaker, the sixth request would pass.
+    @Test func malformedRejectionsDoNotOpenTheBreaker() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(
             hook: "admit_validate", body: "return false, {}",
@@ -100,7 +100,7 @@ import Testing
         #expect(breaker.allows(now: 100_000))
     }
 
-    @Test func refusalsAreLoggedWithoutValuesAndBounded() throws {
+    @Test func rejectionsAreLoggedWithoutValuesAndBounded() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(hook: "authz", body: "return false, 'not ' .. a.value")
         for _ in 0..<50 { _ = loop.authorize(put("/a", "hunter2-hunter2"), alice) }
@@ -304,11 +304,11 @@ import Testing
         let fixture = try PluginFixture()
         let loop = try fixture.loop(
             hook: "authz", body: "return false", binding: "[plugin.match]\nroles = [\"guest\", \"writer\"]")
-        func isJudged(_ roles: [String]) -> Bool {
+        func isEvaluated(_ roles: [String]) -> Bool {
             !loop.authorize(put("/a"), PluginIdentity(user: "eve", roles: roles)).isAllowed
         }
-        #expect(isJudged(["guest", "reader"]) && isJudged(["reader", "writer"]))
-        #expect(!isJudged(["admin", "reader"]))
+        #expect(isEvaluated(["guest", "reader"]) && isEvaluated(["reader", "writer"]))
+        #expect(!isEvaluated(["admin", "reader"]))
     }
 
     @Test func matchingIsExact() throws {

@@ -1,4 +1,4 @@
-// Property: a feed slows down, shrinks its batches and skips events only as FeedPace says, and its position
+// Property: a feed slows down, shrinks its batches and skips events only as FeedPacer says, and its position
 // survives a restart. Method: outcomes given to the decision function; the file of positions, read back and
 // damaged.
 
@@ -12,16 +12,16 @@ import Testing
     private let second: UInt64 = 1_000_000_000
 
     @Test func batchesGrowWhileTheBudgetAllows() {
-        var pace = FeedPace()
+        var pace = FeedPacer()
         for _ in 0..<10 { #expect(pace.next(after: .taken(load: 0.1), of: pace.events, now: 0) == .goOn) }
-        #expect(pace.events == FeedPace.mostEvents)
+        #expect(pace.events == FeedPacer.mostEvents)
         #expect(pace.next(after: .taken(load: 0.6), of: 1_000, now: 0) == .goOn && pace.events == 500)
         #expect(pace.next(after: .taken(load: 0.3), of: 500, now: 0) == .goOn && pace.events == 500)
     }
 
     /// One event in the middle of a batch makes the hook fail every time.
     @Test func oneBadEventIsFoundAndLeftOut() {
-        var pace = FeedPace()
+        var pace = FeedPacer()
         var delivered: [Int] = []
         var skipped: [Int] = []
         var now: UInt64 = 0
@@ -42,7 +42,7 @@ import Testing
     /// A plugin that fails on every event is broken. After a while no more events are skipped, even if the plugin
     /// keeps failing.
     @Test func aBrokenPluginStopsItsFeed() {
-        var pace = FeedPace()
+        var pace = FeedPacer()
         var skipped = 0
         var now: UInt64 = 0
         for _ in 0..<1_000 {
@@ -52,20 +52,20 @@ import Testing
             }
             now = max(now, pace.retryAt)
         }
-        #expect(skipped == FeedPace.mostSkipped && pace.isStopped)
+        #expect(skipped == FeedPacer.mostSkipped && pace.isStopped)
         #expect(pace.next(after: .taken(load: 0), of: 1, now: now) == .goOn && !pace.isStopped)
     }
 
-    @Test func refusalsAreRepeatedForEverAndNeverLeaveOutAnything() {
-        var pace = FeedPace()
+    @Test func rejectionsAreRepeatedForEverAndNeverLeaveOutAnything() {
+        var pace = FeedPacer()
         var now: UInt64 = 0
         var waits: [UInt64] = []
         for _ in 0..<50 {
-            #expect(pace.next(after: .refused("disk full"), of: 1, now: now) == .again)
+            #expect(pace.next(after: .rejected("disk full"), of: 1, now: now) == .again)
             waits.append(pace.retryAt - now)
             now = pace.retryAt
         }
-        #expect(waits.first == FeedPace.firstWait && waits.last == FeedPace.longestWait && waits == waits.sorted())
+        #expect(waits.first == FeedPacer.firstWait && waits.last == FeedPacer.longestWait && waits == waits.sorted())
         #expect(pace.problem == "disk full")
     }
 
@@ -90,16 +90,16 @@ import Testing
     }
 
     @Test func positionsSurviveARestart() throws {
-        let folder = NSTemporaryDirectory() + "moonraft-positions-" + UUID().uuidString
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        let positions = FeedPositions(directory: folder, clusterID: 0xABC)
+        let directory = NSTemporaryDirectory() + "moonraft-positions-" + UUID().uuidString
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let positions = FeedPositions(directory: directory, clusterID: 0xABC)
         #expect(try positions.read().isEmpty)
         try positions.write([("a", 7), ("b-2", 1 << 40)])
         try positions.write([("a", 9), ("b-2", 1 << 40)])
         #expect(try positions.read() == ["a": 9, "b-2": 1 << 40])
-        #expect(try FeedPositions(directory: folder, clusterID: 1).read().isEmpty, "revisions of another cluster")
+        #expect(try FeedPositions(directory: directory, clusterID: 1).read().isEmpty, "revisions of another cluster")
         for text in ["", "moonraft feeds 2 abc\n", "moonraft feeds 1 abc\na\n", "moonraft feeds 1 abc\na -1\n"] {
-            try Data(text.utf8).write(to: URL(fileURLWithPath: folder + "/.positions"))
+            try Data(text.utf8).write(to: URL(fileURLWithPath: directory + "/.positions"))
             #expect(throws: SinkError.self) { try positions.read() }
         }
     }

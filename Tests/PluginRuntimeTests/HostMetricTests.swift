@@ -105,7 +105,7 @@ import Testing
     }
 
     @Test(arguments: ["authn", "authz", "admit_validate"], ["enforce", "warn", "audit"])
-    func aRefusalCountsByTheMode(_ hook: String, _ mode: String) throws {
+    func aRejectionCountsByTheMode(_ hook: String, _ mode: String) throws {
         let loop = try fixture.loop(hook: hook, body: "return false, 'no'", binding: "mode = \"\(mode)\"")
         _ = loop.authenticate(AuthnRequest(.token([1])))
         _ = loop.authorize(put("/a"), alice)
@@ -115,7 +115,7 @@ import Testing
         #expect(loop.records.map(\.verdict.name) == [mode == "enforce" ? "deny" : "would_deny"])
     }
 
-    @Test func aFailureThatRefusesCountsAsBoth() throws {
+    @Test func aFailureThatRejectsCountsAsBoth() throws {
         let loop = try fixture.loop(
             hook: "authz",
             body: """
@@ -133,9 +133,9 @@ import Testing
     }
 
     @Test func hooksBesideRequestsAreCountedToo() throws {
-        let refusing = "function() return false, 'no' end"
+        let rejecting = "function() return false, 'no' end"
         let (hooks, _) = try fixture.events(
-            "", ["audit": refusing, "metrics_collect": refusing, "health": "function() error('ill', 0) end"])
+            "", ["audit": rejecting, "metrics_collect": rejecting, "health": "function() error('ill', 0) end"])
         _ = hooks.audit([.of(put("/a"))])
         hooks.collectMetrics()
         #expect(hooks.health() == [PluginHealth(id: "p", isHealthy: false, isCritical: false, text: "ill")])
@@ -172,7 +172,7 @@ import Testing
         #expect(loop.set.recentWarnings.isEmpty)
     }
 
-    @Test func aRefusalIsLoggedWithWhatNamesTheRequest() throws {
+    @Test func aRejectionIsLoggedWithWhatNamesTheRequest() throws {
         let loop = try fixture.loop(hook: "authz", body: "return false, 'no'")
         let key = String(repeating: "k", count: 128)
         var named = PluginRequest(rpc: .leaseGrant)
@@ -189,7 +189,7 @@ import Testing
     }
 
     @Test(arguments: ["enforce", "warn", "audit"])
-    func anUnmetRequirementCountsLikeARefusal(_ mode: String) throws {
+    func anUnmetRequirementCountsLikeARejection(_ mode: String) throws {
         let loop = try fixture.loop(
             hook: "admit_validate",
             body: "for _, t in ipairs{ 'a', 'b', 'c' } do a:require{ key = t, exists = true, text = t } end",

@@ -75,7 +75,7 @@ import Testing
         #expect(loop.records.count == 2)
     }
 
-    @Test func aRefusedCredentialIsLoggedWithoutItsSecret() throws {
+    @Test func aRejectedCredentialIsLoggedWithoutItsSecret() throws {
         let loop = try fixture.loop(hook: "authn", body: "if a.kind == 'password' then return false end")
         var request = AuthnRequest(.password(user: "ann", password: [0x78]))
         request.peer = "h:1"

@@ -51,7 +51,7 @@ import Testing
         ("if io.open('a') then log.info('a') end", "plugins do not have io"),
         ("return kv.gett and kv.gett('a')", "there is no kv.gett"),
     ])
-    func mistakesInAModuleAreStillFound(_ code: String, _ text: String) throws {
+    func errorsInAModuleAreStillFound(_ code: String, _ text: String) throws {
         let report = try check(module: "local function f() \(code) end")
         #expect(report.contains("p has errors") && report.contains(text), "\(report)")
     }

@@ -7,7 +7,7 @@ import Testing
 @testable import MoonraftPluginRuntime
 
 @Suite struct LintReachTests {
-    private func mistakes(_ code: String, hook: String = "authz(req, id)") throws -> [String] {
+    private func errors(_ code: String, hook: String = "authz(req, id)") throws -> [String] {
         let manifest = """
             name = "p"
             version = "1"
@@ -20,7 +20,7 @@ import Testing
         let lua = "local M = {} function M.\(hook) \(code)\nend return M"
         let package = try PluginPackage(
             name: "p", files: [("plugin.toml", Array(manifest.utf8)), ("init.lua", Array(lua.utf8))])
-        return PluginLint.mistakes(package, try PluginManifest(package)).map { "\($0.line): \($0.text)" }
+        return PluginLint.errors(package, try PluginManifest(package)).map { "\($0.line): \($0.message)" }
     }
 
     @Test(arguments: [
@@ -39,7 +39,7 @@ import Testing
     ])
     func theSearchGoesOnAfter(_ code: String) throws {
         let line = code.count { $0 == "\n" } + 2
-        #expect(try mistakes(code + "\nprint(io)") == ["\(line): plugins do not have io"])
+        #expect(try errors(code + "\nprint(io)") == ["\(line): plugins do not have io"])
     }
 
     @Test(arguments: [
@@ -60,8 +60,8 @@ import Testing
         ("admit_mutate(req)", "return nil, 'no', 'quota'", "\"quota\" is not a code"),
         ("on_event(batch)", "print(batch[1].size)", "there is no field \"size\""),
     ])
-    func eachHookHasItsOwnMistakes(_ hook: String, _ code: String, _ start: String) throws {
-        let found = try mistakes(code, hook: hook)
+    func eachHookHasItsOwnErrors(_ hook: String, _ code: String, _ start: String) throws {
+        let found = try errors(code, hook: hook)
         #expect(found.count == 1 && found.allSatisfy { $0.hasPrefix("1: " + start) }, "\(found)")
     }
 

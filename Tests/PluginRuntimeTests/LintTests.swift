@@ -26,7 +26,7 @@ import Testing
         """
 
     /// The mistakes in a hook's line, which is line 5 of the file.
-    private func mistakes(_ line: String, hook: String = "admit_validate(req, id)") throws -> [String] {
+    private func errors(_ line: String, hook: String = "admit_validate(req, id)") throws -> [String] {
         let fixture = try PluginFixture()
         let lua = """
             local rules = require("p.rules")
@@ -40,8 +40,8 @@ import Testing
         let manifest = "hooks = [\"init\", \"\(hook.prefix { $0 != "(" })\"]\n" + Self.manifest
         try fixture.package("p", manifest: manifest, lua: lua, files: ["lua/rules.lua": "return {}"])
         let package = try PluginPackage(directory: fixture.root + "/plugins/p")
-        let found = PluginLint.mistakes(package, try PluginManifest(package))
-        for mistake in found { #expect(mistake.file == "init.lua" && mistake.line == 5) }
+        let found = PluginLint.errors(package, try PluginManifest(package))
+        for error in found { #expect(error.file == "init.lua" && error.line == 5) }
         return found.map(\.text)
     }
 
@@ -74,11 +74,11 @@ import Testing
         ("if req.key:startswith('/a') then end", "strings have no method \"startswith\""),
         (
             "return false, 'no', 'resource_exhausted_'",
-            "\"resource_exhausted_\" is not a code for a refusal; did you mean \"resource_exhausted\"?"
+            "\"resource_exhausted_\" is not a code for a rejection; did you mean \"resource_exhausted\"?"
         ),
         (
             "return false, 'no', 'quota'",
-            "\"quota\" is not a code for a refusal; there are \"invalid_argument\", \"resource_exhausted\", \"failed_precondition\""
+            "\"quota\" is not a code for a rejection; there are \"invalid_argument\", \"resource_exhausted\", \"failed_precondition\""
         ),
         ("return #req.value < conf.limt", "there is no field \"limt\"; did you mean limit?"),
         (
@@ -96,12 +96,12 @@ import Testing
         ),
         (
             "req:require{ key = 'a', exists = true, text = 'x', code = 'failed_preconditon' }",
-            "\"failed_preconditon\" is not a code for a refusal; did you mean \"failed_precondition\"?"
+            "\"failed_preconditon\" is not a code for a rejection; did you mean \"failed_precondition\"?"
         ),
         ("local r = require('p.rulse')", "the package has no module \"p.rulse\"; did you mean \"p.rules\"?"),
         ("if type(req.value) == 'sting' then end", "type() is never \"sting\"; did you mean \"string\"?"),
     ])
-    func mistakesAreFound(_ line: String, _ text: String) throws { #expect(try mistakes(line) == [text]) }
+    func errorsAreFound(_ line: String, _ text: String) throws { #expect(try errors(line) == [text]) }
 
     /// The types for editors list the fields of a condition, too.
     @Test func allFieldsOfConditionsAreKnown() throws {
@@ -116,10 +116,10 @@ import Testing
     /// Helpers of a hook get its arguments.
     @Test func helpersAreChecked() throws {
         let fixture = try PluginFixture()
-        func mistakes(_ lua: String, hooks: String = "\"authz\", \"admit_validate\"") throws -> [String] {
+        func errors(_ lua: String, hooks: String = "\"authz\", \"admit_validate\"") throws -> [String] {
             try fixture.package("p", manifest: "hooks = [\(hooks)]", lua: lua)
             let package = try PluginPackage(directory: fixture.root + "/plugins/p")
-            return PluginLint.mistakes(package, try PluginManifest(package)).map(\.description)
+            return PluginLint.errors(package, try PluginManifest(package)).map(\.description)
         }
         let helpers = """
             local function inner(op) return op.vlue end
@@ -131,13 +131,13 @@ import Testing
             "init.lua:2: req has no field \"kye\"; did you mean key?",
         ]
         #expect(
-            try mistakes(helpers + "return { authz = check, admit_validate = function(req, id) return check(req) end }")
+            try errors(helpers + "return { authz = check, admit_validate = function(req, id) return check(req) end }")
                 == found)
-        #expect(try mistakes(helpers + "local M = {} M.authz = check M.admit_validate = check return M") == found)
+        #expect(try errors(helpers + "local M = {} M.authz = check M.admit_validate = check return M") == found)
         // Other callers may pass anything.
-        #expect(try mistakes(helpers + "local t = { check } return { authz = check, admit_validate = check }") == [])
+        #expect(try errors(helpers + "local t = { check } return { authz = check, admit_validate = check }") == [])
         #expect(
-            try mistakes("return { authz = function() end,\nadmit_valdate = function() end,\naudit = print }") == [
+            try errors("return { authz = function() end,\nadmit_valdate = function() end,\naudit = print }") == [
                 "init.lua:2: \"admit_valdate\" is not a hook; did you mean admit_validate?",
                 "init.lua:3: the manifest does not list the hook \"audit\"; add it to hooks",
                 "init.lua:3: the manifest lists the hook \"admit_validate\", which is not here",
@@ -151,16 +151,16 @@ import Testing
         let lua = "do " + lines.joined(separator: "\nend do ") + " end return { health = function() end }"
         try fixture.package("p", manifest: "hooks = [\"health\"]", lua: lua)
         let package = try PluginPackage(directory: fixture.root + "/plugins/p")
-        #expect(PluginLint.mistakes(package, try PluginManifest(package)).count == 100)
+        #expect(PluginLint.errors(package, try PluginManifest(package)).count == 100)
     }
 
     @Test func eventsAreKnown() throws {
         let hook = "on_event(batch)"
         #expect(
-            try mistakes("for _, e in ipairs(batch) do if e.type == 'deleted' then return end end", hook: hook)
+            try errors("for _, e in ipairs(batch) do if e.type == 'deleted' then return end end", hook: hook)
                 == ["event.type is never \"deleted\"; did you mean \"delete\"?"])
         #expect(
-            try mistakes("for _, e in ipairs(batch) do local r = e.resaon end", hook: hook)
+            try errors("for _, e in ipairs(batch) do local r = e.resaon end", hook: hook)
                 == ["there is no field \"resaon\"; did you mean reason?"])
     }
 
@@ -178,23 +178,23 @@ import Testing
         "local ok = pcall(function() return kv.get('x').value end) if not ok then return false end",
     ])
     func correctCodeHasNone(_ line: String) throws {
-        let found = try mistakes(line)
+        let found = try errors(line)
         // One line uses a name that does not exist, on purpose.
         #expect(found == (line.contains("op == nil") ? ["op is not defined"] : []), "\(found)")
     }
 
     @Test func bundledPluginsHaveNone() throws {
-        let folder =
+        let directory =
             URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .deletingLastPathComponent().path + "/plugins"
-        for name in try FileManager.default.contentsOfDirectory(atPath: folder) where name != "types" {
-            let package = try PluginPackage(directory: "\(folder)/\(name)")
-            let found = PluginLint.mistakes(package, try PluginManifest(package))
+        for name in try FileManager.default.contentsOfDirectory(atPath: directory) where name != "types" {
+            let package = try PluginPackage(directory: "\(directory)/\(name)")
+            let found = PluginLint.errors(package, try PluginManifest(package))
             #expect(found.isEmpty, "\(name): \(found)")
         }
     }
 
-    @Test func aSetLogsMistakesAndLoads() throws {
+    @Test func aSetLogsErrorsAndLoads() throws {
         let fixture = try PluginFixture()
         _ = try fixture.loop(hook: "admit_validate", body: "if a.key == '/x' then kv.gett() end")
         let line = fixture.log.all.first { $0.message == "mistake in a plugin" }

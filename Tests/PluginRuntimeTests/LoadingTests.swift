@@ -216,7 +216,7 @@ import Testing
         #expect(try error(manifest: "hooks = [\"health\"]", binding: binding) == expected)
     }
 
-    @Test func wrongDigestIsRefused() throws {
+    @Test func wrongDigestIsRejected() throws {
         let zeros = String(repeating: "0", count: 64)
         let found = try error(manifest: "hooks = [\"health\"]", binding: "digest = \"sha256:\(zeros)\"")
         #expect(found.hasPrefix("node.toml:3:10: plugin.digest:"))
@@ -248,7 +248,7 @@ import Testing
         #expect(run == "node.toml:1:3: plugin \"p\" does not load: p/init.lua:3: no")
     }
 
-    @Test func initCanRefuse() throws {
+    @Test func initCanReject() throws {
         let manifest = "hooks = [\"init\"]\n[config.n]\ntype = \"integer\"\ndefault = 3"
         let found = try error(
             manifest: manifest, lua: "return { init = function(conf) return false, 'n is ' .. conf.n end }")
@@ -262,15 +262,15 @@ import Testing
     @Test(arguments: ["../p", "P", "", ".p", "p p", "é", String(repeating: "a", count: 65), "a/b", "a\u{0}b", "-p"])
     func namesAreChecked(_ name: String) { #expect(!PluginName.isValid(name)) }
 
-    @Test func linksAndSpecialFilesAreRefused() throws {
+    @Test func linksAndSpecialFilesAreRejected() throws {
         let fixture = try PluginFixture()
         try fixture.package("p", manifest: "hooks = [\"health\"]", lua: Self.lua)
         let directory = fixture.root + "/plugins/p"
         try FileManager.default.createSymbolicLink(atPath: directory + "/x.lua", withDestinationPath: "/etc/passwd")
-        #expect(fixture.loadError(Self.binding).contains("symbolic links are refused"))
+        #expect(fixture.loadError(Self.binding).contains("symbolic links are rejected"))
         try FileManager.default.removeItem(atPath: directory + "/x.lua")
         try FileManager.default.createSymbolicLink(atPath: directory + "/lua", withDestinationPath: "/etc")
-        #expect(fixture.loadError(Self.binding).contains("symbolic links are refused"))
+        #expect(fixture.loadError(Self.binding).contains("symbolic links are rejected"))
         try FileManager.default.removeItem(atPath: directory + "/lua")
         mkfifo(directory + "/pipe", 0o600)
         #expect(fixture.loadError(Self.binding).contains("only regular files"))

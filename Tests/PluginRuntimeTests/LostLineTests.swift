@@ -14,7 +14,7 @@ import Testing
 
     /// The line that fills the batch comes from a waiting request, or from an event loop.
     @Test(arguments: [true, false])
-    func aFailedEarlyFlushRefusesEveryRecordOfItsBatch(isWaiting: Bool) throws {
+    func aFailedEarlyFlushRejectsEveryRecordOfItsBatch(isWaiting: Bool) throws {
         try fixture.package(
             "p", manifest: "hooks = [\"init\", \"audit\"]\ncapabilities = [\"file.append\"]\n",
             lua: """
@@ -41,7 +41,7 @@ import Testing
         #expect(hooks.audit([.of(put("/b"))]) == [.written])
     }
 
-    @Test func aRecordOfTheLevelNoneIsNotRefusedWithItsNeighbours() throws {
+    @Test func aRecordOfTheLevelNoneIsNotRejectedWithItsNeighbours() throws {
         let (hooks, sinks) = try fixture.events(
             "sink.open{ path = 'a' }:records{ rules = { { level = 'none', prefixes = { '/quiet' } } } }",
             ["audit": "hook.records"])
@@ -76,9 +76,9 @@ import Testing
         #expect(written.map { $0["value"] as? String } == [nil, "v", nil])
         #expect(written.map { $0["value_b64"] as? String == Base64.encode(zeros) } == [true, false, true])
         // Event loops write the same line, so that the readers of audit files can take it.
-        let scribe = RecordScribe(hooks.set)
-        for _ in 0..<2 { scribe.take(entry) }
-        let isSame = scribe.finish()?.parts.first?.bytes == Array("\(line)\n\(line)\n".utf8)
+        let encoder = AuditEncoder(hooks.set)
+        for _ in 0..<2 { encoder.take(entry) }
+        let isSame = encoder.finish()?.parts.first?.bytes == Array("\(line)\n\(line)\n".utf8)
         #expect(isSame)
     }
 

@@ -10,18 +10,18 @@ import Testing
 @Suite struct PaceAndRequestTests {
     @Test(arguments: [(0.24, 64), (0.25, 32), (0.5, 32), (0.51, 10)])
     func aBatchGrowsBelowAQuarterAndShrinksAboveHalf(_ load: Double, _ events: Int) {
-        var pace = FeedPace()
+        var pace = FeedPacer()
         _ = pace.next(after: .taken(load: load), of: 20, now: 0)
         #expect(pace.events == events)
     }
 
-    @Test func aRefusedFeedWaitsTwiceAsLongEachTimeUntilItIsTaken() {
-        var pace = FeedPace()
+    @Test func aRejectedFeedWaitsTwiceAsLongEachTimeUntilItIsTaken() {
+        var pace = FeedPacer()
         for _ in 0..<9 { _ = pace.next(after: .taken(load: 0), of: 1, now: 0) }
-        #expect(pace.events == 1000 && FeedPace.mostBytes == 524_288)
+        #expect(pace.events == 1000 && FeedPacer.mostBytes == 524_288)
         for _ in 0..<2 {
             let waits = (0..<10).map { _ in
-                _ = pace.next(after: .refused("full"), of: 1, now: 7_000_000)
+                _ = pace.next(after: .rejected("full"), of: 1, now: 7_000_000)
                 return Int(pace.retryAt / 1_000_000) - 7
             }
             #expect(waits == [100, 200, 400, 800, 1600, 3200, 6400, 12_800, 25_600, 30_000])
@@ -34,7 +34,7 @@ import Testing
     }
 
     @Test func anEventIsSkippedAtItsSixthFailureAndOnlyEightInARow() {
-        var pace = FeedPace()
+        var pace = FeedPacer()
         #expect(pace.next(after: .failed("x"), of: 9, now: 1) == .again && pace.events == 4 && pace.retryAt == 0)
         for _ in 0..<5 { _ = pace.next(after: .failed("x"), of: 1, now: 1) }
         _ = pace.next(after: .taken(load: 0), of: 1, now: 1)
@@ -123,7 +123,7 @@ import Testing
     @Test func aCallAsksForAtMost16Leases() {
         var replay = HookReplay()
         let granted = (Int64(1)...17).filter { id in
-            defer { replay.answer(.absent) }
+            defer { replay.respond(.absent) }
             return replay.want(id)
         }
         #expect(granted == Array(1...16))
@@ -142,7 +142,7 @@ import Testing
         #expect(results == [5, nil, nil, nil])
     }
 
-    @Test func everyReadAndEveryEffectWaitsForTheReadPoint() {
+    @Test func everyReadAndEveryEffectWaitsForTheReadIndex() {
         func names(_ isWanted: (HostFunction) -> Bool) -> String {
             HostFunction.allCases.filter(isWanted).map { "\($0.definition.module).\($0.definition.name)" }
                 .joined(separator: " ")
@@ -151,9 +151,9 @@ import Testing
             log.debug log.info log.warn log.error store.set store.delete store.incr limit.take :metric.inc \
             :metric.set :metric.observe state.set state.incr
             """
-        #expect(names { $0.hasEffect && $0.waitsForReadPoint } == effects)
+        #expect(names { $0.hasEffect && $0.waitsForReadIndex } == effects)
         let reads = "kv.get kv.range kv.count kv.stats kv.first kv.age kv.revision lease.get"
-        #expect(names { !$0.hasEffect && $0.waitsForReadPoint } == reads)
+        #expect(names { !$0.hasEffect && $0.waitsForReadIndex } == reads)
     }
 
     @Test func requirementsHaveTheirLimits() throws {

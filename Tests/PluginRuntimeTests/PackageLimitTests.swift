@@ -41,10 +41,10 @@ import Testing
         #expect(problem(files(4, 262_144, ".lua") + [("x", 1)]) == "")
         #expect(problem(files(4, 262_144, ".lua") + [("x.lua", 1)]).hasSuffix("1048576 bytes of Lua"))
         let compiled = errorText { try PluginPackage(name: "p", files: [("x.lua", [0x1B])]) }
-        #expect(compiled.hasSuffix("precompiled Lua is refused"))
+        #expect(compiled.hasSuffix("precompiled Lua is rejected"))
     }
 
-    @Test func aFolderHasTheSameLimits() throws {
+    @Test func aDirectoryHasTheSameLimits() throws {
         let path = fixture.root + "/p"
         for number in 0..<255 { try fixture.write("p/\(number % 2)/f\(number)", "") }
         try fixture.write("p/large", letters(262_144))

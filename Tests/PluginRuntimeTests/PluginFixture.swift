@@ -6,7 +6,7 @@ import Testing
 @testable import MoonraftLogging
 @testable import MoonraftPluginRuntime
 
-/// A plugin folder written for one test, and ways to load it.
+/// A plugin directory written for one test, and ways to load it.
 final class PluginFixture {
     let root: String
     let clock = ManualClock()
@@ -29,8 +29,8 @@ final class PluginFixture {
 
     func write(_ path: String, _ text: String) throws {
         let full = "\(root)/\(path)"
-        let folder = (full as NSString).deletingLastPathComponent
-        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        let directory = (full as NSString).deletingLastPathComponent
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         try Data(text.utf8).write(to: URL(fileURLWithPath: full))
     }
 
@@ -48,7 +48,7 @@ final class PluginFixture {
 
     func load(_ toml: String, previous: PluginSet? = nil) throws -> PluginSet {
         try PluginSet(
-            bindings: try bindings(toml), folder: root + "/plugins", environment: environment, previous: previous)
+            bindings: try bindings(toml), directory: root + "/plugins", environment: environment, previous: previous)
     }
 
     /// The error of a set that must not load.

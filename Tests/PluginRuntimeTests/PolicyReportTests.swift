@@ -34,7 +34,7 @@ import Testing
                 end }
                 """)
         let trial = try PolicyTrial(
-            path: fixture.root + "/plugins/p", bindings: [], folder: "", asksAuthz: false, store: .empty())
+            path: fixture.root + "/plugins/p", bindings: [], directory: "", asksAuthz: false, store: .empty())
         for key in "rffcccwwwwa" { _ = trial.ask(RecordedRequest(put(String(key)), place: "")) }
         #expect(
             trial.totals.text == """
@@ -50,11 +50,11 @@ import Testing
         #expect(names.map { json[$0]?.number } == [11, 1, 2, 3, 4, 0, 0])
     }
 
-    @Test func aTrialJudgesARequestAtItsOwnTime() throws {
+    @Test func aTrialEvaluatesARequestAtItsOwnTime() throws {
         _ = try fixture.loop(hook: "authz", body: "return time.now() < 100, 'late'")
         for asksAuthz in [true, false] {
             let trial = try PolicyTrial(
-                path: fixture.root + "/plugins/p", bindings: [], folder: "", asksAuthz: asksAuthz, store: .empty())
+                path: fixture.root + "/plugins/p", bindings: [], directory: "", asksAuthz: asksAuthz, store: .empty())
             let texts = [99.0, 100].map { time in
                 var recorded = RecordedRequest(put("/a"), place: "")
                 recorded.time = time
@@ -75,7 +75,7 @@ import Testing
         let found = try #require(try read(text))
         var expected = PluginRequest(rpc: .leaseGrant)
         (expected.name, expected.lease, expected.ttl, expected.revision) = ("n", 2, 3, 4)
-        #expect(found.request == expected && found.revision == 5 && !found.wasRefused && !found.hidesKeys)
+        #expect(found.request == expected && found.revision == 5 && !found.wasRejected && !found.hidesKeys)
         #expect(found.identity.peer == "h:1" && found.identity.source == .core)
         #expect(try read(#"{"rpc":"authenticate"}"#) == nil)
         let hidden = #"{"rpc":"range","ops":[{"kind":"range","key":"a","range_end_hash":"00"}]}"#
@@ -88,7 +88,7 @@ import Testing
         let texts = [one, one + one + "id = \"q\""].map { toml in
             errorText {
                 try PluginTrial.run(
-                    own: try fixture.bindings(toml), folder: fixture.root + "/plugins",
+                    own: try fixture.bindings(toml), directory: fixture.root + "/plugins",
                     environment: fixture.environment, shared: nil)
             }
         }

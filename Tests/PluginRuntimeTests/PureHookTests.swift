@@ -54,7 +54,7 @@ import Testing
         ]
         let keys = ["/a/x", "/a/y", "/b/", "/b/1", "/c/1", "/c/long", "x", "/", "/a"]
         var random = SystemRandomNumberGenerator()
-        var (allowed, recalled) = (0, 0)
+        var (allowed, cacheHits) = (0, 0)
         for _ in 0..<6000 {
             var request = PluginRequest(rpc: .txn)
             for _ in 0..<Int.random(in: 0...2, using: &random) {
@@ -77,11 +77,11 @@ import Testing
             #expect(pure.validate(request, caller) == expected, "\(request) by \(caller.user) \(caller.roles)")
             if expected == .allow {
                 allowed += 1
-                if pure.lastStatistics(0).instructions == 0 { recalled += 1 }
+                if pure.lastStatistics(0).instructions == 0 { cacheHits += 1 }
             }
         }
         #expect(calls(always) == 6000 && calls(pure) == 6000)
-        #expect(allowed > 500 && recalled > 100)
+        #expect(allowed > 500 && cacheHits > 100)
     }
 
     @Test func rulesByPrefixAndSizeRunOnce() throws {

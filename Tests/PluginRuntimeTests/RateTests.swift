@@ -104,7 +104,7 @@ import Testing
         #expect(lines.all.isEmpty)
         time.advance()
         rates.share(time.clock)
-        #expect(lines.all.count == PluginRates.maximumTold)
+        #expect(lines.all.count == PluginRates.maximumReported)
     }
 
     @Test(arguments: ["", "x", "1", "1 zz", "1 abc", "-5 ab", "1 ab cd", "99999999999999999999 ab"])

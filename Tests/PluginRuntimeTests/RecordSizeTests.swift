@@ -89,8 +89,10 @@ import Testing
         }
     }
 
-    @Test func theRecordOfAStrangerIsSmallAtEveryLevel() throws {
-        let entry = AuditRecord.of(put("/a", long("v", 30_000)), by: PluginIdentity()) { $0.isOfStranger = true }
+    @Test func theRecordOfAnUnauthenticatedClientIsSmallAtEveryLevel() throws {
+        let entry = AuditRecord.of(put("/a", long("v", 30_000)), by: PluginIdentity()) {
+            $0.isOfUnauthenticatedClient = true
+        }
         #expect(try lines([entry], "level = 'full'").allSatisfy { $0.utf8.count <= 2048 })
     }
 
@@ -132,7 +134,7 @@ import Testing
     }
 }
 
-@Suite struct StrangerTallyTests {
+@Suite struct UnauthenticatedTallyTests {
     private func login(_ name: String, from peer: String) -> AuditRecord {
         var request = PluginRequest(rpc: .authenticate)
         request.name = name
@@ -140,13 +142,13 @@ import Testing
     }
 
     @Test func aBurstIsRecordedAndThenOneRequestASecond() {
-        var tally = StrangerTally()
+        var tally = UnauthenticatedTally()
         let admitted = [0.0, 3, 1000].map { now in (0..<500).count { _ in tally.admit(now: now) } }
         #expect(admitted == [100, 3, 100])
     }
 
     @Test func aSummaryIsDueAfterAPauseOrAfterItsPeriod() {
-        var tally = StrangerTally()
+        var tally = UnauthenticatedTally()
         var due: [Double] = []
         for now in stride(from: 0.0, to: 20, by: 0.5) {
             if now < 13 { tally.add(login("a", from: "h:1"), now: now) }
@@ -156,7 +158,7 @@ import Testing
     }
 
     @Test func aSummaryCountsEveryRequestButNamesOnlyAFew() throws {
-        var tally = StrangerTally()
+        var tally = UnauthenticatedTally()
         for number in 0..<100 { tally.add(login("user\(number)", from: "[::1]:\(number)"), now: 0) }
         let details = tally.takeSummary(now: 0, isLast: true)
         let summary = JSONValue.object(try #require(details))

@@ -125,14 +125,14 @@ import Testing
             let set = try fixture.load("[[plugin]]\nname = \"p\"")
             let events = try EventHooks(set)
             if isRelieved {
-                let scribe = RecordScribe(set)
-                #expect(!records.contains(where: scribe.othersUse))
+                let encoder = AuditEncoder(set)
+                #expect(!records.contains(where: encoder.othersUse))
                 for record in records {
-                    scribe.take(record)
+                    encoder.take(record)
                     #expect(events.audit(record, isSeen: true).isOptional)
                 }
-                events.write(try #require(scribe.finish()))
-                #expect(scribe.finish() == nil)
+                events.write(try #require(encoder.finish()))
+                #expect(encoder.finish() == nil)
             } else {
                 for record in records { _ = events.audit(record) }
             }

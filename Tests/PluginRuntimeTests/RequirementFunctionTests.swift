@@ -13,7 +13,7 @@ import Testing
     init() throws { fixture = try PluginFixture() }
 
     /// What a client is told about a put of /t/new after the hook has run `lua`; nil if the put is applied.
-    private func refusal(_ lua: String, lease: Int64 = 0, mode: String = "enforce") throws -> Decision? {
+    private func rejection(_ lua: String, lease: Int64 = 0, mode: String = "enforce") throws -> Decision? {
         try fixture.package(
             "p", manifest: "hooks = [\"admit_validate\"]", lua: "return { admit_validate = function(req) \(lua) end }")
         let loop = HookChain(try fixture.load("[[plugin]]\nname = \"p\"\nmode = \"\(mode)\""), storeView: store)
@@ -34,8 +34,8 @@ import Testing
             7: PluginLease(ttl: 60, remaining: 5, keyCount: 0, keys: []),
             8: PluginLease(ttl: 61, remaining: 5, keyCount: 0, keys: []),
         ]
-        let refusal = try refusal("req:require{ prefix = '/t/', max_ttl = 60, text = 'no' }", lease: lease)
-        #expect((refusal == nil) == isAllowed)
+        let rejection = try rejection("req:require{ prefix = '/t/', max_ttl = 60, text = 'no' }", lease: lease)
+        #expect((rejection == nil) == isAllowed)
     }
 
     @Test(arguments: [
@@ -58,25 +58,25 @@ import Testing
         store.put(Array("/t/b".utf8), Array("two".utf8))
         store.put(Array("/z".utf8), [])
         let expected = holds ? nil : Decision.deny(code: .failedPrecondition, text: "plugin p: no")
-        #expect(try refusal("req:require{ \(condition), text = 'no' }") == expected)
+        #expect(try rejection("req:require{ \(condition), text = 'no' }") == expected)
     }
 
     @Test func theClientGetsTextAndCode() throws {
         let full = "req:require{ prefix = '/t/', max_keys = 0, text = 'full', code = 'resource_exhausted' }"
-        #expect(try refusal(full) == .deny(code: .resourceExhausted, text: "plugin p: full"))
-        #expect(try refusal(full, mode: "warn") == .allow(warnings: ["p: full"]))
-        #expect(try refusal(full, mode: "audit") == nil)
+        #expect(try rejection(full) == .deny(code: .resourceExhausted, text: "plugin p: full"))
+        #expect(try rejection(full, mode: "warn") == .allow(warnings: ["p: full"]))
+        #expect(try rejection(full, mode: "audit") == nil)
         // The first one that fails decides.
         #expect(
-            try refusal("req:require{ prefix = '/t/', max_keys = 9, text = 'a' } \(full)")
+            try rejection("req:require{ prefix = '/t/', max_keys = 9, text = 'a' } \(full)")
                 == .deny(code: .resourceExhausted, text: "plugin p: full"))
     }
 
     @Test func equalRequirementsCountOnce() throws {
         let many = "for i = 1, 1000 do req:require{ key = '/a', exists = false, text = 'no' } end"
-        #expect(try refusal(many) == nil)
+        #expect(try rejection(many) == nil)
         let different = "for i = 1, 257 do req:require{ key = '/a' .. i, exists = false, text = 'no' } end"
-        #expect(try refusal(different) == .deny(code: .failedPrecondition, text: Self.failed))
+        #expect(try rejection(different) == .deny(code: .failedPrecondition, text: Self.failed))
     }
 
     private static let failed = "plugin p: policy could not be evaluated"
@@ -93,7 +93,7 @@ import Testing
     ])
     func aWrongRequirementIsAnErrorOfTheHook(_ requirement: String) throws {
         #expect(
-            try refusal("req:require(\(requirement))") == .deny(code: .failedPrecondition, text: Self.failed),
+            try rejection("req:require(\(requirement))") == .deny(code: .failedPrecondition, text: Self.failed),
             "\(requirement)")
     }
 }

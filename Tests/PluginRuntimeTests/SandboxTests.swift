@@ -198,10 +198,10 @@ import Testing
         #expect(request.ops[0].key.count == 1 << 20)
     }
 
-    @Test func bytecodeIsRefused() throws {
+    @Test func bytecodeIsRejected() throws {
         let fixture = try PluginFixture()
         try fixture.package("p", manifest: "hooks = [\"health\"]", lua: "\u{1B}Lua")
-        #expect(fixture.loadError("[[plugin]]\nname = \"p\"").contains("precompiled Lua is refused"))
+        #expect(fixture.loadError("[[plugin]]\nname = \"p\"").contains("precompiled Lua is rejected"))
     }
 
     /// Compares the matcher with Lua's documented behaviour, on cases with known answers.

@@ -83,7 +83,7 @@ import Testing
         #expect(lines.lines == ["/secrets/a nil nil nil", "/open value value value"])
     }
 
-    @Test func textsLoseEveryPiece() throws {
+    @Test func textsLoseEveryChunk() throws {
         let (fixture, _) = try fixture()
         try fixture.package(
             "p", manifest: "hooks = [\"admit_validate\"]\ncapabilities = [\"kv.read\"]",
@@ -98,7 +98,7 @@ import Testing
         let store = FakeStore()
         store.put(Array("/secrets/old".utf8), Array("hunter2".utf8))
         let chain = HookChain(try fixture.load("[[plugin]]\nname = \"p\""), storeView: store)
-        chain.beginRequest(hasReadPoint: true)
+        chain.beginRequest(hasReadIndex: true)
         let decision = withExtendedLifetime(store) { chain.validate(put("/secrets/a", Self.secret), alice) }
         #expect(decision == .deny(code: .invalidArgument, text: "plugin p: the text <value> was <value> before"))
         let records = chain.records
@@ -107,7 +107,7 @@ import Testing
         #expect(texts.count > 2 && !texts.joined().contains("horse") && !texts.joined().contains("hunter2"))
     }
 
-    @Test func theStateHasNoPiece() throws {
+    @Test func theStateHasNoChunk() throws {
         let (fixture, _) = try fixture()
         try fixture.package(
             "p", manifest: "hooks = [\"admit_validate\"]\ncapabilities = [\"state\"]",
@@ -118,7 +118,7 @@ import Testing
                 end }
                 """)
         let chain = HookChain(try fixture.load("[[plugin]]\nname = \"p\""))
-        chain.beginRequest(hasReadPoint: true)
+        chain.beginRequest(hasReadIndex: true)
         let decision = chain.validate(put("/secrets/a", Self.secret), alice)
         #expect(decision == .deny(code: .invalidArgument, text: "plugin p: it is |value|"))
     }
@@ -127,9 +127,9 @@ import Testing
         ("abc", "abc", "abc"), ("abcd", "xabcdx", "x<value>x"), ("0123456789", "45678 and 789", "<value> and 789"),
         ("aaaaaa", "aaaaaaaa", "<value>"), ("longer than the text", "than", "<value>"), ("none", "other", "other"),
     ])
-    func pieces(_ value: String, _ text: String, _ expected: String) {
+    func chunks(_ value: String, _ text: String, _ expected: String) {
         var found = SecretText(Array(text.utf8))
-        found.findPieces(of: Array(value.utf8))
+        found.findChunks(of: Array(value.utf8))
         #expect((found.replaced == nil) == (text == expected))
         #expect(String(decoding: found.replaced ?? Array(text.utf8), as: UTF8.self) == expected)
     }

@@ -41,7 +41,7 @@ import Testing
         #expect(chain.validate(put("/abc"), alice) == .allow)
         #expect(differences(chain) == 1)
         #expect(reasons(fixture) == ["live agrees, next refuses (too long)"])
-        // Both refuse. The wording does not count.
+        // Both reject. The wording does not count.
         #expect(chain.validate(put("/abcdef"), alice) == .deny(code: .invalidArgument, text: "plugin live: long"))
         #expect(differences(chain) == 1)
     }
@@ -76,13 +76,13 @@ import Testing
     }
 
     /// If one version reads the store, both start again after the read index, and neither counts anything twice.
-    @Test func bothWaitForTheReadPoint() throws {
+    @Test func bothWaitForTheReadIndex() throws {
         let fixture = try PluginFixture()
         let reading = "admit_validate = function(req) store.incr('n') return kv.get('/x') == nil end"
         let counting = "admit_validate = function(req) store.incr('n') return false end"
         for (old, new) in [(reading, counting), (counting, reading)] {
             let chain = try chain(fixture, old: old, new: new, capabilities: "\"kv.read\", \"store\"")
-            chain.beginRequest(hasReadPoint: false)
+            chain.beginRequest(hasReadIndex: false)
             #expect(chain.validate(put("/a"), alice) == .wait(for: .readIndex))
             #expect(chain.records.isEmpty)
             chain.beginRequest()
@@ -97,7 +97,7 @@ import Testing
     /// A hook that asks for a lease waits and runs again. The other version must not count twice then.
     @Test func bothWaitForALease() throws {
         let fixture = try PluginFixture()
-        let past = JudgingStore.empty()
+        let past = EvaluatingStore.empty()
         let asking = "admit_validate = function(req) store.incr('n') return lease.get(7) ~= nil end"
         let counting = "admit_validate = function(req) store.incr('n') return true end"
         for (old, new) in [(asking, counting), (counting, asking)] {
@@ -107,7 +107,7 @@ import Testing
             #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
             var suspension = loop.suspend()
             #expect(suspension.replay.wantedLease == 7)
-            suspension.replay.answer(.absent)
+            suspension.replay.respond(.absent)
             loop.resume(suspension)
             #expect(loop.validate(put("/a"), alice).isAllowed == (old == counting))
             #expect(loop.records.count == 2 && differences(loop) == 1)

@@ -30,7 +30,7 @@ import Testing
         let environment = PluginEnvironment(configurationDirectory: "/nowhere", sinkDirectory: "/nowhere")
         let table = try TOMLDocument.parse(text: own, file: "node.toml")
         let bindings = try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table))
-        return try PluginSet(bindings: bindings, folder: "/nowhere", environment: environment, shared: shared)
+        return try PluginSet(bindings: bindings, directory: "/nowhere", environment: environment, shared: shared)
     }
 
     private static func problem(_ body: () throws -> some Any) -> String {
@@ -59,7 +59,7 @@ import Testing
     @Test(arguments: ["/etc/passwd", "../secret", "a/../../b"])
     func onlyFilesBesideTheConfigurationCanBeNamed(_ path: String) {
         let text = "[[plugin]]\nname = \"limit\"\nconfig = { rules = \"\(path)\" }\n"
-        #expect(Self.problem { try Self.set(text) }.contains("below the folder of the configuration file"))
+        #expect(Self.problem { try Self.set(text) }.contains("below the directory of the configuration file"))
     }
 
     @Test func aSetHasItsPackagesWithIt() {
@@ -74,16 +74,16 @@ import Testing
         #expect(Self.problem { try PluginPackage(name: "limit", files: [(path, [1])]) }.contains("not allowed"))
     }
 
-    @Test func filesFromTheClusterMayBeAsDeepAsThoseInAFolder() throws {
+    @Test func filesFromTheClusterMayBeAsDeepAsThoseInADirectory() throws {
         let files = try PluginPackage(directory: "plugins/auth").files.map { ($0.path, $0.bytes) }
         let deep = try PluginPackage(name: "auth", files: files + [("a/b/c/d/e/f/g", [1])])
         #expect(deep.files.count == files.count + 1)
     }
 
-    @Test func memoryAndFolderGiveTheSameDigest() throws {
-        let folder = try PluginPackage(directory: "plugins/auth")
-        let copy = try PluginPackage(name: "auth", files: folder.files.reversed().map { ($0.path, $0.bytes) })
-        #expect(copy.digest == folder.digest)
+    @Test func memoryAndDirectoryGiveTheSameDigest() throws {
+        let directory = try PluginPackage(directory: "plugins/auth")
+        let copy = try PluginPackage(name: "auth", files: directory.files.reversed().map { ($0.path, $0.bytes) })
+        #expect(copy.digest == directory.digest)
     }
 
     // MARK: Texts
@@ -128,7 +128,7 @@ import Testing
                 """)
     }
 
-    @Test func otherFormsOfTheTableAreRefused() {
+    @Test func otherFormsOfTheTableAreRejected() {
         #expect(
             Self.problem { try BindingText.tables("plugin = [{ name = \"a\" }]", file: "f") }.contains("[[plugin]]"))
     }

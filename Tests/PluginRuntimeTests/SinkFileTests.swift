@@ -71,8 +71,8 @@ import Testing
         let sink = try open { $0.sync = .always }
         try [UInt8(0x61)].withUnsafeBytes { try sink.write($0, now: 1) }
         #expect(try read("x") == "a\n")
-        let folder = try FileManager.default.attributesOfItem(atPath: directory)
-        #expect(folder[.posixPermissions] as? Int == 0o700)
+        let attributes = try FileManager.default.attributesOfItem(atPath: directory)
+        #expect(attributes[.posixPermissions] as? Int == 0o700)
     }
 
     @Test func aLongTornLineIsCutAndALongLastLineIsContinued() throws {

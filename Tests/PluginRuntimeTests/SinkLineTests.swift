@@ -64,7 +64,7 @@ import Testing
             "sink.open{ url = 'http://h', source = 'mine' }:records{}", ["audit": "hook.records"],
             manifest: "failure.audit = \"open\"")
         // Event loops only write lines for files.
-        #expect(RecordScribe(hooks.set).othersUse(.of(put("/a")) { _ in }))
+        #expect(AuditEncoder(hooks.set).othersUse(.of(put("/a")) { _ in }))
         #expect(hooks.audit([.of(put("/a")) { $0.stage = .completed }]) == [.written])
         let start =
             #"{"specversion":"1.0","id":"r1/completed","source":"mine","type":"moonraft.audit","#
@@ -72,7 +72,7 @@ import Testing
         #expect(sinks.lines.lines.map { String($0.prefix(start.count)) } == [start])
     }
 
-    @Test func linesThatWouldBreakTheirFormAreRefused() throws {
+    @Test func linesThatWouldBreakTheirFormAreRejected() throws {
         let json = "out:write('[1]') fails('not JSON', out.write, out, 'hi')"
         #expect(try lines("url = 'http://h', format = 'json'", json) == ["[1]"])
         let plain = """
@@ -104,8 +104,8 @@ import Testing
             "out:write('x')")
         #expect(own.map(withoutHost) == ["<84>1 \(time) a_b\(String(repeating: "c", count: 45)) \(getpid()) p - x"])
         let facilities = ["kern", "user", "daemon", "auth", "cron", "audit", "local7"]
-        #expect(facilities.map { SyslogForm.facilities.firstIndex(of: $0) } == [0, 1, 3, 4, 9, 13, 23])
-        #expect(SyslogForm.severities == ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"])
+        #expect(facilities.map { SyslogFormat.facilities.firstIndex(of: $0) } == [0, 1, 3, 4, 9, 13, 23])
+        #expect(SyslogFormat.severities == ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"])
     }
 
     @Test func theNodeDescribesChangesAndGapsOnly() throws {
@@ -130,7 +130,7 @@ import Testing
             ])
         #expect(hooks.set.plugins.first?.shared.hookStatistics.map(\.calls).reduce(0, +) == 1)
         sinks.lines.failure = "no space"
-        #expect(hooks.deliver([event], to: 0) == .refused("no space"))
+        #expect(hooks.deliver([event], to: 0) == .rejected("no space"))
     }
 
     @Test func allMembersSendTheSameEventAboutAChange() throws {
@@ -158,7 +158,7 @@ import Testing
         for failure in ["no space", "no space", nil] {
             sinks.lines.failure = failure
             let outcome = hooks.deliver([event], to: 0)
-            #expect(failure.map { outcome == .refused($0) } ?? outcome.isTaken)
+            #expect(failure.map { outcome == .rejected($0) } ?? outcome.isTaken)
             texts += hooks.health().map(\.text)
         }
         #expect(texts == ["", "no space", "no space", ""])
@@ -178,7 +178,7 @@ import Testing
         sinks.lines.failure = nil
         _ = hooks.audit(.of(put("/a")))
         sinks.lines.failure = "no space"
-        #expect(hooks.deliver([event], to: 0) == .refused("no space"))
+        #expect(hooks.deliver([event], to: 0) == .rejected("no space"))
         #expect(hooks.set.plugins.first?.shared.sinkErrors == 3)
     }
 

@@ -1,5 +1,5 @@
 // Property: everything that a sink reported as written is in the file, complete and in order, across rotation,
-// failure and restart; in a chained file every change is detected. Method: real files in a temporary folder,
+// failure and restart; in a chained file every change is detected. Method: real files in a temporary directory,
 // damaged byte by byte.
 
 import Foundation
@@ -28,7 +28,7 @@ import Testing
         #expect(try read(directory + "/a/b.jsonl") == "")
         try sink.flush(now: 0)
         #expect(try read(directory + "/a/b.jsonl") == "one\ntwo\n")
-        // A second writer is refused until the first one has closed the file.
+        // A second writer is rejected until the first one has closed the file.
         #expect(throws: SinkError.self) { try FileSink(directory: directory, options: options) }
         sink.close()
         let attributes = try FileManager.default.attributesOfItem(atPath: directory + "/a/b.jsonl")
@@ -67,7 +67,7 @@ import Testing
         #expect(try files() != before && files().count == 4)
     }
 
-    /// A batch that fails (here because its folder is gone at rotation) counts as never written, also in the chain.
+    /// A batch that fails (here because its directory is gone at rotation) counts as never written, also in the chain.
     @Test func chainGoesOnAfterAFailure() throws {
         let fixture = try PluginFixture()
         let directory = fixture.root + "/sinks"
@@ -269,7 +269,7 @@ import Testing
         #expect(!some.isUnrecorded(put("/p/a"), alice) && some.isUnrecorded(put("/a"), alice))
         #expect(
             !some.isUnrecorded(get("/a"), alice) && some.selects(.put, key: Array("/a".utf8), rangeEnd: []) == .audit)
-        #expect(fixture.loadError("[[plugin]]\nname = \"p\"\nmode = \"off\"").contains("every write would be refused"))
+        #expect(fixture.loadError("[[plugin]]\nname = \"p\"\nmode = \"off\"").contains("every write would be rejected"))
     }
 
     @Test func failingDiskFailsTheWholeBatch() throws {
@@ -329,7 +329,7 @@ import Testing
         #expect(events.subscribers.map(\.id) == ["p"])
         #expect(events.deliver([event("/p/a", 2), event("/q/a", 3), alarm], to: 0).isTaken)
         #expect(events.health() == [PluginHealth(id: "p", isHealthy: true, isCritical: true, text: "")])
-        #expect(events.deliver([event("/p/b", 4), event("/p/bad", 5)], to: 0) == .refused("later"))
+        #expect(events.deliver([event("/p/b", 4), event("/p/bad", 5)], to: 0) == .rejected("later"))
         #expect(events.health() == [PluginHealth(id: "p", isHealthy: false, isCritical: true, text: "not well")])
         events.collectMetrics()
         #expect(set.metricFamilies().first?.samples.first?.value == 3)

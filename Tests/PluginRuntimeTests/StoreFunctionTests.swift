@@ -102,7 +102,7 @@ import Testing
 
     @Test func anAgeIsAtLeastTheFirstAndAtMostTheSecondNumber() throws {
         let now = fixture.clock.now
-        let store = JudgingStore(store: FakeStore().machine.store, reader: NoRecords()) { revision in
+        let store = EvaluatingStore(store: FakeStore().machine.store, reader: NoRecords()) { revision in
             revision == 1 ? (nil, now + 1) : (now - 30, now - 20)
         }
         let set = try fixture.loop(

@@ -41,7 +41,7 @@ import Testing
         let document = try TOMLDocument.parse(text: bindings, file: "node.toml")
         return try PolicyTrial(
             path: fixture.root + "/plugins/limits", bindings: (document["plugin"]?.array ?? []).compactMap(\.table),
-            folder: fixture.root, asksAuthz: asksAuthz, store: store)
+            directory: fixture.root, asksAuthz: asksAuthz, store: store)
     }
 
     @Test func findingsNameWhatWouldHappen() throws {
@@ -90,9 +90,9 @@ import Testing
                   if req.lease ~= 0 then return lease.get(req.lease) ~= nil end
                 end }
                 """)
-        let past = JudgingStore.empty()
+        let past = EvaluatingStore.empty()
         let trial = try PolicyTrial(
-            path: fixture.root + "/plugins/limits", bindings: [], folder: "", asksAuthz: false, store: past)
+            path: fixture.root + "/plugins/limits", bindings: [], directory: "", asksAuthz: false, store: past)
         #expect(trial.ask(RecordedRequest(put("/t/a"), place: "")) == nil)
         var both = put("/t/a")
         both.rpc = .txn
@@ -123,15 +123,15 @@ import Testing
             + "\(ops.isEmpty ? "" : ",\"ops\":[{\"kind\":\"put\",\(ops)}]")\(more)}\n"
     }
 
-    private func refusal(by id: String) -> String {
+    private func rejection(by id: String) -> String {
         ",\"allowed\":false,\"plugins\":[{\"id\":\"\(id)\",\"verdict\":\"deny\"}]"
     }
 
-    @Test func refusalsOfOthersAreNotReleased() throws {
+    @Test func rejectionsOfOthersAreNotReleased() throws {
         let op = "\"key\":\"/a\",\"value\":\"v\""
         let records = [
-            record(1, op, refusal(by: "rate-limit")), record(2, op, ",\"allowed\":false"),
-            record(3, op, refusal(by: "limits")),
+            record(1, op, rejection(by: "rate-limit")), record(2, op, ",\"allowed\":false"),
+            record(3, op, rejection(by: "limits")),
         ]
         let (_, totals) = try replay(["a": records.joined()])
         #expect(totals.requests == 3 && totals.released == 1)
@@ -146,7 +146,7 @@ import Testing
                 end }
                 """)
         let trial = try PolicyTrial(
-            path: fixture.root + "/plugins/limits", bindings: [], folder: "", asksAuthz: false, store: .empty())
+            path: fixture.root + "/plugins/limits", bindings: [], directory: "", asksAuthz: false, store: .empty())
         func ask(_ key: String, lease: Int64 = 0, keepsLease: Bool = false) -> String? {
             var request = put(key)
             request.ops[0].lease = lease
@@ -184,7 +184,7 @@ import Testing
         let (lines, totals) = try replay([
             "a": record(1, "\"key\":\"/a\",\"value_size\":9") + record(2, "\"key\":\"/json\",\"value_size\":2")
                 + record(3, "\"key_hash\":\"00\",\"value_size\":2") + record(4, "") + "{\"checkpoint\":1}\n"
-                + record(5, "\"key\":\"/a\",\"value_size\":1", refusal(by: "limits"))
+                + record(5, "\"key\":\"/a\",\"value_size\":1", rejection(by: "limits"))
         ])
         #expect(lines == ["a:1: put \"/a\": refused by limits: too large"])
         #expect(totals.requests == 5 && totals.unknown == 3 && totals.released == 1)

@@ -12,9 +12,9 @@ import Testing
         try Array(text.utf8).withUnsafeBytes { try backlog.append($0, count: lines.count) }
     }
 
-    private func lines(_ parcel: Parcel?) -> [String] {
+    private func lines(_ batch: ExportBatch?) -> [String] {
         var lines: [String] = []
-        parcel?.forEach { lines.append(String(decoding: $0, as: UTF8.self)) }
+        batch?.forEach { lines.append(String(decoding: $0, as: UTF8.self)) }
         return lines
     }
 
@@ -73,7 +73,7 @@ import Testing
         #expect(lines(try after.first(99, bytes: 1_000)) == (4..<10).map { "line \($0)" } + ["new"])
     }
 
-    @Test func aFullSpoolRefusesAndAReceivedFileIsRemoved() throws {
+    @Test func aFullSpoolRejectsAndAReceivedFileIsRemoved() throws {
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let backlog = try spool(30 << 20)
         let line = String(repeating: "x", count: 5 << 20)
@@ -84,12 +84,12 @@ import Testing
             try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(".lines") }.count
         }
         #expect(try files() == 3)
-        while let parcel = try backlog.first(1, bytes: 1_000) { _ = backlog.drop(parcel) }
+        while let batch = try backlog.first(1, bytes: 1_000) { _ = backlog.drop(batch) }
         #expect(try files() == 1 && backlog.size == 0)
         try add([line], to: backlog)
     }
 
-    @Test func aParcelFromBeforeAClearanceDropsNothing() throws {
+    @Test func aBatchFromBeforeAClearanceDropsNothing() throws {
         let backlog = MemoryBacklog()
         try add(["old"], to: backlog)
         let old = try #require(backlog.first(1, bytes: 100))
@@ -99,7 +99,7 @@ import Testing
         #expect(lines(backlog.first(1, bytes: 100)) == ["new"])
     }
 
-    @Test func memoryIsFullBeforeItRefuses() throws {
+    @Test func memoryIsFullBeforeItRejects() throws {
         let backlog = MemoryBacklog()
         for _ in 0..<5_000 { try add(["x"], to: backlog) }
         #expect(backlog.isFull)
@@ -112,9 +112,9 @@ import Testing
         for backlog in [MemoryBacklog(), try spool()] as [any Backlog] {
             for line in ["a", "0123456789", "b"] { try add([line], to: backlog) }
             var sent: [[String]] = []
-            while sent.count < 5, let parcel = try backlog.first(9, bytes: 8) {
-                sent.append(lines(parcel))
-                #expect(backlog.drop(parcel))
+            while sent.count < 5, let batch = try backlog.first(9, bytes: 8) {
+                sent.append(lines(batch))
+                #expect(backlog.drop(batch))
             }
             #expect(sent == [["a"], ["0123456789"], ["b"]])
         }

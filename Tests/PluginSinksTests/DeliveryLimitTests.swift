@@ -1,4 +1,4 @@
-// Property: waits, parcels, spools and requests have the sizes and forms of docs/plugins/reference.md. Method: the values on
+// Property: waits, batches, spools and requests have the sizes and forms of docs/plugins/reference.md. Method: the values on
 // both sides of each limit.
 
 import Foundation
@@ -12,7 +12,7 @@ import Testing
 
 @Suite final class DeliveryLimitTests {
     private let directory = NSTemporaryDirectory() + "moonraft-delivery-" + UUID().uuidString
-    private let away = ParcelOutcome.failed("away", after: nil)
+    private let away = ExportOutcome.failed("away", after: nil)
 
     deinit { try? FileManager.default.removeItem(atPath: directory) }
 
@@ -20,8 +20,8 @@ import Testing
         try Array((line + "\n").utf8).withUnsafeBytes { try backlog.append($0, count: 1) }
     }
 
-    @Test func parcelsShrinkAfterFailuresAndGrowBackToTheirLimit() {
-        var pace = CourierPace(most: 10, patience: 0)
+    @Test func batchesShrinkAfterFailuresAndGrowBackToTheirLimit() {
+        var pace = ExportPacer(most: 10, patience: 0)
         var sizes: [Int] = []
         for isReceived in [false, false, false, false, true, true, true, true] {
             _ = pace.next(after: isReceived ? .received(pace.lines) : away, of: pace.lines, now: 0, jitter: 0)
@@ -34,25 +34,25 @@ import Testing
 
     @Test(arguments: [(0.0, 0.15), (1.0, 0.25)])
     func chanceMovesAWaitByAQuarter(_ jitter: Double, _ expected: Double) {
-        var pace = CourierPace(most: 1, patience: 0)
+        var pace = ExportPacer(most: 1, patience: 0)
         guard case .wait(let seconds) = pace.next(after: .failed("away", after: 0.01), of: 1, now: 0, jitter: jitter)
         else { return _ = Issue.record("no wait") }
         #expect(abs(seconds - expected) < 1e-9)
     }
 
     @Test func patienceStartsAgainAfterAnyAnswerAndAfterGivingUp() {
-        for between: ParcelOutcome in [.received(1), .refused("no"), away] {
-            var pace = CourierPace(most: 1, patience: 60)
+        for between: ExportOutcome in [.received(1), .rejected("no"), away] {
+            var pace = ExportPacer(most: 1, patience: 60)
             _ = pace.next(after: away, of: 1, now: 0, jitter: 0.5)
             _ = pace.next(after: between, of: 1, now: 60, jitter: 0.5)
             #expect(pace.next(after: away, of: 1, now: 61, jitter: 0.5) == .wait(between == away ? 0.4 : 0.2))
         }
-        var patient = CourierPace(most: 1, patience: 0)
+        var patient = ExportPacer(most: 1, patience: 0)
         _ = patient.next(after: away, of: 1, now: 0, jitter: 0.5)
         #expect(patient.next(after: away, of: 1, now: 1e9, jitter: 0.5) == .wait(0.4))
     }
 
-    @Test func aParcelMayHaveExactlyItsBytes() throws {
+    @Test func aBatchMayHaveExactlyItsBytes() throws {
         for backlog in [MemoryBacklog(), try SpoolBacklog(directory: directory, maximumBytes: 100)] as [any Backlog] {
             for line in ["aaaa", "bbbb", "cccc"] { try add(line, to: backlog) }
             #expect(try backlog.first(9, bytes: 10)?.count == 2)
@@ -68,7 +68,7 @@ import Testing
         #expect(backlog.isFull)
     }
 
-    @Test func aSpoolIsFullAboveHalfAndRefusesAboveAll() throws {
+    @Test func aSpoolIsFullAboveHalfAndRejectsAboveAll() throws {
         let spool = try SpoolBacklog(directory: directory, maximumBytes: 10)
         try add("1234", to: spool)
         #expect(!spool.isFull)
@@ -91,9 +91,9 @@ import Testing
         #expect(try spool.countLines() == expected.split(separator: " ").count)
         var lines: [String] = []
         for _ in 0..<5 {
-            guard let parcel = try spool.first(1, bytes: 100) else { break }
-            parcel.forEach { lines.append(String(decoding: $0, as: UTF8.self)) }
-            _ = spool.drop(parcel)
+            guard let batch = try spool.first(1, bytes: 100) else { break }
+            batch.forEach { lines.append(String(decoding: $0, as: UTF8.self)) }
+            _ = spool.drop(batch)
         }
         #expect(lines.joined(separator: " ") == expected)
     }
@@ -115,9 +115,9 @@ import Testing
         for status in 100..<600 {
             let head = HTTPResponseHead(
                 version: .http1_1, status: .init(statusCode: status), headers: ["Location": "/b", "Retry-After": "-1"])
-            switch WebhookVerdict(head, from: url, of: 3) {
+            switch WebhookOutcome(head, from: url, of: 3) {
             case .final(.received(3)): found["received", default: []].append(status)
-            case .final(.refused): found["refused", default: []].append(status)
+            case .final(.rejected): found["refused", default: []].append(status)
             case .redirect: found["followed", default: []].append(status)
             case .final(.failed(_, after: nil)): break
             default: found["other", default: []].append(status)
@@ -133,7 +133,7 @@ import Testing
         var target = WebhookTarget(url: try SinkURL("http://h:443/in"))
         target.isCloudEvents = false
         target.headers = [.init(name: "User-Agent", value: "mine"), .init(name: "X-Team", value: "a")]
-        let request = WebhookRequest(Parcel(bytes: Array("1\n".utf8), count: 1), target, nil)
+        let request = WebhookRequest(ExportBatch(bytes: Array("1\n".utf8), count: 1), target, nil)
         #expect(String(buffer: request.body) == "[1]")
         let headers = request.head(to: target.url, seconds: 1).headers.map { "\($0.name.lowercased()): \($0.value)" }
         #expect(
@@ -145,7 +145,8 @@ import Testing
     @Test func aPlainSecretSignsAsItIsAndTheIdFollowsTheBody() throws {
         let secret = Array("secretAAAA".utf8)
         let target = WebhookTarget(url: try SinkURL("http://h"))
-        let request = WebhookRequest(Parcel(bytes: Array("1\n".utf8), count: 1), target, WebhookRequest.key(secret))
+        let request = WebhookRequest(
+            ExportBatch(bytes: Array("1\n".utf8), count: 1), target, WebhookRequest.key(secret))
         let headers = request.head(to: target.url, seconds: 5).headers
         let id = "msg_" + Hex.encode(HashFunction.sha256.hash(Array("[1]".utf8)).bytes.prefix(16))
         #expect(headers["webhook-id"] == [id])

@@ -27,10 +27,10 @@ import Testing
             try Dialer(on: loop, options, threads: .init(count: 1)))
         defer { loop.execute { stream.close() } }
         // More than the server's buffer takes, and less than that of the sender.
-        let parcel = Parcel(bytes: [UInt8](repeating: 0x78, count: 20_000) + [0x0A], count: 1)
-        let outcome = loop.makePromise(of: ParcelOutcome.self)
-        loop.execute { stream.send(parcel) { outcome.succeed($0) } }
-        let expected: ParcelOutcome = isReading ? .received(1) : .failed("the server takes no messages", after: nil)
+        let batch = ExportBatch(bytes: [UInt8](repeating: 0x78, count: 20_000) + [0x0A], count: 1)
+        let outcome = loop.makePromise(of: ExportOutcome.self)
+        loop.execute { stream.send(batch) { outcome.succeed($0) } }
+        let expected: ExportOutcome = isReading ? .received(1) : .failed("the server takes no messages", after: nil)
         #expect(try await outcome.futureResult.get() == expected)
         try await accepted.futureResult.get().close()
     }

@@ -11,10 +11,10 @@ import Testing
         WebhookTarget(url: try SinkURL(url))
     }
 
-    private let parcel = Parcel(bytes: Array("{\"a\":1}\n{\"b\":2}\n".utf8), count: 2)
+    private let batch = ExportBatch(bytes: Array("{\"a\":1}\n{\"b\":2}\n".utf8), count: 2)
 
-    @Test func aParcelBecomesOneArray() throws {
-        let request = WebhookRequest(parcel, try target(), nil)
+    @Test func aBatchBecomesOneArray() throws {
+        let request = WebhookRequest(batch, try target(), nil)
         #expect(String(buffer: request.body) == "[{\"a\":1},{\"b\":2}]")
         let head = request.head(to: try target().url, seconds: 1)
         #expect(head.method == .POST && head.uri == "/in?x=1")
@@ -26,7 +26,7 @@ import Testing
     @Test func aSingleEventStandsAlone() throws {
         var target = try target()
         target.batch = 1
-        let request = WebhookRequest(Parcel(bytes: Array("{\"a\":1}\n".utf8), count: 1), target, nil)
+        let request = WebhookRequest(ExportBatch(bytes: Array("{\"a\":1}\n".utf8), count: 1), target, nil)
         #expect(String(buffer: request.body) == "{\"a\":1}")
         #expect(request.head(to: target.url, seconds: 1).headers["content-type"] == ["application/cloudevents+json"])
     }
@@ -34,7 +34,7 @@ import Testing
     /// The example of the Standard Webhooks specification uses the same construction: id, time and body.
     @Test func theSignatureCoversIdTimeAndBody() throws {
         let secret = Array("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw".utf8)
-        let request = WebhookRequest(parcel, try target(), WebhookRequest.key(secret))
+        let request = WebhookRequest(batch, try target(), WebhookRequest.key(secret))
         let headers = request.head(to: try target().url, seconds: 1_700_000_000).headers
         let id = try #require(headers.first(name: "webhook-id"))
         #expect(headers["webhook-timestamp"] == ["1700000000"])
@@ -47,16 +47,16 @@ import Testing
     }
 
     private func verdict(_ status: Int, _ headers: [(String, String)] = [], url: String = "http://h/a") throws
-        -> WebhookVerdict
+        -> WebhookOutcome
     {
         let head = HTTPResponseHead(
             version: .http1_1, status: HTTPResponseStatus(statusCode: status), headers: HTTPHeaders(headers))
-        return WebhookVerdict(head, from: try SinkURL(url), of: 3)
+        return WebhookOutcome(head, from: try SinkURL(url), of: 3)
     }
 
-    @Test func answersAreSuccessRefusalOrFailure() throws {
+    @Test func answersAreSuccessRejectionOrFailure() throws {
         for status in [200, 202, 204] { #expect(try verdict(status) == .final(.received(3))) }
-        for status in [400, 413, 422] { #expect(try verdict(status) == .final(.refused("HTTP \(status)"))) }
+        for status in [400, 413, 422] { #expect(try verdict(status) == .final(.rejected("HTTP \(status)"))) }
         // A wrong token or address is put right by the operator, and nothing may be lost until then.
         for status in [401, 404, 408, 500, 503] {
             #expect(try verdict(status) == .final(.failed("HTTP \(status)", after: nil)))

@@ -15,7 +15,7 @@ import Testing
 
     @Test func trailersAreEncodedAndNoneReachesTheNextCall() throws {
         let server = try EmbeddedServer()
-        try server.greet()
+        try server.sendHello()
         do {
             let call = try server.call(1, [("grpc-timeout", "1H"), ("token", "t")])
             #expect(call.deadline == call.arrivedAt + .hours(1))
@@ -40,7 +40,7 @@ import Testing
 
     @Test func everyCallIsCountedByMethodCodeAndBytes() throws {
         let server = try EmbeddedServer()
-        var bytesOut = try server.greet().reduce(0) { $0 + $1.bytes.count }
+        var bytesOut = try server.sendHello().reduce(0) { $0 + $1.bytes.count }
         try server.call(1).respond([1, 2, 3, 4, 5, 6, 7])
         try server.call(3).finish(RPCStatus(.unauthenticated, ""))
         try server.request(5, EmbeddedServer.stream)
@@ -68,7 +68,7 @@ import Testing
 
     // MARK: Calls that did not arrive as gRPC
 
-    private final class Carrier: CallCarrier {
+    private final class Transport: CallTransport {
         var isWritable = true
         var seen: [String] = []
 
@@ -78,43 +78,43 @@ import Testing
         }
     }
 
-    private func carried(_ server: EmbeddedServer, _ carrier: Carrier) throws -> ServerCall {
+    private func carried(_ server: EmbeddedServer, _ transport: Transport) throws -> ServerCall {
         var peer = PeerAddress(try SocketAddress(ipAddress: "10.0.0.1", port: 5))
         peer.certificateName = "ann"
         return try #require(
             ServerCall.begin(
-                MethodID(rawValue: 1), server.routes, on: server.loop, carrier: carrier,
+                MethodID(rawValue: 1), server.routes, on: server.loop, transport: transport,
                 metadata: [(Array("token".utf8), [0x74])], timeoutNanoseconds: nil, peer: peer.anonymous))
     }
 
-    @Test func aCarriedCallHasNoCertificateAndWaitsForItsCarrier() throws {
-        let (server, carrier) = (try EmbeddedServer(), Carrier())
-        let call = try carried(server, carrier)
+    @Test func aCarriedCallHasNoCertificateAndWaitsForItsTransport() throws {
+        let (server, transport) = (try EmbeddedServer(), Transport())
+        let call = try carried(server, transport)
         #expect(call.certificateName == nil && call.peer.description == "10.0.0.1:5")
         #expect(call.metadata.string("token") == "t")
         call.receive(framed: zeros(5 + 70_000), ends: true)
         #expect(server.service.messages == [zeros(70_000)])
 
-        carrier.isWritable = false
+        transport.isWritable = false
         for byte in [1, 2] as [UInt8] { call.send([byte]) }
         call.finish(RPCStatus(.aborted, ""), trailers: [("a", "b")])
         _ = try server.output()
-        #expect(carrier.seen.isEmpty && server.loop.bufferedBytes == 12)
-        carrier.isWritable = true
-        call.carrierIsWritable()
+        #expect(transport.seen.isEmpty && server.loop.bufferedBytes == 12)
+        transport.isWritable = true
+        call.transportIsWritable()
         _ = try server.output()
-        #expect(carrier.seen == ["[1]", "[2]", "aborted 1"] && server.loop.bufferedBytes == 0)
+        #expect(transport.seen == ["[1]", "[2]", "aborted 1"] && server.loop.bufferedBytes == 0)
         #expect(server.service.events == ["half closed", "closed aborted"])
     }
 
-    @Test func aCarrierThatCancelsHearsNothingMore() throws {
-        let (server, carrier) = (try EmbeddedServer(), Carrier())
-        let call = try carried(server, carrier)
+    @Test func aTransportThatCancelsHearsNothingMore() throws {
+        let (server, transport) = (try EmbeddedServer(), Transport())
+        let call = try carried(server, transport)
         call.send([1])
         call.drain()
         for _ in 0..<2 { call.cancel() }
         _ = try server.output()
-        #expect(carrier.seen.isEmpty && server.service.events == ["draining", "closed cancelled"])
+        #expect(transport.seen.isEmpty && server.service.events == ["draining", "closed cancelled"])
         #expect(server.loop.bufferedBytes == 0 && server.loop.statistics.handled.reduce(0, +) == 1)
     }
 }

@@ -49,43 +49,43 @@ import Testing
         #expect(!call.phase.awaitsRequest)
     }
 
-    @Test func aClientThatEndsBeforeItSendsIsRefused() {
+    @Test func aClientThatEndsBeforeItSendsIsRejected() {
         var call = unary()
-        #expect(call.endRequest(hasRest: false) == .refuseEmpty)
+        #expect(call.endRequest(hasRest: false) == .rejectEmpty)
         #expect(call.finish(hasMessage: false) == .submitTrailersOnly)
         #expect(call.phase == .ended(hasSent: false, requestEnded: true))
     }
 
-    @Test func aRequestThatEndsInsideItsMessageIsRefused() {
+    @Test func aRequestThatEndsInsideItsMessageIsRejected() {
         var call = unary()
         #expect(call.receiveData() == .read)
-        #expect(call.endRequest(hasRest: true) == .refuseTruncated)
+        #expect(call.endRequest(hasRest: true) == .rejectTruncated)
         var other = stream()
         #expect(other.receiveData() == .read)
         #expect(other.finishDelivery(hasRest: true) == .nothing)
-        #expect(other.endRequest(hasRest: true) == .refuseTruncated)
+        #expect(other.endRequest(hasRest: true) == .rejectTruncated)
     }
 
-    @Test func twoMessagesOnAUnaryCallAreRefused() {
+    @Test func twoMessagesOnAUnaryCallAreRejected() {
         var inOneFrame = unary()
         #expect(inOneFrame.receiveData() == .read)
-        #expect(inOneFrame.completeMessage(isFollowed: true, endsRequest: true) == .refuse)
+        #expect(inOneFrame.completeMessage(isFollowed: true, endsRequest: true) == .reject)
 
         var inTwoFrames = unary()
         _ = inTwoFrames.receiveData()
         _ = inTwoFrames.completeMessage(isFollowed: false, endsRequest: false)
-        #expect(inTwoFrames.receiveData() == .refuse)
+        #expect(inTwoFrames.receiveData() == .reject)
 
         var inTwoPartsOfTheLastFrame = unary()
         _ = inTwoPartsOfTheLastFrame.receiveData()
         _ = inTwoPartsOfTheLastFrame.completeMessage(isFollowed: false, endsRequest: true)
-        #expect(inTwoPartsOfTheLastFrame.receiveData() == .refuse)
+        #expect(inTwoPartsOfTheLastFrame.receiveData() == .reject)
     }
 
-    @Test func aRefusedHeadIsAnsweredAndTheRestIsDropped() {
+    @Test func aRejectedHeadIsAnsweredAndTheRestIsDropped() {
         var call = CallState()
         #expect(call.phase.isHead && !call.isOpen)
-        call.refuse()
+        call.reject()
         #expect(call.receiveData() == .drop)
         #expect(call.endRequest(hasRest: false) == .nothing)
         #expect(call.phase.requestHasEnded)
@@ -141,12 +141,12 @@ import Testing
         #expect(call.resume() == false)
     }
 
-    @Test func aPausedStreamThatEndsInsideAMessageIsRefusedWhenItResumes() {
+    @Test func aPausedStreamThatEndsInsideAMessageIsRejectedWhenItResumes() {
         var call = stream()
         call.pause()
         #expect(call.endRequest(hasRest: true) == .nothing)
         #expect(call.resume() == true)
-        #expect(call.finishDelivery(hasRest: true) == .refuseTruncated)
+        #expect(call.finishDelivery(hasRest: true) == .rejectTruncated)
     }
 
     @Test func aHandlerThatPausesAndResumesWhileItRunsIsNotCalledAgainFromInside() {
@@ -201,7 +201,7 @@ import Testing
         #expect(call.sent(isLow: true) == false)
     }
 
-    @Test func theAnswerDropsTheRestOfTheRequest() {
+    @Test func theResponseDropsTheRestOfTheRequest() {
         var call = stream()
         _ = call.receiveData()
         #expect(call.finish(hasMessage: false) == .submitTrailersOnly)
@@ -225,7 +225,7 @@ import Testing
         #expect(waiting.deadlineAction(hasUnsent: false) == .finish)
     }
 
-    @Test func aDeadlineDuringAHalfSentReplyResetsTheStream() {
+    @Test func aDeadlineDuringAHalfSentResponseResetsTheStream() {
         var call = called()
         _ = call.finish(hasMessage: true)
         _ = call.sent(isLow: false)
@@ -270,7 +270,7 @@ import Testing
         while index < calls.count {
             let call = calls[index]
             index += 1
-            add(call) { $0.refuse() }
+            add(call) { $0.reject() }
             add(call) { _ = $0.receiveData() }
             if call.phase.takesMessages {
                 add(call) { _ = $0.completeMessage(isFollowed: false, endsRequest: false) }
@@ -311,7 +311,7 @@ import Testing
         }
     }
 
-    @Test func aReplyToACallThatIsGoneChangesNothing() {
+    @Test func aResponseToACallThatIsGoneChangesNothing() {
         for before in everyPhase() {
             var call = before
             _ = call.close()
@@ -322,7 +322,7 @@ import Testing
             #expect(call.resume() == false)
             #expect(call.endRequest(hasRest: true) == .nothing)
             call.begin(isUnary: true)
-            call.refuse()
+            call.reject()
             call.pause()
             call.reset()
             #expect(call.phase == .closed, "after \(before.phase)")

@@ -15,8 +15,8 @@ import Testing
         // Around the copy limit, the frame size, the initial window and the receive bound.
         for size in [0, 1, 40, 2043, 2048, 2049, 16379, 16384, 65535, 1 << 20, 2_097_152] {
             let message = (0..<size).map { UInt8(truncatingIfNeeded: $0 &* 31) }
-            let reply = try client.unary(TestMethod.echo.path, message).get()
-            #expect(reply.message == message, "size \(size)")
+            let response = try client.unary(TestMethod.echo.path, message).get()
+            #expect(response.message == message, "size \(size)")
         }
     }
 
@@ -30,7 +30,7 @@ import Testing
             #expect(throws: RPCStatus(.failedPrecondition, text)) { try result.get() }
         }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         peer.request(1, TestMethod.fail.path, grpcMessage(Array("no".utf8)))
         let frame = peer.find { $0.type == RawFrame.headers }
         #expect(frame?.flags == RawFrame.endHeaders | RawFrame.endStream)
@@ -61,11 +61,11 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let reply = try client.unary(
+        let response = try client.unary(
             TestMethod.metadata.path, [],
             metadata: [("Token", "secret"), ("blob-bin", "AAH/")]
         ).get()
-        let text = String(decoding: reply.message, as: UTF8.self)
+        let text = String(decoding: response.message, as: UTF8.self)
         #expect(text == "secret|[0, 1, 255]|127.0.0.1:\(server.port)|agent|none")
     }
 
@@ -73,13 +73,13 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         let begun = Date()
         peer.request(1, TestMethod.never.path, grpcMessage([1]), [("grpc-timeout", "60m")])
-        let answer = peer.response(1)
+        let response = peer.response(1)
         let elapsed = Date().timeIntervalSince(begun)
-        #expect(answer.headers["grpc-status"] == "4")
-        #expect(answer.headers["grpc-message"] == "context deadline exceeded")
+        #expect(response.headers["grpc-status"] == "4")
+        #expect(response.headers["grpc-message"] == "context deadline exceeded")
         #expect(elapsed > 0.055 && elapsed < 3, "took \(elapsed)")
         #expect(server.journal.waitFor("closed"))
         #expect(server.journal.count("closed") == 1)
@@ -111,7 +111,7 @@ import Testing
         let client = try RPCClient.connectAndWait(host: "127.0.0.1", port: server.port)
         defer { client.close() }
         // The server's windows are open, so the message is stuck in the socket.
-        #expect(server.hasGreeted())
+        #expect(server.hasPreface())
         let result = client.unary(
             TestMethod.echo.path, [UInt8](repeating: 0, count: 64 << 20), timeout: .milliseconds(500))
         #expect(throws: RPCStatus.deadlineExceeded) { try result.get() }
@@ -164,7 +164,7 @@ import Testing
         defer { server.stop() }
         do {
             let peer = try RawPeer(port: server.port)
-            peer.greet()
+            peer.sendHello()
             for number in 0..<50 {
                 peer.request(
                     UInt32(number) * 2 + 1, TestMethod.stream.path, grpcMessage([1]), ends: false)
@@ -191,7 +191,7 @@ import Testing
                     return try await client.unary(path, message).get().message == message
                 }
             }
-            for try await isRight in group { #expect(isRight) }
+            for try await isCorrect in group { #expect(isCorrect) }
         }
     }
 
@@ -243,7 +243,7 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         let body = grpcMessage(Array("hello world".utf8))
         var stream: UInt32 = 1
         for cut in 0...body.count {
@@ -257,8 +257,8 @@ import Testing
                     peer.write(
                         .init(type: RawFrame.data, flags: RawFrame.endStream, stream: stream))
                 }
-                let answer = peer.response(stream)
-                #expect(answer.data == body && answer.headers["grpc-status"] == "0", "cut \(cut)")
+                let response = peer.response(stream)
+                #expect(response.data == body && response.headers["grpc-status"] == "0", "cut \(cut)")
                 stream += 2
             }
         }

@@ -20,7 +20,7 @@ import Testing
             ($0.maxConcurrentStreams, $0.initialWindowBytes, $0.maxHeaderListBytes) = (7, 2000, 5000)
             $0.connectionWindowBytes = 70_000
         }
-        let first = try server.greet()
+        let first = try server.sendHello()
         let settings: [[UInt8]] = [[0, 3], bigEndian(7), [0, 4], bigEndian(2000), [0, 6], bigEndian(5000)]
         #expect(first.map(\.payload) == [settings.flatMap { $0 }, bigEndian(70_000 - 65_535), []])
 
@@ -37,7 +37,7 @@ import Testing
 
     @Test func aPausedStreamTakesExactlyItsWindowAndGetsItBack() throws {
         let server = try EmbeddedServer { $0.initialWindowBytes = 1000 }
-        try server.greet()
+        try server.sendHello()
         for stream in [1, 3] as [UInt32] {
             try server.request(stream, EmbeddedServer.stream)
             server.service.calls.last?.pauseReceiving()
@@ -52,22 +52,22 @@ import Testing
     @Test func aHeaderListMayHaveExactlyItsLimit() throws {
         let size = requestHeaders(EmbeddedServer.unary, [("a", "")]).reduce(0) { $0 + $1.0.count + $1.1.count + 32 }
         let server = try EmbeddedServer { $0.maxHeaderListBytes = size }
-        try server.greet()
+        try server.sendHello()
         try server.request(1, EmbeddedServer.unary, [1], [("a", "")])
         #expect(server.service.calls.first?.metadata.contains("a") == true)
         try server.request(3, EmbeddedServer.unary, nil, [("a", String(repeating: "b", count: size))])
         #expect(
             try server.lines() == ["3: grpc-status=8 grpc-message=grpc: request header list too large", "3: reset 0"])
         try server.request(5, EmbeddedServer.unary, nil, [("a", String(repeating: "b", count: size + 1))])
-        #expect(try server.lines() == ["goodbye after 5: 11"] && server.refusals.all == ["flood"])
+        #expect(try server.lines() == ["goodbye after 5: 11"] && server.rejections.all == ["flood"])
     }
 
     @Test func oneFrameHasAtMostThirtyTwoSettings() throws {
         let server = try EmbeddedServer()
-        try server.greet()
-        for (count, answer) in [(32, "settings"), (33, "goodbye after 0: 11")] {
+        try server.sendHello()
+        for (count, response) in [(32, "settings"), (33, "goodbye after 0: 11")] {
             try server.send(RawFrame(type: RawFrame.settings, payload: zeros(6 * count)))
-            #expect(try server.lines() == [answer])
+            #expect(try server.lines() == [response])
         }
     }
 
@@ -75,13 +75,13 @@ import Testing
         let server = try EmbeddedServer {
             if perLoop { $0.maxPartialBytesPerLoop = 300 } else { $0.maxPartialBytesPerConnection = 300 }
         }
-        try server.greet()
+        try server.sendHello()
         for stream in [1, 3, 5] as [UInt32] {
             try server.request(stream, EmbeddedServer.unary)
             try server.send(data(stream, Array(grpcMessage(zeros(1000)).prefix(stream == 5 ? 1 : 150))))
         }
-        let refusal = "5: grpc-status=8 grpc-message=grpc: too many bytes of incomplete request messages"
-        #expect(try server.lines() == [refusal, "5: reset 0"])
+        let rejection = "5: grpc-status=8 grpc-message=grpc: too many bytes of incomplete request messages"
+        #expect(try server.lines() == [rejection, "5: reset 0"])
         #expect(try server.loop.partialBytes == 300 && server.http2().partialBytes == 300)
         try server.send(RawFrame(type: RawFrame.reset, stream: 1, payload: bigEndian(8)))
         #expect(try server.loop.partialBytes == 150 && server.http2().partialBytes == 150)
@@ -89,13 +89,14 @@ import Testing
         #expect(server.loop.partialBytes == 0 && server.loop.metadataBytes == 0)
     }
 
-    @Test(arguments: [false, true]) func aClientThatDoesNotReadStillGetsRepliesBelowFourKibibytes(perLoop: Bool) throws
+    @Test(arguments: [false, true]) func aClientThatDoesNotReadStillGetsResponsesBelowFourKibibytes(perLoop: Bool)
+        throws
     {
         let server = try EmbeddedServer {
             if perLoop { $0.maxBufferedBytesPerLoop = 10_000 } else { $0.maxBufferedBytesPerConnection = 10_000 }
             $0.writeBufferHighWaterBytes = 100
         }
-        try server.greet(window: 0)
+        try server.sendHello(window: 0)
         let calls = try (0..<6).map { try server.call(2 * $0 + 1) }
         var room: [Bool] = []
         // Each reply has a prefix of five bytes.
@@ -111,7 +112,7 @@ import Testing
 
     @Test func aStreamIsFullAboveItsHighMarkUntilItIsBelowItsLowMark() throws {
         let server = try EmbeddedServer { ($0.writeBufferHighWaterBytes, $0.writeBufferLowWaterBytes) = (100, 20) }
-        try server.greet(window: 0)
+        try server.sendHello(window: 0)
         try server.request(1, EmbeddedServer.stream)
         let call = try #require(server.service.calls.first)
         call.send(zeros(95))
@@ -125,19 +126,19 @@ import Testing
 
     // MARK: Times
 
-    @Test func aGreetingHasExactlyItsTime() throws {
+    @Test func aHelloHasExactlyItsTime() throws {
         let server = try EmbeddedServer { $0.handshakeTimeout = .seconds(77) }
         try server.send("PRI * HTTP")
         _ = try server.lines()
         try server.http2().sweep(now: server.acceptedAt + .seconds(77) - moment)
         #expect(try server.lines().isEmpty)
         try server.http2().sweep(now: server.acceptedAt + .seconds(77))
-        #expect(try server.lines() == ["goodbye after 0: 4"] && server.refusals.all == ["handshake"])
+        #expect(try server.lines() == ["goodbye after 0: 4"] && server.rejections.all == ["handshake"])
     }
 
     @Test func aSilentClientIsPingedOnceAndThenDropped() throws {
         let server = try EmbeddedServer { ($0.keepaliveInterval, $0.keepaliveTimeout) = (.seconds(70), .seconds(30)) }
-        try server.greet()
+        try server.sendHello()
         let connection = try server.http2()
         let due = connection.lastReadAt + .seconds(70)
         var seen: [[String]] = []
@@ -154,7 +155,7 @@ import Testing
         let server = try EmbeddedServer {
             ($0.stalledConnectionTimeout, $0.keepaliveInterval, $0.idleTimeout) = (.seconds(40), .hours(9), .hours(9))
         }
-        try server.greet()
+        try server.sendHello()
         let connection = try server.http2()
         func read(_ reads: Bool) {
             server.channel.isWritable = reads
@@ -166,12 +167,12 @@ import Testing
         #expect(server.isOpen)
         if readsAgain { read(true) }
         connection.sweep(now: due)
-        #expect(server.isOpen == readsAgain && server.refusals.all == (readsAgain ? [] : ["unread"]))
+        #expect(server.isOpen == readsAgain && server.rejections.all == (readsAgain ? [] : ["unread"]))
     }
 
     @Test func aConnectionIsIdleFromTheEndOfItsLastCall() throws {
         let server = try EmbeddedServer { $0.idleTimeout = .seconds(50) }
-        try server.greet()
+        try server.sendHello()
         let call = try server.call(1)
         let connection = try server.http2()
         connection.sweep(now: server.acceptedAt + .seconds(51))
@@ -184,11 +185,11 @@ import Testing
         #expect(try server.lines() == ["goodbye after \(Int32.max): 0", "ping"])
     }
 
-    @Test func aRequestThatNeverArrivesAndAnAnswerThatIsNeverReadEnd() throws {
+    @Test func aRequestThatNeverArrivesAndAResponseThatIsNeverReadEnd() throws {
         let server = try EmbeddedServer {
             ($0.requestReceiveTimeout, $0.stalledStreamTimeout) = (.seconds(40), .seconds(90))
         }
-        try server.greet(window: 0)
+        try server.sendHello(window: 0)
         let unread = try server.call(1)
         try server.request(3, EmbeddedServer.unary)
         let start = server.loop.now
@@ -208,7 +209,7 @@ import Testing
 
     @Test func aDrainServesNoCallAfterItsLastGoodbyeAndEndsInTime() throws {
         let server = try EmbeddedServer { $0.drainTimeout = .seconds(3000) }
-        try server.greet()
+        try server.sendHello()
         try server.request(1, EmbeddedServer.stream)
         server.loop.beginDrain()
         let ping = try #require(try server.frames().last)

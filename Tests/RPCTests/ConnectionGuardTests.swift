@@ -18,7 +18,7 @@ import Testing
 
     /// The text of the violation; nil if there is none.
     private func violation(_ event: () throws -> Void) -> String? {
-        do { try event() } catch { return (error as? Violation).map { "\($0.text)" } }
+        do { try event() } catch { return (error as? Violation).map { "\($0.message)" } }
         return nil
     }
 
@@ -107,7 +107,7 @@ import Testing
         #expect(violation { try peer.inflated(1 << 20, from: 1000, now: now) } == "too_many_inflated_bytes")
     }
 
-    @Test func refusalsThatThePeerProvokesAreCounted() throws {
+    @Test func rejectionsThatThePeerProvokesAreCounted() throws {
         var peer = guarded { $0.maxProvokedResetBurst = 2 }
         try peer.provoked("too_many_stream_errors", now: now)
         try peer.provoked("header list too large", now: now)

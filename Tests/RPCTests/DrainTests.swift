@@ -4,7 +4,7 @@ import Testing
 
 @testable import MoonraftRPC
 
-/// A drain refuses new work, finishes open calls and closes every connection.
+/// A drain rejects new work, finishes open calls and closes every connection.
 /// Method: one call of each kind open while the drain begins.
 @Suite struct DrainTests {
     /// The stream ends when its last frame is handed to the socket, which may take much longer to send it.
@@ -18,7 +18,7 @@ import Testing
         let sizes = Array(stride(from: 400_000, to: 5_000_000, by: 400_000))
         let peers = try sizes.map { size in
             let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
-            peer.greet(settings: [0, 4] + bigEndian(1 << 30))
+            peer.sendHello(settings: [0, 4] + bigEndian(1 << 30))
             peer.write(.init(type: RawFrame.windowUpdate, payload: bigEndian(1 << 30)))
             peer.request(1, TestMethod.big.path, grpcMessage(Array("\(size)".utf8)))
             peer.write(.init(type: RawFrame.goAway, payload: bigEndian(0) + bigEndian(0)))
@@ -36,7 +36,7 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         peer.request(1, TestMethod.delayed.path, grpcMessage([7]))
         peer.request(3, TestMethod.stream.path, grpcMessage([1]), ends: false)
         var goAways: [RawFrame] = []
@@ -72,7 +72,7 @@ import Testing
         let server = try TestServer { $0.drainTimeout = .milliseconds(300) }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         peer.request(1, TestMethod.never.path, grpcMessage([1]))
         #expect(server.journal.waitFor("never called"))
         let begun = Date()

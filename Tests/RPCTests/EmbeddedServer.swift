@@ -27,13 +27,13 @@ final class EmbeddedServer {
     let loop: ServerLoop
     let routes: RouteTable
     let service = Service()
-    let refusals = Journal()
+    let rejections = Journal()
     let acceptedAt: NIODeadline
     private let decoder = HeaderDecoder()
 
     init(_ adjust: (inout RPCServerConfiguration) -> Void = { _ in }) throws {
         var configuration = RPCServerConfiguration()
-        configuration.connectionRefused = { [refusals] in refusals.note($0.reason.name) }
+        configuration.connectionRefused = { [rejections] in rejections.note($0.reason.name) }
         adjust(&configuration)
         loop = ServerLoop(eventLoop: channel.eventLoop, index: 0, configuration: configuration)
         let service = service
@@ -52,7 +52,7 @@ final class EmbeddedServer {
                 }),
         ])
         loop.countMethods(routes.methodCount)
-        let client = ArrivingClient(channel, loop, isSecure: false)
+        let client = AcceptedClient(channel, loop, isSecure: false)
         acceptedAt = client.acceptedAt
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         try channel.pipeline.syncOperations.addHandler(
@@ -94,7 +94,7 @@ final class EmbeddedServer {
     ///
     /// - Parameter window: how many bytes the server may send on each stream.
     @discardableResult
-    func greet(window: UInt32 = 65_535) throws -> [RawFrame] {
+    func sendHello(window: UInt32 = 65_535) throws -> [RawFrame] {
         try send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         try send(
             RawFrame(type: RawFrame.settings, payload: [0, 4] + bigEndian(window)),

@@ -18,7 +18,7 @@ import Testing
         let server = try TestServer(adjust)
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         send(peer)
         #expect(server.serves(), "\(name): canary")
         let goAway = peer.findGoAway()
@@ -43,14 +43,14 @@ import Testing
     }
 
     /// The Go client renews a lease once with a stream that it cancels after the answer.
-    @Test func cancellingAfterTheAnswerIsNoFlood() throws {
+    @Test func cancellingAfterTheResponseIsNoFlood() throws {
         let server = try TestServer {
             $0.maxResetBurst = 3
             $0.resetsPerSecond = 0
         }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         for number in 0..<50 {
             let stream = UInt32(number) * 2 + 1
             peer.request(stream, TestMethod.stream.path, grpcMessage([1]), ends: false)
@@ -69,7 +69,7 @@ import Testing
         }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         func cancel(_ streams: Range<UInt32>, after wait: () -> Void = {}) {
             for number in streams { peer.request(number * 2 + 1, TestMethod.never.path, grpcMessage([1])) }
             wait()
@@ -88,7 +88,7 @@ import Testing
         #expect(peer.findGoAway()?.debugText == "too_many_resets")
     }
 
-    /// Each request is refused after its first bytes, while most of it is still on its way.
+    /// Each request is rejected after its first bytes, while most of it is still on its way.
     @Test func requestsThatAreTooLongAreNoFlood() throws {
         let server = try TestServer {
             $0.maxControlFrameBurst = 100
@@ -98,11 +98,11 @@ import Testing
         defer { server.stop() }
         let client = try server.client()
         defer { client.close() }
-        let replies = (0..<20).map { _ in
+        let responses = (0..<20).map { _ in
             client.unaryFuture(TestMethod.echo.path, [UInt8](repeating: 1, count: 500_000))
         }
-        for reply in replies {
-            guard case .failure(let status) = try reply.wait() else {
+        for response in responses {
+            guard case .failure(let status) = try response.wait() else {
                 Issue.record("a message over the limit was taken")
                 return
             }
@@ -286,7 +286,7 @@ import Testing
         let server = try TestServer { $0.maxHeaderListBytes = 4000 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         func request(_ stream: UInt32, bytes: Int) {
             let value = String(repeating: "v", count: 400)
             let extra = (0..<bytes / 400).map { ("h\($0)", value) }
@@ -303,8 +303,8 @@ import Testing
             }
         }
         request(1, bytes: 5000)
-        let answer = peer.response(1)
-        #expect(answer.headers["grpc-status"] == "8", "over the limit: \(answer)")
+        let response = peer.response(1)
+        #expect(response.headers["grpc-status"] == "8", "over the limit: \(response)")
         peer.request(3, TestMethod.echo.path, grpcMessage([1]))
         #expect(peer.response(3).headers["grpc-status"] == "0")
         request(5, bytes: 9000)

@@ -4,17 +4,17 @@ import Testing
 
 /// The parts of HTTP/2 that need no socket.
 @Suite struct FrameReaderTests {
-    private static let greeting =
+    private static let hello =
         Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + RawFrame(type: RawFrame.settings).bytes
 
     /// One line for each frame, and one for the error, if the bytes arrive in pieces of `size`.
-    private func read(_ bytes: [UInt8], inPiecesOf size: Int) -> [String] {
+    private func read(_ bytes: [UInt8], inChunksOf size: Int) -> [String] {
         var reader = FrameReader(maxContinuationFrames: 2)
         var lines: [String] = []
         do {
             for start in stride(from: 0, to: bytes.count, by: size) {
-                try Array(bytes[start..<min(bytes.count, start + size)]).withUnsafeBytes { piece in
-                    var input = piece
+                try Array(bytes[start..<min(bytes.count, start + size)]).withUnsafeBytes { chunk in
+                    var input = chunk
                     while let (header, frame) = try reader.next(from: &input) {
                         switch frame {
                         case .data(let bytes): lines.append("data \(header.stream) \(Array(bytes))")
@@ -32,7 +32,7 @@ import Testing
     }
 
     private func read(_ frames: [RawFrame]) -> [String] {
-        Array(read(Self.greeting + frames.flatMap(\.bytes), inPiecesOf: 1 << 20).dropFirst())
+        Array(read(Self.hello + frames.flatMap(\.bytes), inChunksOf: 1 << 20).dropFirst())
     }
 
     @Test func framesAreTheSameHoweverTheBytesArrive() {
@@ -45,12 +45,12 @@ import Testing
             .init(type: RawFrame.windowUpdate, payload: bigEndian(0x8000_0005)),
             .init(type: RawFrame.data, flags: 1, stream: 1),
         ]
-        let bytes = Self.greeting + frames.flatMap(\.bytes)
+        let bytes = Self.hello + frames.flatMap(\.bytes)
         let expected = [
             "settings []", "headers 1 [10, 11, 12]", "data 1 [20, 21]", "ignored", "windowUpdate(increment: 5)",
             "data 1 []",
         ]
-        for size in 1...bytes.count { #expect(read(bytes, inPiecesOf: size) == expected, "pieces of \(size)") }
+        for size in 1...bytes.count { #expect(read(bytes, inChunksOf: size) == expected, "pieces of \(size)") }
     }
 
     @Test func framesOfTheWrongShapeAreErrors() {
@@ -74,7 +74,7 @@ import Testing
 
     @Test func theFirstFrameMustBeSettings() {
         let ping = RawFrame(type: RawFrame.ping, payload: [UInt8](repeating: 0, count: 8))
-        #expect(read(Self.greeting.dropLast(9) + ping.bytes, inPiecesOf: 100) == ["protocolError"])
+        #expect(read(Self.hello.dropLast(9) + ping.bytes, inChunksOf: 100) == ["protocolError"])
     }
 
     @Test func theTableOfStreamsAgreesWithADictionary() {

@@ -3,7 +3,7 @@ import Testing
 
 @testable import MoonraftRPC
 
-/// Messages compressed by a client are decompressed within the size limit, or refused with a reason.
+/// Messages compressed by a client are decompressed within the size limit, or rejected with a reason.
 @Suite struct GzipTests {
     /// One gzip member.
     private func compressed(_ bytes: [UInt8]) -> [UInt8] {
@@ -62,7 +62,7 @@ import Testing
         }
     }
 
-    @Test func brokenInputIsRefusedAtEveryByte() throws {
+    @Test func brokenInputIsRejectedAtEveryByte() throws {
         let bytes = (0..<300).map { UInt8(truncatingIfNeeded: $0 &* 7) }
         let sound = compressed(bytes)
         for end in 0..<sound.count {

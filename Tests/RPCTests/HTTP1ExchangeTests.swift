@@ -29,7 +29,7 @@ import Testing
         }
     }
 
-    @Test func anAnswerInPartsHasChunksWithHexadecimalLengths() throws {
+    @Test func aResponseInPartsHasChunksWithHexadecimalLengths() throws {
         let server = try EmbeddedServer()
         try server.send(post(path))
         let responder = try server.responder()
@@ -43,7 +43,7 @@ import Testing
         #expect(server.service.requests.count == 2)
     }
 
-    @Test func aDrainTellsTheHandlerAndEndsTheConnectionAfterTheAnswer() throws {
+    @Test func aDrainTellsTheHandlerAndEndsTheConnectionAfterTheResponse() throws {
         let server = try EmbeddedServer()
         try server.send(post(path))
         let responder = try server.responder()
@@ -54,7 +54,7 @@ import Testing
         #expect(try server.text().hasPrefix("HTTP/1.1 200") && !server.isOpen)
     }
 
-    @Test func anAnswerDuringADrainSaysThatItIsTheLast() throws {
+    @Test func aResponseDuringADrainSaysThatItIsTheLast() throws {
         let server = try EmbeddedServer()
         try server.send(String(post(path).prefix(20)))
         server.loop.beginDrain()

@@ -44,9 +44,9 @@ import Testing
             let peer = try RawPeer(port: server.port)
             peer.write(Array(requests.joined().utf8))
             peer.closeOutput()
-            let answers = read(peer, until: "never")
-            let count = answers.components(separatedBy: "late answer").count - 1
-            #expect(count == requests.count, "\(requests) \(answers)")
+            let responses = read(peer, until: "never")
+            let count = responses.components(separatedBy: "late answer").count - 1
+            #expect(count == requests.count, "\(requests) \(responses)")
             #expect(peer.isClosedByPeer)
         }
         // Nobody answers half a request, and an answer that may never come is not waited for.
@@ -66,9 +66,9 @@ import Testing
         let peer = try RawPeer(port: server.port)
         peer.write(Array("GET /long HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n".utf8))
         usleep(300_000)
-        var answer: [UInt8] = []
-        while let bytes = peer.readBytes() { answer += bytes }
-        #expect(answer.suffix(7) == Array("the end".utf8)[...])
+        var response: [UInt8] = []
+        while let bytes = peer.readBytes() { response += bytes }
+        #expect(response.suffix(7) == Array("the end".utf8)[...])
     }
 
     @Test func bytesMayComeOneByOne() throws {
@@ -177,7 +177,7 @@ import Testing
         #expect(server.serves())
     }
 
-    @Test func malformedRequestsAreRefused() throws {
+    @Test func malformedRequestsAreRejected() throws {
         let server = try TestServer()
         defer { server.stop() }
         let requests = [

@@ -19,7 +19,7 @@ import Testing
 
     private func connect(_ settings: [UInt8] = []) throws -> RawPeer {
         let peer = try RawPeer(port: server.port)
-        peer.greet(settings: settings)
+        peer.sendHello(settings: settings)
         return peer
     }
 
@@ -43,7 +43,7 @@ import Testing
         return frames
     }
 
-    private func greeted(_ settings: [UInt8] = []) throws -> RawPeer {
+    private func connected(_ settings: [UInt8] = []) throws -> RawPeer {
         let peer = try connect(settings)
         _ = peer.find { $0.type == RawFrame.settings && $0.flags == RawFrame.ack }
         return peer
@@ -56,7 +56,7 @@ import Testing
     // MARK: Windows of the client
 
     @Test func aResponseStopsAtTheWindowOfItsStream() throws {
-        let peer = try greeted(setting(.initialWindowSize, 10))
+        let peer = try connected(setting(.initialWindowSize, 10))
         ask(peer, 1, forBytes: 100)
         #expect(dataBytes(frames(peer)) == 10)
         peer.write(.init(type: RawFrame.windowUpdate, stream: 1, payload: bigEndian(30)))
@@ -68,7 +68,7 @@ import Testing
     }
 
     @Test func aNewInitialWindowChangesOpenStreamsAndCanMakeThemNegative() throws {
-        let peer = try greeted(setting(.initialWindowSize, 50))
+        let peer = try connected(setting(.initialWindowSize, 50))
         func change(to window: UInt32) {
             peer.write(.init(type: RawFrame.settings, payload: setting(.initialWindowSize, window)))
             _ = peer.find { $0.type == RawFrame.settings }
@@ -83,7 +83,7 @@ import Testing
     }
 
     @Test func aClosedConnectionWindowHoldsDataButNotErrors() throws {
-        let peer = try greeted(setting(.initialWindowSize, 1 << 20))
+        let peer = try connected(setting(.initialWindowSize, 1 << 20))
         ask(peer, 1, forBytes: 70_000)
         #expect(dataBytes(frames(peer)) == 65_535)
         peer.request(3, TestMethod.fail.path, grpcMessage([]))
@@ -93,7 +93,7 @@ import Testing
     }
 
     @Test func aShortResponseOvertakesALongOne() throws {
-        let peer = try greeted(setting(.initialWindowSize, 1 << 20))
+        let peer = try connected(setting(.initialWindowSize, 1 << 20))
         ask(peer, 1, forBytes: 500_000)
         _ = frames(peer)
         ask(peer, 3, forBytes: 10)
@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test func callsThatAreCancelledBehindAClosedWindowDoNotHoldUpLaterOnes() throws {
-        let peer = try greeted()
+        let peer = try connected()
         ask(peer, 1, forBytes: 65_535)
         // The first response must take the whole window, and not share it with the second.
         _ = frames(peer)
@@ -121,21 +121,22 @@ import Testing
     // MARK: Windows of the server
 
     @Test func paddingIsRemovedAndItsWindowComesBack() throws {
-        let peer = try greeted()
+        let peer = try connected()
         let padding = [UInt8](repeating: 0, count: 255)
         let block = [255] + bigEndian(0) + [16] + hpack(requestHeaders(TestMethod.stream.path)) + padding
         peer.write(.init(type: RawFrame.headers, flags: 0x2C, stream: 1, payload: block))
         // The messages alone would not fill half of the window.
         let frame = RawFrame(type: RawFrame.data, flags: 0x08, stream: 1, payload: [255] + grpcMessage([7]) + padding)
         peer.write((0..<40).flatMap { _ in frame.bytes })
-        let answer = frames(peer)
+        let response = frames(peer)
         #expect(
-            answer.filter { $0.type == RawFrame.data }.flatMap(\.payload) == (0..<40).flatMap { _ in grpcMessage([7]) })
-        #expect(answer.contains { $0.type == RawFrame.windowUpdate && $0.stream == 1 })
+            response.filter { $0.type == RawFrame.data }.flatMap(\.payload)
+                == (0..<40).flatMap { _ in grpcMessage([7]) })
+        #expect(response.contains { $0.type == RawFrame.windowUpdate && $0.stream == 1 })
     }
 
     @Test func aClientThatExceedsTheWindowOfAPausedStreamLosesOnlyThatStream() throws {
-        let peer = try greeted()
+        let peer = try connected()
         peer.request(1, TestMethod.pausing.path, ends: false)
         // The first message pauses the handler, so the window does not open again during this read.
         let messages = [1, 11_000, 11_000].map { grpcMessage([UInt8](repeating: 1, count: $0)) }
@@ -147,8 +148,8 @@ import Testing
 
     // MARK: Streams
 
-    @Test func aStreamOverTheLimitIsRefusedAndAClosedOneMakesRoom() throws {
-        let peer = try greeted()
+    @Test func aStreamOverTheLimitIsRejectedAndAClosedOneMakesRoom() throws {
+        let peer = try connected()
         for stream: UInt32 in [1, 3, 5, 7, 9] { peer.request(stream, TestMethod.never.path, grpcMessage([1])) }
         #expect(peer.response(9).reset == HTTP2ErrorCode.refusedStream.rawValue)
         peer.write(.init(type: RawFrame.reset, stream: 3, payload: bigEndian(8)))
@@ -157,7 +158,7 @@ import Testing
     }
 
     @Test func framesAfterTheEndOfARequestResetItsStream() throws {
-        let peer = try greeted()
+        let peer = try connected()
         for stream: UInt32 in [1, 3] { peer.request(stream, TestMethod.never.path, grpcMessage([1])) }
         peer.write(.init(type: RawFrame.data, stream: 1, payload: [1]))
         #expect(peer.response(1).reset == HTTP2ErrorCode.streamClosed.rawValue)
@@ -166,7 +167,7 @@ import Testing
     }
 
     @Test func trailersEndARequestAndOtherHeadersAreAnError() throws {
-        let peer = try greeted()
+        let peer = try connected()
         for stream: UInt32 in [1, 3] { peer.request(stream, TestMethod.echo.path, grpcMessage([1]), ends: false) }
         peer.write(.init(type: RawFrame.headers, flags: 5, stream: 1, payload: hpack([("a", "b")])))
         #expect(peer.response(1).data == grpcMessage([1]))
@@ -175,7 +176,7 @@ import Testing
     }
 
     @Test func aClientThatSaysGoodbyeStillGetsItsAnswers() throws {
-        let peer = try greeted()
+        let peer = try connected()
         peer.request(1, TestMethod.delayed.path, grpcMessage([1]))
         peer.write(.init(type: RawFrame.goAway, payload: bigEndian(0) + bigEndian(0)))
         #expect(peer.response(1).headers["grpc-status"] == "0")
@@ -185,7 +186,7 @@ import Testing
     // MARK: Headers
 
     @Test func aBlockOnAClosedStreamStillChangesTheTable() throws {
-        let peer = try greeted()
+        let peer = try connected()
         // The server ends this stream before the client does.
         peer.request(1, "/no/method", ends: false)
         _ = peer.response(1)
@@ -200,7 +201,7 @@ import Testing
     /// The encoder keeps the usual blocks as table indexes. Errors add entries, which moves those indexes.
     @Test(arguments: [4096, 100, 0] as [UInt32])
     func answersStayReadableWhileTheTableChanges(tableBytes: UInt32) throws {
-        let peer = try greeted()
+        let peer = try connected()
         for number in 0..<UInt32(60) {
             if number == 30 {
                 peer.write(.init(type: RawFrame.settings, payload: setting(.headerTableSize, tableBytes)))
@@ -227,7 +228,7 @@ import Testing
     }
 
     @Test func largeMetadataCountsTowardsTheLimitWhileItsCallIsOpen() throws {
-        let peer = try greeted()
+        let peer = try connected()
         let token = [("token", String(repeating: "t", count: 12_000))]
         for stream: UInt32 in [1, 3, 5] { peer.request(stream, TestMethod.never.path, grpcMessage([1]), token) }
         #expect(peer.response(5).headers["grpc-status"] == "8")
@@ -244,7 +245,7 @@ import Testing
         defer { server.stop() }
         let token = [("token", String(repeating: "t", count: 2000))]
         let (greedy, other) = (try RawPeer(port: server.port), try RawPeer(port: server.port))
-        for peer in [greedy, other] { peer.greet() }
+        for peer in [greedy, other] { peer.sendHello() }
         for stream: UInt32 in [1, 3] { greedy.request(stream, TestMethod.never.path, grpcMessage([1]), token) }
         #expect(greedy.response(3).headers["grpc-status"] == "8")
         other.request(1, TestMethod.echo.path, grpcMessage([1]), token)
@@ -252,7 +253,7 @@ import Testing
     }
 
     @Test func anErrorRepeatsOnlyTheStartOfALongHeader() throws {
-        let peer = try greeted()
+        let peer = try connected()
         let long = String(repeating: "x", count: 4000)
         peer.request(1, "/" + long, grpcMessage([]))
         peer.request(3, TestMethod.echo.path, grpcMessage([]), [("grpc-encoding", long)])

@@ -11,7 +11,7 @@ import Testing
         let server = try TestServer { $0.maxReceiveMessageBytes = 1000 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         let two = grpcMessage([1]) + grpcMessage([2])
         let cases: [(String, [UInt8], [(String, String)], code: String, text: String)] = [
             (
@@ -57,9 +57,9 @@ import Testing
         for (name, body, extra, code, text) in cases {
             for method in [TestMethod.echo, .delayed] {
                 peer.request(stream, method.path, body, extra)
-                let answer = peer.response(stream)
-                #expect(answer.headers["grpc-status"] == code, "\(name)")
-                #expect(answer.headers["grpc-message"] == text, "\(name)")
+                let response = peer.response(stream)
+                #expect(response.headers["grpc-status"] == code, "\(name)")
+                #expect(response.headers["grpc-message"] == text, "\(name)")
                 stream += 2
             }
         }
@@ -78,10 +78,10 @@ import Testing
         let server = try TestServer { $0.maxReceiveMessageBytes = 1000 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         peer.request(1, TestMethod.stream.path, grpcMessage([1]) + [0, 255, 255, 255, 255], ends: false)
-        let answer = peer.response(1)
-        #expect(answer.data == grpcMessage([1]) && answer.headers["grpc-status"] == "8")
+        let response = peer.response(1)
+        #expect(response.data == grpcMessage([1]) && response.headers["grpc-status"] == "8")
         peer.request(3, TestMethod.stream.path, grpcMessage([1]) + [0, 0], ends: true)
         #expect(peer.response(3).headers["grpc-status"] == "13")
         #expect(server.journal.waitFor("closed", times: 2))
@@ -91,7 +91,7 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         func ask(_ stream: UInt32, _ fields: [(String, String)]) -> [String: String] {
             peer.write(
                 .init(type: RawFrame.headers, flags: 5, stream: stream, payload: hpack(fields)))
@@ -120,7 +120,7 @@ import Testing
         }
         for round in 0..<300 {
             let peer = try RawPeer(port: server.port)
-            if round % 3 != 0 { peer.greet() }
+            if round % 3 != 0 { peer.sendHello() }
             var bytes: [UInt8] = []
             for _ in 0..<Int(random()) + 10 {
                 if round % 3 == 2 {

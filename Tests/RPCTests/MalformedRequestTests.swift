@@ -13,7 +13,7 @@ import Testing
 
     init() throws {
         server = try EmbeddedServer()
-        try server.greet()
+        try server.sendHello()
     }
 
     private func headers(_ fields: Fields, stream: UInt32 = 1, ends: Bool = false) -> RawFrame {

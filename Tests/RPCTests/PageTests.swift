@@ -11,7 +11,7 @@ import Testing
         defer { server.stop() }
         let port = try server.server.bind(host: "127.0.0.1", port: 0) { _, _ in [] }?.port
         let peer = try RawPeer(port: port ?? 0)
-        peer.greet()
+        peer.sendHello()
         try body(server, peer)
     }
 
@@ -54,7 +54,7 @@ import Testing
         }
     }
 
-    @Test func largeAndSlowBodiesAreRefused() throws {
+    @Test func largeAndSlowBodiesAreRejected() throws {
         func limits(_ configuration: inout RPCServerConfiguration) {
             configuration.maxHTTPBodyBytes = 1000
             configuration.requestReceiveTimeout = .milliseconds(300)

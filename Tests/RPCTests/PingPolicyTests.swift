@@ -40,7 +40,7 @@ import Testing
         #expect(allowed(permitting, every: .seconds(5), streams: 0) == 20)
     }
 
-    @Test func aReplyClearsTheStrikes() {
+    @Test func aResponseClearsTheStrikes() {
         var policy = policy()
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
         for _ in 0..<3 {
@@ -54,14 +54,14 @@ import Testing
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         let ping = RawFrame(type: RawFrame.ping, payload: [0, 1, 2, 3, 4, 5, 6, 7])
         for number in 0..<50 {
             peer.request(UInt32(number) * 2 + 1, TestMethod.echo.path, grpcMessage([1]))
             #expect(peer.response(UInt32(number) * 2 + 1).headers["grpc-status"] == "0")
             peer.write(ping)
-            let answer = peer.find { $0.type == RawFrame.ping }
-            #expect(answer?.flags == 1 && answer?.payload == ping.payload)
+            let response = peer.find { $0.type == RawFrame.ping }
+            #expect(response?.flags == 1 && response?.payload == ping.payload)
         }
         for _ in 0..<4 { peer.write(ping) }
         let goAway = peer.findGoAway()

@@ -17,7 +17,7 @@ import Testing
                 paths.append(request.uri)
                 if paths.count == 1 { channel.pipeline.fireChannelRead(ByteBuffer(string: "GET /b HTTP/1.1\r\n\r\n")) }
                 responder.respond(200)
-            }, client: ArrivingClient(channel, loop, isSecure: false))
+            }, client: AcceptedClient(channel, loop, isSecure: false))
         try channel.pipeline.syncOperations.addHandler(sniffer)
         try channel.writeInbound(ByteBuffer(string: "GET /a HTTP/1.1\r\n\r\n"))
         try channel.writeInbound(ByteBuffer(string: "GET /c HTTP/1.1\r\n\r\n"))

@@ -22,12 +22,14 @@ final class TokenIdentifier: ClientIdentifier {
         private(set) var events = ""
         private var now = NIODeadline.uptimeNanoseconds(0)
 
-        init(isStranger: Bool) throws {
+        init(isUnauthenticated: Bool) throws {
             var limits = RPCServerConfiguration()
             (limits.sliceBytes, limits.turnTime) = (2, .milliseconds(4))
-            (limits.strangerSliceBytes, limits.strangerTurnTime, limits.strangerTimeDivisor) = (1, .milliseconds(2), 5)
+            (limits.unauthenticatedSliceBytes, limits.unauthenticatedTurnTime, limits.unauthenticatedTimeDivisor) = (
+                1, .milliseconds(2), 5
+            )
             let loop = ServerLoop(eventLoop: channel.eventLoop, index: 0, configuration: limits)
-            loop.loginPolicy = isStranger ? TokenIdentifier() : nil
+            loop.loginPolicy = isUnauthenticated ? TokenIdentifier() : nil
             share = ClientShare(loop)
             let meter = ReadPacer.Meter(share) { [unowned self] in now }
             try channel.pipeline.syncOperations.addHandlers(ReadPacer(meter, isAtSocket: true), self)
@@ -53,15 +55,15 @@ final class TokenIdentifier: ClientIdentifier {
     }
 
     @Test func aClientGoesOnAsSoonAsTheOthersHaveHadTheirTurn() throws {
-        let client = try Paced(isStranger: false)
+        let client = try Paced(isUnauthenticated: false)
         try client.send("abcdefghij")
         #expect(client.events == "abcd|")
         client.wait(untilMilliseconds: 1)
         #expect(client.events == "abcd|efgh|ij|")
     }
 
-    @Test func aStrangerPausesAfterEachTurnUntilItLogsIn() throws {
-        let client = try Paced(isStranger: true)
+    @Test func anUnauthenticatedClientPausesAfterEachTurnUntilItLogsIn() throws {
+        let client = try Paced(isUnauthenticated: true)
         try client.send("abcdefghij")
         client.wait(untilMilliseconds: 9)
         #expect(client.events == "ab|")
@@ -72,8 +74,8 @@ final class TokenIdentifier: ClientIdentifier {
         #expect(client.events == "ab|cd|efgh|ij|")
     }
 
-    @Test func aStrangerPaysForWorkThatWasDoneAfterAWait() throws {
-        let client = try Paced(isStranger: true)
+    @Test func anUnauthenticatedClientPaysForWorkThatWasDoneAfterAWait() throws {
+        let client = try Paced(isUnauthenticated: true)
         client.share.owedTime = .milliseconds(4)
         try client.send("a")
         client.wait(untilMilliseconds: 19)
@@ -82,8 +84,8 @@ final class TokenIdentifier: ClientIdentifier {
         #expect(client.events == "|a|")
     }
 
-    @Test func aStrangerThatSendsLittleNeverWaits() throws {
-        let client = try Paced(isStranger: true)
+    @Test func anUnauthenticatedClientThatSendsLittleNeverWaits() throws {
+        let client = try Paced(isUnauthenticated: true)
         for round in 1...5 {
             try client.send("a")
             client.wait(untilMilliseconds: Int64(6 * round))
@@ -92,7 +94,7 @@ final class TokenIdentifier: ClientIdentifier {
     }
 
     @Test func theEndOfTheInputComesAfterAllOfIt() throws {
-        let client = try Paced(isStranger: false)
+        let client = try Paced(isUnauthenticated: false)
         try client.send("abcdef")
         client.channel.pipeline.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
         client.wait(untilMilliseconds: 1)
@@ -100,7 +102,7 @@ final class TokenIdentifier: ClientIdentifier {
     }
 
     @Test func nothingIsReadWhileTheClientTakesNoOutput() throws {
-        let client = try Paced(isStranger: false)
+        let client = try Paced(isUnauthenticated: false)
         client.channel.isWritable = false
         try client.send("abcdef")
         client.wait(untilMilliseconds: 100)
@@ -111,16 +113,16 @@ final class TokenIdentifier: ClientIdentifier {
         #expect(client.events == "abcd|ef|")
     }
 
-    @Test func busyStrangersShareOnePartOfTheTime() {
+    @Test func busyUnauthenticatedClientsShareOnePartOfTheTime() {
         var limits = RPCServerConfiguration()
-        (limits.strangerTimeDivisor, limits.maxStrangerPause) = (5, .milliseconds(17))
+        (limits.unauthenticatedTimeDivisor, limits.maxUnauthenticatedPause) = (5, .milliseconds(17))
         let start = NIODeadline.uptimeNanoseconds(0)
         var budget = TurnBudget(limits, now: start)
         var (amongThree, amongMany): ([TimeAmount], [TimeAmount]) = ([], [])
         for _ in 0..<4 {
             budget.spend(.milliseconds(1))
-            amongThree.append(budget.nextStrangerTurn(rivals: 2) - start)
-            amongMany.append(budget.nextStrangerTurn(rivals: 100) - start)
+            amongThree.append(budget.nextUnauthenticatedTurn(rivals: 2) - start)
+            amongMany.append(budget.nextUnauthenticatedTurn(rivals: 100) - start)
             budget.beginTurn(now: start, afterPause: true)
         }
         #expect(amongThree == [5, 10, 15, 15].map(TimeAmount.milliseconds))

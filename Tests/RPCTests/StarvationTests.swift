@@ -12,7 +12,7 @@ import Testing
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
         // SETTINGS_INITIAL_WINDOW_SIZE 0: no response byte may ever be sent.
-        peer.greet(settings: [0, 4, 0, 0, 0, 0])
+        peer.sendHello(settings: [0, 4, 0, 0, 0, 0])
         for number in 0..<40 {
             peer.request(
                 UInt32(number) * 2 + 1, TestMethod.big.path, grpcMessage(Array("1000000".utf8)))
@@ -23,19 +23,19 @@ import Testing
                 grpcMessage(Array("1000000".utf8)), ends: false)
         }
         #expect(server.serves())
-        let refused = peer.find { $0.type == RawFrame.headers && $0.flags & 1 != 0 }
-        #expect(refused.map(peer.decode)?["grpc-status"] == "8")
+        let rejected = peer.find { $0.type == RawFrame.headers && $0.flags & 1 != 0 }
+        #expect(rejected.map(peer.decode)?["grpc-status"] == "8")
         let held = try server.bufferedBytes()
         // Five replies of 1 MB fit before the bound; each stream may hold its high-water mark and one message.
         #expect(held < 6 << 20 + 20 * (RPCServerConfiguration().writeBufferHighWaterBytes + 4096))
     }
 
-    /// Replies that wait for room are produced as the peer reads; none is refused.
-    @Test func largeRepliesWaitUntilThePeerReads() throws {
+    /// Replies that wait for room are produced as the peer reads; none is rejected.
+    @Test func largeResponsesWaitUntilThePeerReads() throws {
         let server = try TestServer { $0.maxBufferedBytesPerConnection = 2 << 20 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet(settings: [0, 4, 0, 0, 0, 0])
+        peer.sendHello(settings: [0, 4, 0, 0, 0, 0])
         let count: UInt32 = 50
         for number in 0..<count {
             peer.request(number * 2 + 1, TestMethod.patient.path, grpcMessage(Array("100000".utf8)))
@@ -63,16 +63,16 @@ import Testing
         let server = try TestServer { $0.stalledConnectionTimeout = .milliseconds(300) }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port, receiveBuffer: 4096)
-        peer.greet(settings: [0, 4, 0x7F, 0xFF, 0xFF, 0xFF])
+        peer.sendHello(settings: [0, 4, 0x7F, 0xFF, 0xFF, 0xFF])
         peer.write(.init(type: RawFrame.windowUpdate, payload: bigEndian(0x7000_0000)))
-        var refused = false
-        for number in 0..<4000 where !refused {
+        var rejected = false
+        for number in 0..<4000 where !rejected {
             let stream = UInt32(number) * 2 + 1
             let bytes = RawFrame(
                 type: RawFrame.headers, flags: 4, stream: stream,
                 payload: hpack(requestHeaders(TestMethod.big.path))
             ).bytes
-            refused = !peer.write(
+            rejected = !peer.write(
                 bytes
                     + RawFrame(
                         type: RawFrame.data, flags: 1, stream: stream,
@@ -91,7 +91,7 @@ import Testing
         let server = try TestServer { $0.stalledStreamTimeout = .milliseconds(200) }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet(settings: [0, 4, 0, 0, 0, 100])
+        peer.sendHello(settings: [0, 4, 0, 0, 0, 100])
         server.paused {
             peer.request(1, TestMethod.big.path, grpcMessage(Array("1000".utf8)))
             peer.request(3, TestMethod.echo.path, grpcMessage([1]))
@@ -104,14 +104,14 @@ import Testing
         let server = try TestServer { $0.maxPartialBytesPerConnection = 1 << 20 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         // 200 requests that lack only their last byte.
         let body = Array(grpcMessage([UInt8](repeating: 1, count: 10_000)).dropLast())
         for number in 0..<200 {
             peer.request(UInt32(number) * 2 + 1, TestMethod.echo.path, body, ends: false)
         }
-        let refused = peer.find { $0.type == RawFrame.headers }
-        #expect(refused.map(peer.decode)?["grpc-status"] == "8")
+        let rejected = peer.find { $0.type == RawFrame.headers }
+        #expect(rejected.map(peer.decode)?["grpc-status"] == "8")
         let held = try server.partialBytes()
         #expect(held <= 1 << 20)
         #expect(server.serves())
@@ -121,7 +121,7 @@ import Testing
         let server = try TestServer { $0.requestReceiveTimeout = .milliseconds(200) }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         peer.request(1, TestMethod.echo.path, [0, 0, 0], ends: false)
         peer.request(3, TestMethod.stream.path, grpcMessage([1]), ends: false)
         #expect(peer.response(1).headers["grpc-status"] == "4")
@@ -156,7 +156,7 @@ import Testing
     @Test func slowHeaderBlocksAreCutOff() throws {
         let server = try TestServer { $0.handshakeTimeout = .milliseconds(300) }
         defer { server.stop() }
-        let peer = try server.peer { $0.greet() }
+        let peer = try server.peer { $0.sendHello() }
         peer.request(1, TestMethod.echo.path, grpcMessage([1]))
         #expect(peer.response(1).headers["grpc-status"] == "0")
         // An established connection may be silent for longer than the handshake limit …
@@ -185,13 +185,13 @@ import Testing
         var peers: [RawPeer] = []
         for _ in 0..<5 {
             let peer = try RawPeer(port: server.port)
-            peer.greet()
+            peer.sendHello()
             #expect(peer.readFrame() != nil)
             peers.append(peer)
         }
         let sixth = try RawPeer(port: server.port)
         #expect(sixth.isClosed(seconds: 2))
-        #expect(try server.server.statistics().refusals[ConnectionRefusal.limit.rawValue] == 1)
+        #expect(try server.server.statistics().rejections[ConnectionRefusal.limit.rawValue] == 1)
         #expect(server.journal.all.contains("refused limit: 5 connections are open"))
         peers.removeLast()
         #expect(waitUntil { server.serves() })
@@ -201,7 +201,7 @@ import Testing
         let server = try TestServer { $0.maxConcurrentStreams = 10 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         for number in 0..<11 {
             peer.request(
                 UInt32(number) * 2 + 1, TestMethod.stream.path, grpcMessage([1]), ends: false)
@@ -213,17 +213,17 @@ import Testing
         let client = try server.client()
         defer { client.close() }
         _ = client.unary(TestMethod.echo.path, [1])
-        let replies = (0..<50).map { _ in client.unaryFuture(TestMethod.delayed.path, [1]) }
-        for reply in replies { #expect(try reply.wait().get().message == [1]) }
+        let responses = (0..<50).map { _ in client.unaryFuture(TestMethod.delayed.path, [1]) }
+        for response in responses { #expect(try response.wait().get().message == [1]) }
     }
 
     @Test func idleConnectionsAreClosedGracefully() throws {
         let server = try TestServer { $0.idleTimeout = .milliseconds(200) }
         defer { server.stop() }
         let idle = try RawPeer(port: server.port)
-        idle.greet()
+        idle.sendHello()
         let busy = try server.peer {
-            $0.greet()
+            $0.sendHello()
             $0.request(1, TestMethod.stream.path, grpcMessage([1]), ends: false)
         }
         #expect(idle.findGoAway()?.errorCode == 0)
@@ -239,7 +239,7 @@ import Testing
         }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
-        peer.greet()
+        peer.sendHello()
         let ping = peer.find { $0.type == RawFrame.ping }
         #expect(ping != nil)
         // A peer that answers stays connected; a silent one does not.

@@ -68,7 +68,9 @@ import Testing
         var one = ServerStatistics(methodCount: 1)
         (one.bytesIn, one.bytesOut, one.messageBytesIn, one.messageBytesOut) = (1, 2, 3, 4)
         (one.connectionsAccepted, one.unknownMethods, one.connectionsOpen, one.streamsOpen) = (5, 6, 7, 8)
-        (one.started, one.handled, one.messagesReceived, one.messagesSent, one.refusals) = ([9], [10], [11], [12], [13])
+        (one.started, one.handled, one.messagesReceived, one.messagesSent, one.rejections) = (
+            [9], [10], [11], [12], [13]
+        )
         let method = MethodID(rawValue: 0)
         one.durations.observe(method, isOK: true, nanoseconds: 500_000_000)
         one.durations.observe(method, isOK: false, nanoseconds: 2_000_000_000)
@@ -77,7 +79,8 @@ import Testing
         for _ in 0..<2 { sum.add(one) }
         var numbers = [sum.bytesIn, sum.bytesOut, sum.messageBytesIn, sum.messageBytesOut, sum.connectionsAccepted]
         numbers += [sum.unknownMethods, UInt64(sum.connectionsOpen), UInt64(sum.streamsOpen)]
-        numbers += [sum.started, sum.handled, sum.messagesReceived, sum.messagesSent, sum.refusals].compactMap(\.first)
+        numbers += [sum.started, sum.handled, sum.messagesReceived, sum.messagesSent, sum.rejections].compactMap(
+            \.first)
         #expect(numbers == (1...13).map { UInt64(2 * $0) })
         #expect([true, false].map { sum.durations.doubling(method, isOK: $0).sumSeconds } == [1, 4])
         #expect(sum.durations.decimal(method).sumSeconds == 5 && sum.durations.decimal(method).counts.reduce(0, +) == 4)
@@ -133,16 +136,16 @@ import Testing
         RawFrame(type: RawFrame.headers, flags: ends ? 5 : 4, stream: 1, payload: hpack(fields))
     }
 
-    @Test func aLongMessageIsRefusedByAPrefixThatArrivesInPieces() {
+    @Test func aLongMessageIsRejectedByAPrefixThatArrivesInChunks() {
         let call = ClientCall(consumesAtOnce: true) { _ in }
-        for piece in [[0, 0], [0, 0, 11]] as [[UInt8]] {
-            piece.withUnsafeBytes { call.received($0, maxMessageBytes: 10) }
+        for chunk in [[0, 0], [0, 0, 11]] as [[UInt8]] {
+            chunk.withUnsafeBytes { call.received($0, maxMessageBytes: 10) }
         }
         #expect(call.failure?.code == .resourceExhausted)
     }
 
     /// gRPC's table "HTTP to gRPC status code mapping".
-    @Test func theClientUnderstandsTheAnswersOfAProxy() throws {
+    @Test func theClientUnderstandsTheResponsesOfAProxy() throws {
         let codes: [Int: RPCCode] = [
             200: .unknown, 400: .internal, 401: .unauthenticated, 403: .permissionDenied, 404: .unimplemented,
             429: .unavailable, 500: .unknown, 502: .unavailable, 503: .unavailable, 504: .unavailable,
@@ -164,16 +167,16 @@ import Testing
     }
 
     @Test func theClientTakesOnlyWholePlainMessagesWithinItsLimit() throws {
-        func answer(_ body: [UInt8], status: String = "0") throws -> [String] {
+        func response(_ body: [UInt8], status: String = "0") throws -> [String] {
             try outcome(
                 limit: 2, headers((":status", "200"), ("content-type", "application/grpc"), ends: false),
                 RawFrame(type: RawFrame.data, stream: 1, payload: body), headers(("grpc-status", status)))
         }
-        #expect(try answer(grpcMessage([1, 2]) + grpcMessage([])) == ["[1, 2]", "[]", "ok"])
-        #expect(try answer(grpcMessage([1, 2, 3])) == ["resourceExhausted"])
-        #expect(try answer(grpcMessage([1], flag: 1)) == ["internal"])
-        #expect(try answer(grpcMessage([1]) + [0]) == ["[1]", "internal"])
-        #expect(try answer([], status: "17") == ["unknown"] && answer([], status: "x") == ["unknown"])
+        #expect(try response(grpcMessage([1, 2]) + grpcMessage([])) == ["[1, 2]", "[]", "ok"])
+        #expect(try response(grpcMessage([1, 2, 3])) == ["resourceExhausted"])
+        #expect(try response(grpcMessage([1], flag: 1)) == ["internal"])
+        #expect(try response(grpcMessage([1]) + [0]) == ["[1]", "internal"])
+        #expect(try response([], status: "17") == ["unknown"] && response([], status: "x") == ["unknown"])
     }
 
     @Test func aKeepaliveTimeoutOfZeroNeverCloses() {

@@ -41,7 +41,7 @@ import Testing
         }
     }
 
-    @Test func resigningAbandonsReadsAndRefusesProposals() throws {
+    @Test func resigningAbandonsReadsAndRejectsProposals() throws {
         var scenario = try cluster()
         try scenario.play("read 1 7\nresign 1")
         #expect(try scenario.play("propose 1 a") == "error: notLeader(leader: nil)")
@@ -68,7 +68,7 @@ import Testing
         try scenario.play("propose 1 a\nready 1\ndrop 2\npersist 1\nsettle 1,3\ndrop 2\ncut 3")
         #expect(scenario[1].core.commitIndex == 3)
         for _ in 0..<5 { try scenario.play("tick 1\nready 1\ndrop 3\nsettle 2\ndeliver 1 from 2") }
-        // The entry that 2 lacks either comes with the request, or 2 is refused because of it. Nothing is lost in
+        // The entry that 2 lacks either comes with the request, or 2 is rejected because of it. Nothing is lost in
         // either case.
         try scenario.play("heal\nresign 1\nready 1\ndrop 2")
         try scenario.play("inject 1->2 term=2 timeoutnow\nquietly")

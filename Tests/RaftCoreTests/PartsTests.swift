@@ -110,7 +110,7 @@ import Testing
         #expect(log.term(at: 4_999) == 1)
     }
 
-    @Test func restoreRefusesBrokenLogs() {
+    @Test func restoreRejectsBrokenLogs() {
         func entries(_ places: (LogIndex, Term)...) -> [Entry] {
             places.map { Entry(index: $0.0, term: $0.1, data: []) }
         }
@@ -163,7 +163,7 @@ import Testing
         #expect(Quorum.reached(joint) { match[$0] ?? 0 } == 4)
     }
 
-    /// Every combination of four voters that are silent, agree or refuse.
+    /// Every combination of four voters that are silent, agree or reject.
     @Test func electionOutcomeCountsMajorities() {
         let conf = ConfState(voters: [1, 2, 3, 4])
         for code in 0..<81 {
@@ -210,7 +210,7 @@ import Testing
         #expect(fullBy.count > 0 && fullBy.bytes > 0)
     }
 
-    @Test func configChangeRoundTripsAndRefusesGarbage() throws {
+    @Test func configChangeRoundTripsAndRejectsGarbage() throws {
         let change = ConfigChange(
             [.init(.addVoter, 1), .init(.addLearner, .max), .init(.remove, 0x0102_0304_0506_0708)],
             transition: .jointExplicit, context: [9, 8, 7])
@@ -219,7 +219,7 @@ import Testing
         #expect(bytes[12 + 9...20 + 9].elementsEqual([2, 8, 7, 6, 5, 4, 3, 2, 1].prefix(9)))
         #expect(try ConfigChange(decoding: bytes) == change)
         #expect(try ConfigChange(decoding: ConfigChange.leaveJoint.encoded()).isLeaveJoint)
-        // If the fixed part is cut at any length, decoding refuses it and does not trap.
+        // If the fixed part is cut at any length, decoding rejects it and does not trap.
         for length in 0..<bytes.count - 3 {
             #expect(throws: ConfigChangeDecodingError.truncated) {
                 try ConfigChange(decoding: Array(bytes.prefix(length)))
@@ -287,10 +287,10 @@ import Testing
         #expect(core.appliedIndex == 3)
     }
 
-    /// Random messages with extreme numbers, from members and unknown senders: each one is handled or refused.
+    /// Random messages with extreme numbers, from members and unknown senders: each one is handled or rejected.
     @Test func hostileMessagesNeverTrap() throws {
         var random = SimulationRandom(seed: 11)
-        var refused = 0
+        var rejected = 0
         for round in 0..<300 {
             var scenario = Scenario()
             try scenario.play("cluster voters=1,2,3")
@@ -301,7 +301,7 @@ import Testing
                     do throws(StepError) {
                         try core.step(message)
                     } catch {
-                        refused += 1
+                        rejected += 1
                     }
                     let ready = core.takeReady()
                     if let batch = ready.persist { core.persisted(through: batch.sequence) }
@@ -314,7 +314,7 @@ import Testing
                 }
             }
         }
-        #expect(refused > 1_000)
+        #expect(rejected > 1_000)
     }
 
     private func hostileMessage(_ random: inout SimulationRandom) -> Message {

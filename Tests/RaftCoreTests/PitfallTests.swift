@@ -77,7 +77,7 @@ import Testing
         #expect(scenario.inbox(1).isEmpty, "the vote left before it was durable")
         try scenario.play("persist 2\nready 2")
         #expect(scenario.inbox(1).count == 1)
-        // A refusal waits too: it contains a term that is not durable yet.
+        // A rejection waits too: it contains a term that is not durable yet.
         try scenario.play("inject 2->3 term=9 newerterm\ndeliver 3\nready 3")
         #expect(scenario.inbox(1).count == 1)
         try scenario.play("persist 3\nready 3")
@@ -232,11 +232,11 @@ import Testing
                         .init(
                             isPreVote: true, isTransfer: false, lastIndex: index, lastTerm: term,
                             known: .init(index: 0, term: 0)))))
-            guard case .voteResponse(let answer)? = core.takeReady().messages.last?.body else {
+            guard case .voteResponse(let response)? = core.takeReady().messages.last?.body else {
                 Issue.record("no answer")
                 continue
             }
-            #expect(answer.isGranted == isGranted, "log that ends in \(index)@\(term)")
+            #expect(response.isGranted == isGranted, "log that ends in \(index)@\(term)")
         }
     }
 
@@ -244,7 +244,7 @@ import Testing
         var scenario = try cluster()
         try scenario.play("inject 3->2 term=9 vote\nquietly")
         #expect(scenario[2].core.term == 2)
-        // The vote is refused for a whole election timeout of silence, and no longer.
+        // The vote is rejected for a whole election timeout of silence, and no longer.
         try scenario.play("tick 2 9\ninject 3->2 term=9 vote\nquietly")
         #expect(scenario[2].core.term == 2)
         try scenario.play("tick 2 1\ninject 3->2 term=9 vote\nquietly")
@@ -347,7 +347,7 @@ import Testing
                 data: ConfigChange([$1]).encoded())
         }
         let core = try RaftCore(
-            configuration: RaftConfiguration(id: 1), hardState: .founding,
+            configuration: RaftConfiguration(id: 1), hardState: .bootstrap,
             confState: ConfState(voters: [1, 2, 3]),
             log: RaftLog(snapshotIndex: 1, snapshotTerm: 1, entries: entries),
             appliedIndex: 1, randomSeed: 1)
@@ -500,8 +500,8 @@ import Testing
                     body: .snapshot(
                         .init(index: 3, term: 2, confState: ConfState(voters: [4])))))
         }
-        let answer = try scenario.play("ready 4")
-        #expect(answer == "send 4->1 term=2 Accepted match=\(commit)")
+        let response = try scenario.play("ready 4")
+        #expect(response == "send 4->1 term=2 Accepted match=\(commit)")
     }
 
     @Test func p16_noSecondSnapshotWhileOneIsUnderWay() throws {
@@ -569,8 +569,8 @@ import Testing
         // A heartbeat never contains a higher commit index than its receiver is known to have.
         scenario = try cluster()
         try scenario.play("cut 3\npropose 1 a\nquietly\nheal\ntick 1\nready 1")
-        let told = scenario.inbox(3).map(\.body)
-        #expect(told.contains(.heartbeat(commit: 2, round: 1)))
+        let reported = scenario.inbox(3).map(\.body)
+        #expect(reported.contains(.heartbeat(commit: 2, round: 1)))
         #expect(scenario[1].core.commitIndex == 3)
     }
 
@@ -601,7 +601,7 @@ import Testing
         #expect(scenario.inbox(1).isEmpty)
     }
 
-    @Test func p20_refusedProposalsSayWhy() throws {
+    @Test func p20_rejectedProposalsSayWhy() throws {
         var scenario = try cluster("voters=1,2,3 uncommitted=4")
         scenario.with(1) { core in
             #expect(throws: ProposalError.emptyPayload) { try core.propose([[1], []]) }
@@ -618,14 +618,14 @@ import Testing
     }
 
     @Test func p21_rejectionSkipsATermAndHeartbeatsEndAProbe() throws {
-        // term_skip.txt shows the trace. This test counts the refusals for long logs.
+        // term_skip.txt shows the trace. This test counts the rejections for long logs.
         var scenario = try cluster("voters=1,2,3 prevote=off checkquorum=off")
         let payloads = (0..<200).map { "p\($0)" }.joined(separator: " ")
         try scenario.play("cut 3\npropose 1 \(payloads)\nquietly\ncrash 1\nheal\ncut 1")
         try scenario.play("campaign 2\nready 2\npersist 2\nready 2\nsettle 3\ndeliver 2")
-        let answer = try scenario.play("settle 2,3")
+        let response = try scenario.play("settle 2,3")
         #expect(scenario[3].core.lastIndex == 203)
-        #expect(answer.components("Rejected") == 1)
+        #expect(response.components("Rejected") == 1)
         // A lost probe is repeated once a heartbeat is answered.
         try scenario.play("campaign 3\nready 3\npersist 3\nready 3\nsettle 2\ndeliver 3\nready 3\ndrop 2")
         #expect(scenario[3].core.progress.first { $0.id == 2 }?.isPaused == true)
@@ -633,8 +633,8 @@ import Testing
         #expect(scenario[2].core.lastIndex == 204)
     }
 
-    @Test func p21_aMemberBelowTheLogGetsItsSnapshotAfterOneRefusal() throws {
-        // A new leader begins at the end of its own log. The refusal names an index that is no longer in the log,
+    @Test func p21_aMemberBelowTheLogGetsItsSnapshotAfterOneRejection() throws {
+        // A new leader begins at the end of its own log. The rejection names an index that is no longer in the log,
         // so there is no need to try the beginning of the log first.
         var scenario = try cluster("voters=1,2,3 retain=1 checkquorum=off")
         try scenario.play("cut 3\npropose 1 a b c d e f\nquietly\ncompact 2\ntransfer 1 2\nsettle 1,2\nheal")
@@ -651,8 +651,8 @@ import Testing
             var configuration = RaftConfiguration(id: 1)
             configuration.preVote = false
             var core = try RaftCore(
-                configuration: configuration, hardState: .founding,
-                confState: ConfState(voters: [1, 2, 3]), log: .founding, appliedIndex: 1,
+                configuration: configuration, hardState: .bootstrap,
+                confState: ConfState(voters: [1, 2, 3]), log: .bootstrap, appliedIndex: 1,
                 randomSeed: seed)
             for term in 2...4 as ClosedRange<UInt64> {
                 var ticks = 0

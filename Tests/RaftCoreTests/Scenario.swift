@@ -57,26 +57,26 @@ struct Scenario {
     mutating func run(_ command: String) throws -> String {
         output = []
         var words = command.split(separator: " ").map(String.init)
-        let verb = words.removeFirst()
-        switch verb {
+        let name = words.removeFirst()
+        switch name {
         case "cluster": try makeCluster(words)
         case "settle": settle(words.first.map(ids) ?? hosts.map(\.core.id), isTraced: true)
         case "quietly": settle(hosts.map(\.core.id), isTraced: false)
         case "status": hosts.forEach { output.append(status($0)) }
         case "heal": isolated = []
         case "inject": try inject(words)
-        default: try runOnMember(verb, words)
+        default: try runOnMember(name, words)
         }
         return output.isEmpty ? "ok" : output.joined(separator: "\n")
     }
 
-    private mutating func runOnMember(_ verb: String, _ words: [String]) throws {
+    private mutating func runOnMember(_ name: String, _ words: [String]) throws {
         let node = try number(words.first)
         guard let position = hosts.firstIndex(where: { $0.core.id == node }) else {
             throw ScenarioError("no member \(node)")
         }
         let arguments = Array(words.dropFirst())
-        switch verb {
+        switch name {
         case "campaign":
             hosts[position].core.campaign()
         case "tick":
@@ -149,7 +149,7 @@ struct Scenario {
                 output.append("\(peer.id) \(peer.state) match=\(peer.match) next=\(peer.next)")
             }
         default:
-            throw ScenarioError("unknown command \(verb)")
+            throw ScenarioError("unknown command \(name)")
         }
     }
 
@@ -159,10 +159,10 @@ struct Scenario {
             let parts = word.split(separator: "=", maxSplits: 1).map(String.init)
             options[parts[0]] = parts.last
         }
-        let founders = ConfState(
+        let initialMembers = ConfState(
             voters: ids(options["voters"] ?? ""), learners: ids(options["learners"] ?? ""))
         let joining = ids(options["join"] ?? "")
-        for id in founders.members + joining {
+        for id in initialMembers.members + joining {
             var configuration = RaftConfiguration(id: id)
             configuration.preVote = options["prevote"] != "off"
             configuration.checkQuorum = options["checkquorum"] != "off"
@@ -183,7 +183,7 @@ struct Scenario {
             hosts.append(
                 try TestHost(
                     configuration: configuration,
-                    founders: joining.contains(id) ? nil : founders, seed: starts))
+                    initialMembers: joining.contains(id) ? nil : initialMembers, seed: starts))
         }
         hosts.sort { $0.core.id < $1.core.id }
     }

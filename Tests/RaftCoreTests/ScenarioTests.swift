@@ -5,11 +5,11 @@ import Testing
 /// compared. `REWRITE=1 swift test` writes the actual traces into the files; review the difference before you keep
 /// it.
 @Suite struct ScenarioTests {
-    private static let folder = URL(fileURLWithPath: #filePath)
+    private static let directory = URL(fileURLWithPath: #filePath)
         .deletingLastPathComponent().appendingPathComponent("testdata")
 
     static let names: [String] = {
-        let files = (try? FileManager.default.contentsOfDirectory(atPath: folder.path)) ?? []
+        let files = (try? FileManager.default.contentsOfDirectory(atPath: directory.path)) ?? []
         return files.filter { $0.hasSuffix(".txt") }.sorted()
     }()
 
@@ -17,7 +17,7 @@ import Testing
 
     @Test(arguments: names)
     func scenario(name: String) throws {
-        let file = Self.folder.appendingPathComponent(name)
+        let file = Self.directory.appendingPathComponent(name)
         let text = try String(contentsOf: file, encoding: .utf8)
         let actual = try replay(text)
         if ProcessInfo.processInfo.environment["REWRITE"] == "1" {

@@ -2,7 +2,7 @@
 
 /// Named probabilities and sizes of one simulated run, drawn from its seed.
 struct SimulationOptions {
-    var founders: Int
+    var initialMembers: Int
     var joiners: Int
     var preVote: Bool
     var checkQuorum: Bool
@@ -21,7 +21,7 @@ struct SimulationOptions {
     var changesPerMille: Int
 
     init(random: inout SimulationRandom) {
-        founders = random.pick([1, 2, 3, 3, 3, 5])
+        initialMembers = random.pick([1, 2, 3, 3, 3, 5])
         joiners = random.below(3)
         preVote = random.below(2) == 0
         // Without one of the two, members that were removed without knowing it could prevent elections forever.
@@ -128,8 +128,8 @@ struct Simulation {
         self.seed = seed
         random = SimulationRandom(seed: seed)
         options = SimulationOptions(random: &random)
-        let members = ConfState(voters: (1...options.founders).map(NodeID.init))
-        let total = options.founders + options.joiners
+        let members = ConfState(voters: (1...options.initialMembers).map(NodeID.init))
+        let total = options.initialMembers + options.joiners
         for id in 1...total {
             var configuration = RaftConfiguration(id: NodeID(id))
             configuration.electionTicks = 5
@@ -152,7 +152,7 @@ struct Simulation {
             hosts.append(
                 try TestHost(
                     configuration: configuration,
-                    founders: id <= options.founders ? members : nil, seed: random.next()))
+                    initialMembers: id <= options.initialMembers ? members : nil, seed: random.next()))
             hosts[id - 1].appliesLater = options.appliesLater
         }
         side = Array(repeating: 0, count: total)
@@ -258,7 +258,7 @@ struct Simulation {
         for _ in 0..<1 + random.below(3) {
             let id = hosts[random.below(hosts.count)].core.id
             switch random.below(4) {
-            case 0 where !conf.contains(id) && Int(id) > options.founders:
+            case 0 where !conf.contains(id) && Int(id) > options.initialMembers:
                 steps.append(.init(.addLearner, id))
             case 1 where conf.isLearner(id): steps.append(.init(.addVoter, id))
             case 2 where conf.isVoter(id): steps.append(.init(.addLearner, id))

@@ -81,17 +81,17 @@ struct TestHost {
     /// Whether entries wait for `apply(_:)` or are applied with the `Ready`.
     var appliesLater = false
 
-    /// Starts a founding member, or a member that will join if `founders` is nil.
-    init(configuration: RaftConfiguration, founders: ConfState?, seed: UInt64) throws {
+    /// Starts a founding member, or a member that will join if `initialMembers` is nil.
+    init(configuration: RaftConfiguration, initialMembers: ConfState?, seed: UInt64) throws {
         self.configuration = configuration
         disk = TestDisk()
         checkpoint = TestMachine()
-        if let founders {
-            disk.hardState = .founding
+        if let initialMembers {
+            disk.hardState = .bootstrap
             disk.snapshotIndex = 1
             disk.snapshotTerm = 1
             checkpoint.appliedIndex = 1
-            checkpoint.confState = founders
+            checkpoint.confState = initialMembers
         }
         machine = checkpoint
         core = try Self.start(configuration, disk, checkpoint, seed)

@@ -15,7 +15,7 @@ import Testing
     }
 
     private func isCommitted(_ asked: Asked) -> Bool {
-        if case .committedToBackend? = asked.answers.first, asked.answers.count == 1 { return true }
+        if case .committedToBackend? = asked.responses.first, asked.responses.count == 1 { return true }
         return false
     }
 
@@ -29,7 +29,7 @@ import Testing
         let replica = try cluster.replica(1)
         #expect(replica.pendingBytes > 0)
         let first = try asked(cluster)
-        #expect(first.answers.isEmpty)
+        #expect(first.responses.isEmpty)
         #expect(replica.nextWake <= cluster.now)
         replica.tick(now: cluster.now)
         try cluster.settle()
@@ -60,10 +60,10 @@ import Testing
         replica.tick(now: cluster.now)
         #expect(replica.takeEffects(now: cluster.now).commit == nil)
         replica.handle(.backendCommitted(pending), now: cluster.now)
-        let answers = replica.takeEffects(now: cluster.now).answers
-        #expect(answers.count == 1 && !answers.contains { $0.waiter === late })
+        let responses = replica.takeEffects(now: cluster.now).responses
+        #expect(responses.count == 1 && !responses.contains { $0.waiter === late })
         replica.tick(now: cluster.now)
-        let last = replica.takeEffects(now: cluster.now).answers
+        let last = replica.takeEffects(now: cluster.now).responses
         #expect(last.contains { $0.waiter === late })
     }
 
@@ -105,15 +105,17 @@ import Testing
         #expect(try cluster.replica(1).machine.clusterVersion == "3.7.0")
     }
 
-    @Test func aReplicaThatStopsRefuses() throws {
+    @Test func aReplicaThatStopsRejects() throws {
         let cluster = Cluster(1)
         try cluster.startAll()
         try cluster.elect(1)
         let replica = try cluster.replica(1)
         let waiting = Asked()
         replica.handle(.commitToBackend(waiting), now: cluster.now)
-        replica.refuseAll(.stopped)
-        for pending in replica.takeEffects(now: cluster.now).answers { pending.waiter.replicaAnswered(pending.answer) }
-        #expect(waiting.refusal == .stopped)
+        replica.rejectAll(.stopped)
+        for pending in replica.takeEffects(now: cluster.now).responses {
+            pending.waiter.replicaResponded(pending.response)
+        }
+        #expect(waiting.rejection == .stopped)
     }
 }

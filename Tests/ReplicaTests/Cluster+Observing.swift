@@ -14,7 +14,7 @@ extension Cluster {
         cluster.configure = configure
         try cluster.startAll()
         try cluster.elect(1)
-        cluster.facts = [:]
+        cluster.logEvents = [:]
         return cluster
     }
 
@@ -84,8 +84,8 @@ extension Cluster {
     func introduceAll() throws {
         for host in ids {
             for guest in ids where guest != host {
-                let greeting = PeerGreeting(peer: guest, standing: try replica(guest).standing, handshake: 1)
-                try give(.greeted(greeting), to: host)
+                let hello = PeerHello(peer: guest, peerInfo: try replica(guest).peerInfo, handshake: 1)
+                try give(.receivedHello(hello), to: host)
             }
         }
     }
@@ -94,11 +94,15 @@ extension Cluster {
 extension Asked {
     /// The ids of the members after a change; nil for any other answer.
     var memberIDs: [NodeID]? {
-        if case .membershipChanged(let members)? = answers.first, answers.count == 1 { members.map(\.id) } else { nil }
+        if case .membershipChanged(let members)? = responses.first, responses.count == 1 {
+            members.map(\.id)
+        } else {
+            nil
+        }
     }
 
     var mayRead: Bool {
-        if case .readReady? = answers.first { answers.count == 1 } else { false }
+        if case .readReady? = responses.first { responses.count == 1 } else { false }
     }
 }
 

@@ -12,27 +12,27 @@ import Testing
 @testable import MoonraftSimulation
 
 /// Records its answers; the cluster takes them from the effects.
-final class Asked: ReplyWaiter, @unchecked Sendable {
+final class Asked: ResponseWaiter, @unchecked Sendable {
     // Unchecked: one thread runs a test.
-    var answers: [ReplicaAnswer] = []
-    var asker: String?
+    var responses: [ReplicaResponse] = []
+    var requester: String?
     /// The report about its proposal, if that took long.
     var late: SlowProposal?
 
-    init(asker: String? = nil) { self.asker = asker }
+    init(requester: String? = nil) { self.requester = requester }
 
     func isLate(_ proposal: SlowProposal) { late = proposal }
 
     var loopIndex: Int { 0 }
-    func replicaAnswered(_ answer: ReplicaAnswer) { answers.append(answer) }
+    func replicaResponded(_ response: ReplicaResponse) { responses.append(response) }
 
     var wasApplied: Bool {
-        if case .applied(let result, _, _)? = answers.first, answers.count == 1 { return result.error == nil }
+        if case .applied(let result, _, _)? = responses.first, responses.count == 1 { return result.error == nil }
         return false
     }
 
-    var refusal: NodeError? {
-        if case .refused(let error)? = answers.first, answers.count == 1 { return error }
+    var rejection: NodeError? {
+        if case .rejected(let error)? = responses.first, responses.count == 1 { return error }
         return nil
     }
 }
@@ -42,7 +42,7 @@ final class ClusterMember {
     let member: SimulatedMember
     var replica: Replica?
     var wal: WAL?
-    var roster: RosterStore?
+    var incarnations: IncarnationStore?
 
     init(_ member: SimulatedMember) { self.member = member }
 }
@@ -61,7 +61,7 @@ final class Cluster {
     var passes: (PeerMessage) -> Bool = { _ in true }
     private(set) var snapshots: [(from: NodeID, request: SnapshotRequest)] = []
     /// The facts that each member reported for its operator, in order.
-    var facts: [NodeID: [NodeFact]] = [:]
+    var logEvents: [NodeID: [NodeLogEvent]] = [:]
     /// Members whose snapshot transfers were told to hurry, in order.
     private(set) var hurried: [NodeID] = []
     /// Members whose file was to be rebuilt, and members that were told to stop rebuilding, in order.
@@ -74,10 +74,10 @@ final class Cluster {
 
     init(_ count: Int = 3) {
         ids = (1...UInt64(count)).map { $0 }
-        let founders = ids.map {
+        let initialMembers = ids.map {
             Member(id: $0, name: "m\($0)", peerURLs: ["http://m\($0)"], clientURLs: ["http://c\($0)"])
         }
-        for id in ids { members[id] = ClusterMember(SimulatedMember(id: id, founders: founders)) }
+        for id in ids { members[id] = ClusterMember(SimulatedMember(id: id, initialMembers: initialMembers)) }
     }
 
     func startAll() throws {
@@ -86,9 +86,9 @@ final class Cluster {
 
     func options(_ id: NodeID) -> RecoveryOptions {
         runs += 1
-        let founders = members[id]?.member.founders ?? []
+        let initialMembers = members[id]?.member.initialMembers ?? []
         var options = RecoveryOptions(
-            beginning: .found(founders), clusterID: 1, memberID: id,
+            beginning: .found(initialMembers), clusterID: 1, memberID: id,
             member: Member(
                 id: id, name: "m\(id)", peerURLs: ["http://m\(id)"], clientURLs: ["http://c\(id)"]),
             walDirectory: "/wal", raft: RaftConfiguration(id: id), salt: runs, randomSeed: 77 * id + runs,
@@ -96,7 +96,7 @@ final class Cluster {
         options.wal = WALConfiguration(segmentBytes: 64 << 10)
         options.raft.maxEntryBytes = options.wal.maxEntryBytes
         // Members do not greet each other here unless a test makes them.
-        options.replica.foundingWaitMilliseconds = 1
+        options.replica.bootstrapWaitMilliseconds = 1
         configure(&options)
         return options
     }
@@ -112,7 +112,7 @@ final class Cluster {
             options: options(id))
         entry.replica = recovered.replica
         entry.wal = recovered.wal
-        entry.roster = recovered.rosterStore
+        entry.incarnations = recovered.incarnationStore
     }
 
     /// The member returns with an empty disk.
@@ -146,8 +146,8 @@ final class Cluster {
     }
 
     @discardableResult
-    func propose(_ entry: [UInt8], by id: NodeID, asker: String? = nil) throws -> Asked {
-        let asked = Asked(asker: asker)
+    func propose(_ entry: [UInt8], by id: NodeID, requester: String? = nil) throws -> Asked {
+        let asked = Asked(requester: requester)
         try give(.propose(Proposal(entry: entry, waiter: asked)), to: id)
         return asked
     }
@@ -202,9 +202,9 @@ final class Cluster {
     private func perform(_ effects: Effects, of id: NodeID) throws {
         guard let entry = members[id], let replica = entry.replica, let wal = entry.wal else { return }
         if let fatal = effects.fatal { Issue.record("member \(id): \(fatal)") }
-        facts[id, default: []] += effects.facts
+        logEvents[id, default: []] += effects.logEvents
         handshakes += effects.handshakes
-        for case .record(let roster) in effects.handshakes { try entry.roster?.save(roster) }
+        for case .record(let incarnations) in effects.handshakes { try entry.incarnations?.save(incarnations) }
         for message in effects.messages {
             sent.append(message)
             if passes(message) { wire.append(message) }
@@ -214,7 +214,7 @@ final class Cluster {
             try wal.flush()
             replica.handle(.persisted(sequence: batch.sequence), now: now)
         }
-        for pending in effects.answers { pending.waiter.replicaAnswered(pending.answer) }
+        for pending in effects.responses { pending.waiter.replicaResponded(pending.response) }
         if let commit = effects.commit {
             entry.member.backend.state.apply(commit)
             replica.handle(.backendCommitted(commit), now: now)

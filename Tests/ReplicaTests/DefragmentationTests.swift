@@ -14,7 +14,7 @@ import Testing
     }
 
     private func isDone(_ asked: Asked) -> Bool {
-        if case .defragmented(failure: nil)? = asked.answers.first, asked.answers.count == 1 { return true }
+        if case .defragmented(failure: nil)? = asked.responses.first, asked.responses.count == 1 { return true }
         return false
     }
 
@@ -27,12 +27,12 @@ import Testing
         #expect(cluster.defragmentations == [1])
         try cluster.give(.defragmented(.done), to: 1)
         #expect(isDone(first))
-        #expect(others.flatMap(\.answers).isEmpty)
+        #expect(others.flatMap(\.responses).isEmpty)
         #expect(cluster.defragmentations == [1, 1])
         try cluster.give(.defragmented(.failed("no room")), to: 1)
         for asked in others {
-            guard case .defragmented(failure: "no room")? = asked.answers.first else {
-                Issue.record("\(asked.answers)")
+            guard case .defragmented(failure: "no room")? = asked.responses.first else {
+                Issue.record("\(asked.responses)")
                 return
             }
         }
@@ -73,7 +73,7 @@ import Testing
         try cluster.give(.defragmented(.interrupted), to: 3)
         #expect(try cluster.replica(3).statistics.snapshotsInstalled == 1)
         // After the snapshot, the rebuild starts again.
-        #expect(asked.answers.isEmpty)
+        #expect(asked.responses.isEmpty)
         try cluster.pass(ticks: 5)
         #expect(cluster.defragmentations == [3, 3])
         try cluster.give(.defragmented(.done), to: 3)

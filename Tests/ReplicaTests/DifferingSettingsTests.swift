@@ -20,10 +20,10 @@ import Testing
             let asked = Asked()
             try cluster.give(.changeMembership([learner(id)], asked), to: 2)
             if id == 13 {
-                #expect(asked.refusal == .tooManyLearners)
+                #expect(asked.rejection == .tooManyLearners)
             } else {
-                guard case .membershipChanged(let members)? = asked.answers.first else {
-                    Issue.record("\(id): \(asked.answers)")
+                guard case .membershipChanged(let members)? = asked.responses.first else {
+                    Issue.record("\(id): \(asked.responses)")
                     return
                 }
                 #expect(members.contains { $0.id == id })
@@ -44,9 +44,9 @@ import Testing
         try cluster.elect(1)
         let asked = Asked()
         try cluster.give(.changeMembership([learner(11), learner(12)], asked), to: 1)
-        #expect(asked.refusal == .tooManyLearners)
+        #expect(asked.rejection == .tooManyLearners)
         let replaced = Asked()
         try cluster.give(.changeMembership([learner(11), .remove(11), learner(12)], replaced), to: 1)
-        #expect(replaced.refusal == nil)
+        #expect(replaced.rejection == nil)
     }
 }

@@ -34,8 +34,8 @@ import Testing
         }
         let asked = Asked()
         try cluster.give(.changeMembership([.remove(4)], asked), to: 4)
-        guard case .membershipChanged(let members)? = asked.answers.first else {
-            Issue.record("\(asked.answers)")
+        guard case .membershipChanged(let members)? = asked.responses.first else {
+            Issue.record("\(asked.responses)")
             return
         }
         #expect(members.map(\.id) == [1, 2, 3])
@@ -54,12 +54,12 @@ import Testing
         }
         let asked = try cluster.put("a", by: 2)
         let request = try #require(cluster.sent.last(where: { self.request($0) != nil }))
-        #expect(asked.answers.isEmpty)
+        #expect(asked.responses.isEmpty)
         cluster.crash(1)
         try cluster.start(1)
         cluster.passes = { _ in true }
         try cluster.give(.received(request), to: 1)
-        #expect(asked.answers.isEmpty)
+        #expect(asked.responses.isEmpty)
         try cluster.pass(ticks: 10, for: [1, 2])
         try cluster.elect(3)
         try cluster.pass(ticks: 3)
@@ -88,7 +88,7 @@ import Testing
         try cluster.start(3)
         try cluster.pass(ticks: 2, for: [1, 3])
         try cluster.put("c", by: 3)
-        cluster.passes = { $0.to != 2 || self.isReply($0) }
+        cluster.passes = { $0.to != 2 || self.isResponse($0) }
         try cluster.give(.received(request), to: 1)
         cluster.passes = { _ in true }
         try cluster.pass(ticks: 3)
@@ -96,14 +96,14 @@ import Testing
         for id in cluster.ids { #expect(try cluster.version(of: "a", at: id) == 1) }
     }
 
-    private func isReply(_ message: PeerMessage) -> Bool {
-        if case .reply = message { return true }
+    private func isResponse(_ message: PeerMessage) -> Bool {
+        if case .response = message { return true }
         return false
     }
 
-    /// A leader that is handing over refuses forwarded commands. Its followers must wait for the next tick, and not
+    /// A leader that is handing over rejects forwarded commands. Its followers must wait for the next tick, and not
     /// ask again as fast as the network allows.
-    @Test func refusedCommandsWaitForATick() throws {
+    @Test func rejectedCommandsWaitForATick() throws {
         let cluster = Cluster()
         try cluster.startAll()
         try cluster.elect(1)
@@ -125,7 +125,7 @@ import Testing
     }
 
     /// A reply names a range of request numbers. A range that covers every number must cost nothing.
-    @Test func aReplyForEveryNumberThereIsCostsNothing() throws {
+    @Test func aResponseForEveryNumberThereIsCostsNothing() throws {
         let cluster = Cluster()
         try cluster.startAll()
         try cluster.elect(1)
@@ -133,9 +133,9 @@ import Testing
         let run = try cluster.replica(2).run
         try cluster.give(
             .received(
-                .reply(
-                    PeerReply(
-                        from: 1, to: 2, run: run, number: 0, count: .max, body: .refused(.leaderChanged)))),
+                .response(
+                    PeerResponse(
+                        from: 1, to: 2, run: run, number: 0, count: .max, body: .rejected(.leaderChanged)))),
             to: 2)
         #expect(try cluster.put("last", by: 2).wasApplied)
     }
@@ -154,7 +154,7 @@ import Testing
         }
         let handOver = Asked()
         try cluster.give(.transferLeadership(to: 3, handOver), to: 1)
-        // The lease expires while the leader refuses proposals.
+        // The lease expires while the leader rejects proposals.
         try cluster.pass(ticks: 5)
         cluster.passes = { _ in true }
         let late = try #require(
@@ -166,8 +166,8 @@ import Testing
         #expect(try cluster.replica(3).role == .leader)
         let renewal = Asked()
         try cluster.give(.leaseRenew(7, renewal), to: 3)
-        guard case .leaseRenewed(2)? = renewal.answers.first else {
-            Issue.record("renewal: \(renewal.answers)")
+        guard case .leaseRenewed(2)? = renewal.responses.first else {
+            Issue.record("renewal: \(renewal.responses)")
             return
         }
         try cluster.pass(ticks: 10)

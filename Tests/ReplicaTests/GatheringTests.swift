@@ -62,17 +62,17 @@ import Testing
     }
 
     @Test func oneQuickCommitCountsForASecond() {
-        var pace = CommitPace()
-        var answers: [Bool] = []
+        var pace = CommitPacer()
+        var responses: [Bool] = []
         pace.handedOut(5, now: 1_000)
         pace.handedOut(6, now: 1_050)
         // The first entry is measured, and it takes just too long.
-        answers.append(pace.isQuick(commit: 4, limit: 100, now: 1_060))
-        answers.append(pace.isQuick(commit: 6, limit: 100, now: 1_100))
+        responses.append(pace.isQuick(commit: 4, limit: 100, now: 1_060))
+        responses.append(pace.isQuick(commit: 6, limit: 100, now: 1_100))
         pace.handedOut(7, now: 2_000)
         for now: UInt64 in [2_099, 1_000_002_098, 1_000_002_099] {
-            answers.append(pace.isQuick(commit: 7, limit: 100, now: now))
+            responses.append(pace.isQuick(commit: 7, limit: 100, now: now))
         }
-        #expect(answers == [false, false, true, true, false])
+        #expect(responses == [false, false, true, true, false])
     }
 }

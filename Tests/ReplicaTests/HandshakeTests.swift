@@ -15,41 +15,41 @@ private struct Meeting {
 
     init(wait: UInt64 = 10_000) throws {
         cluster = Cluster()
-        cluster.configure = { $0.replica.foundingWaitMilliseconds = wait }
+        cluster.configure = { $0.replica.bootstrapWaitMilliseconds = wait }
         try cluster.startAll()
     }
 
     /// The answer of `host` to a greeting of `guest`, and all other effects of the greeting.
     @discardableResult
-    func greet(_ host: NodeID, by guest: NodeID) throws -> [HandshakeEffect] {
-        let standing = try cluster.replica(guest).standing
-        return try give(host, PeerGreeting(peer: guest, standing: standing, handshake: 1))
+    func sendHello(_ host: NodeID, by guest: NodeID) throws -> [HandshakeEffect] {
+        let peerInfo = try cluster.replica(guest).peerInfo
+        return try give(host, PeerHello(peer: guest, peerInfo: peerInfo, handshake: 1))
     }
 
-    /// Passes the answer of a host that refused it to `guest`.
-    func answer(_ guest: NodeID, by host: NodeID) throws -> [HandshakeEffect] {
-        let standing = try cluster.replica(host).standing
-        return try give(guest, PeerGreeting(peer: host, standing: standing, handshake: nil))
+    /// Passes the answer of a host that rejected it to `guest`.
+    func respond(_ guest: NodeID, by host: NodeID) throws -> [HandshakeEffect] {
+        let peerInfo = try cluster.replica(host).peerInfo
+        return try give(guest, PeerHello(peer: host, peerInfo: peerInfo, handshake: nil))
     }
 
-    private func give(_ id: NodeID, _ greeting: PeerGreeting) throws -> [HandshakeEffect] {
+    private func give(_ id: NodeID, _ hello: PeerHello) throws -> [HandshakeEffect] {
         cluster.handshakes = []
-        try cluster.give(.greeted(greeting), to: id)
+        try cluster.give(.receivedHello(hello), to: id)
         return cluster.handshakes
     }
 
-    func greetAll() throws {
+    func sendHelloToAll() throws {
         // Twice, because the members that greeted first were told to wait.
         for _ in 0..<2 {
-            for host in cluster.ids { for guest in cluster.ids where guest != host { try greet(host, by: guest) } }
+            for host in cluster.ids { for guest in cluster.ids where guest != host { try sendHello(host, by: guest) } }
         }
     }
 }
 
 extension [HandshakeEffect] {
     /// nil if the peer was accepted.
-    fileprivate var refusal: HandshakeRefusal? {
-        for case .answer(_, let refusal) in self { return refusal }
+    fileprivate var rejection: HandshakeRejection? {
+        for case .response(_, let rejection) in self { return rejection }
         Issue.record("no verdict")
         return nil
     }
@@ -61,15 +61,15 @@ extension [HandshakeEffect] {
 }
 
 @Suite struct HandshakeTests {
-    @Test func aNewClusterBeginsOnceAllHaveGreeted() throws {
+    @Test func aNewClusterBeginsOnceAllHaveSentHello() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
-        #expect(try meeting.greet(1, by: 2).refusal?.reason == .waiting)
+        #expect(try meeting.sendHello(1, by: 2).rejection?.reason == .waiting)
         try cluster.pass(ticks: 30)
         #expect(try cluster.replica(1).role == .follower && cluster.replica(1).term == 1)
-        #expect(try meeting.greet(1, by: 3).refusal?.reason == .waiting)
-        #expect(try !cluster.replica(1).standing.isWaiting)
-        try meeting.greetAll()
+        #expect(try meeting.sendHello(1, by: 3).rejection?.reason == .waiting)
+        #expect(try !cluster.replica(1).peerInfo.isWaiting)
+        try meeting.sendHelloToAll()
         // Much earlier than an election timeout.
         try cluster.pass(ticks: 4)
         #expect(try cluster.replica(1).role == .leader)
@@ -79,57 +79,57 @@ extension [HandshakeEffect] {
     @Test func twoOfThreeBeginAfterTheWait() throws {
         let meeting = try Meeting(wait: 2_000)
         try meeting.cluster.pass(ticks: 25, for: [1, 2])
-        #expect(try meeting.greet(1, by: 2).refusal == nil)
-        #expect(try meeting.greet(2, by: 1).refusal == nil)
+        #expect(try meeting.sendHello(1, by: 2).rejection == nil)
+        #expect(try meeting.sendHello(2, by: 1).rejection == nil)
         try meeting.cluster.pass(ticks: 40, for: [1, 2])
         #expect(try meeting.cluster.put("a", by: 1).wasApplied)
     }
 
     /// A member that had acknowledged writes returns without them. Its vote must not help to discard them.
-    @Test func aMemberThatLostItsDiskIsRefusedAndLeaves() throws {
+    @Test func aMemberThatLostItsDiskIsRejectedAndLeaves() throws {
         let meeting = try Meeting()
-        try meeting.greetAll()
+        try meeting.sendHelloToAll()
         try meeting.cluster.elect(1)
         try meeting.cluster.replaceDisk(2)
-        let refusal = try #require(try meeting.greet(3, by: 2).refusal)
-        #expect(refusal.reason == .otherFolder)
-        #expect(refusal.text.contains("moonctl member replace 2 m2 --peer-urls=http://m2 --yes"))
-        let farewell = try #require(try meeting.answer(2, by: 3).farewell)
+        let rejection = try #require(try meeting.sendHello(3, by: 2).rejection)
+        #expect(rejection.reason == .otherDirectory)
+        #expect(rejection.message.contains("moonctl member replace 2 m2 --peer-urls=http://m2 --yes"))
+        let farewell = try #require(try meeting.respond(2, by: 3).farewell)
         #expect(farewell.contains("member replace 2 m2 --peer-urls=http://m2") && farewell.contains("(m3) knows"))
     }
 
     /// A member still knows after a restart what it has recorded.
-    @Test func theRosterOutlivesACrash() throws {
+    @Test func theIncarnationTableOutlivesACrash() throws {
         let meeting = try Meeting()
-        try meeting.greetAll()
-        let before = try meeting.cluster.replica(3).standing
-        #expect(before.roster.entries.map(\.id) == [1, 2])
+        try meeting.sendHelloToAll()
+        let before = try meeting.cluster.replica(3).peerInfo
+        #expect(before.incarnations.entries.map(\.id) == [1, 2])
         meeting.cluster.crash(3)
         try meeting.cluster.start(3)
-        #expect(try meeting.cluster.replica(3).standing.roster == before.roster)
-        #expect(try meeting.cluster.replica(3).standing.instance == before.instance)
+        #expect(try meeting.cluster.replica(3).peerInfo.incarnations == before.incarnations)
+        #expect(try meeting.cluster.replica(3).peerInfo.incarnation == before.incarnation)
     }
 
     /// Members of earlier releases pass over commands that they do not know, and would differ for ever.
     @Test func usersWaitUntilAllMembersKnowThem() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
-        try meeting.greetAll()
+        try meeting.sendHelloToAll()
         try cluster.elect(1)
-        var old = try cluster.replica(3).standing
-        old.newestCommand = Standing().newestCommand
+        var old = try cluster.replica(3).peerInfo
+        old.newestCommand = PeerInfo().newestCommand
         for host in [1, 2] as [NodeID] {
-            try cluster.give(.greeted(PeerGreeting(peer: 3, standing: old, handshake: 1)), to: host)
-            #expect(try cluster.propose(Command.roleAdd("r"), by: host).refusal == .notCapable)
+            try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: host)
+            #expect(try cluster.propose(Command.roleAdd("r"), by: host).rejection == .notCapable)
         }
         #expect(try cluster.put("a", by: 2).wasApplied)
         // Member 3 is upgraded.
-        for host in [1, 2] as [NodeID] { #expect(try meeting.greet(host, by: 3).refusal == nil) }
+        for host in [1, 2] as [NodeID] { #expect(try meeting.sendHello(host, by: 3).rejection == nil) }
         #expect(try cluster.propose(Command.roleAdd("r"), by: 2).wasApplied)
         // From now on nobody may return to the earlier release.
         cluster.handshakes = []
-        try cluster.give(.greeted(PeerGreeting(peer: 3, standing: old, handshake: 1)), to: 1)
-        #expect(cluster.handshakes.refusal?.reason == .oldRelease)
+        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
+        #expect(cluster.handshakes.rejection?.reason == .oldRelease)
         #expect(try cluster.propose(Command.roleAdd("s"), by: 1).wasApplied)
     }
 
@@ -137,27 +137,27 @@ extension [HandshakeEffect] {
     @Test func requirementsWaitUntilAllMembersKnowThem() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
-        try meeting.greetAll()
+        try meeting.sendHelloToAll()
         try cluster.elect(1)
-        var old = try cluster.replica(3).standing
+        var old = try cluster.replica(3).peerInfo
         old.newestCommand = Command.Kind.authenticate.rawValue
-        try cluster.give(.greeted(PeerGreeting(peer: 3, standing: old, handshake: 1)), to: 1)
+        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
         let put = Command.encode(kind: .put, body: [0x0A, 1, 0x61])
         let absent = Requirement([Condition(.absent, key: [0x61])])
         let guarded = Command.requiring(Requirement.encode([absent]), for: put)
-        #expect(try cluster.propose(guarded, by: 1).refusal == .notCapable)
-        #expect(try meeting.greet(1, by: 3).refusal == nil)
+        #expect(try cluster.propose(guarded, by: 1).rejection == .notCapable)
+        #expect(try meeting.sendHello(1, by: 3).rejection == nil)
         #expect(try cluster.propose(guarded, by: 1).wasApplied)
         cluster.handshakes = []
-        try cluster.give(.greeted(PeerGreeting(peer: 3, standing: old, handshake: 1)), to: 1)
-        #expect(cluster.handshakes.refusal?.reason == .oldRelease)
+        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
+        #expect(cluster.handshakes.rejection?.reason == .oldRelease)
     }
 
     /// A member that is down does not stop the others from using what it knew when they last met.
     @Test func whatAMemberKnowsIsRemembered() throws {
         let meeting = try Meeting()
         let cluster = meeting.cluster
-        try meeting.greetAll()
+        try meeting.sendHelloToAll()
         cluster.crash(3)
         for id in [1, 2] as [NodeID] {
             cluster.crash(id)
@@ -167,54 +167,54 @@ extension [HandshakeEffect] {
         #expect(try cluster.propose(Command.roleAdd("r"), by: 2).wasApplied)
     }
 
-    /// A member learns about the others' data folders from every member that has met them.
+    /// A member learns about the others' data directories from every member that has met them.
     @Test func whatOneKnowsItsPeersLearn() throws {
         let meeting = try Meeting(wait: 1)
         try meeting.cluster.pass(ticks: 1)
-        try meeting.greet(1, by: 2)
-        try meeting.greet(3, by: 1)
+        try meeting.sendHello(1, by: 2)
+        try meeting.sendHello(3, by: 1)
         try meeting.cluster.replaceDisk(2)
-        #expect(try meeting.greet(3, by: 2).refusal?.reason == .otherFolder)
+        #expect(try meeting.sendHello(3, by: 2).rejection?.reason == .otherDirectory)
     }
 
     /// Members 2 and 3 founded the cluster again while member 1, which had the data, was away.
-    @Test func twoHistoriesRefuseEachOther() throws {
+    @Test func twoHistoriesRejectEachOther() throws {
         let meeting = try Meeting(wait: 1_000)
         let cluster = meeting.cluster
-        try meeting.greetAll()
+        try meeting.sendHelloToAll()
         try cluster.elect(1)
         #expect(try cluster.put("a", by: 1).wasApplied)
-        let old = try cluster.replica(1).standing
+        let old = try cluster.replica(1).peerInfo
         cluster.passes = { $0.from != 1 && $0.to != 1 }
         for id in [2, 3] as [NodeID] { try cluster.replaceDisk(id) }
         try cluster.pass(ticks: 12, for: [2, 3])
-        try meeting.greet(2, by: 3)
-        try meeting.greet(3, by: 2)
+        try meeting.sendHello(2, by: 3)
+        try meeting.sendHello(3, by: 2)
         try cluster.replica(2).campaign()
         try cluster.pass(ticks: 3, for: [2, 3])
         #expect(try cluster.put("b", by: 2).wasApplied)
 
         for id in [2, 3] as [NodeID] {
-            let refusal = try #require(try meeting.greet(id, by: 1).refusal)
-            #expect(refusal.reason == .otherFolder)
-            #expect(try meeting.greet(1, by: id).refusal?.reason == .otherFolder)
+            let rejection = try #require(try meeting.sendHello(id, by: 1).rejection)
+            #expect(rejection.reason == .otherDirectory)
+            #expect(try meeting.sendHello(1, by: id).rejection?.reason == .otherDirectory)
             // By now it has data of its own, which nobody may take away from its clients.
-            #expect(try meeting.answer(id, by: 1).farewell == nil)
+            #expect(try meeting.respond(id, by: 1).farewell == nil)
         }
-        #expect(try cluster.replica(1).standing == old)
+        #expect(try cluster.replica(1).peerInfo == old)
     }
 
-    /// A member that never ran has neither history. But each of the two others knows a different data folder for
+    /// A member that never ran has neither history. But each of the two others knows a different data directory for
     /// the third member.
-    @Test func membersThatKnowDifferentFoldersOfAThirdRefuseEachOther() throws {
+    @Test func membersThatKnowDifferentDirectoriesOfAThirdRejectEachOther() throws {
         let meeting = try Meeting(wait: 1)
         try meeting.cluster.pass(ticks: 1)
-        try meeting.greet(1, by: 2)
+        try meeting.sendHello(1, by: 2)
         try meeting.cluster.replaceDisk(2)
         try meeting.cluster.pass(ticks: 1)
-        try meeting.greet(3, by: 2)
-        let refusal = try #require(try meeting.greet(1, by: 3).refusal)
-        #expect(refusal.reason == .otherHistory && refusal.text.contains("member 2"))
+        try meeting.sendHello(3, by: 2)
+        let rejection = try #require(try meeting.sendHello(1, by: 3).rejection)
+        #expect(rejection.reason == .otherHistory && rejection.message.contains("member 2"))
     }
 
     /// Member 4 was added and leads while member 3 was away. Nobody else may be left to tell member 3 about it.
@@ -223,26 +223,26 @@ extension [HandshakeEffect] {
         let meeting = Meeting(cluster)
         cluster.configure = { options in
             options.replica.strictReconfiguration = false
-            guard case .found(let founders) = options.beginning else { return }
-            options.beginning = options.memberID == 4 ? .join : .found(Array(founders.prefix(3)))
+            guard case .found(let initialMembers) = options.beginning else { return }
+            options.beginning = options.memberID == 4 ? .join : .found(Array(initialMembers.prefix(3)))
         }
         try cluster.startAll()
         try cluster.elect(1)
-        try meeting.greet(1, by: 3)
-        let before = try cluster.replica(4).standing
-        #expect(try !before.knowsLaterMembership(than: cluster.replica(3).standing))
+        try meeting.sendHello(1, by: 3)
+        let before = try cluster.replica(4).peerInfo
+        #expect(try !before.knowsLaterMembership(than: cluster.replica(3).peerInfo))
         cluster.crash(3)
         let joiner = Member(id: 4, name: "m4", peerURLs: ["http://m4"], clientURLs: [])
         try cluster.give(.changeMembership([.add(joiner)], Asked()), to: 1)
         try cluster.pass(ticks: 5)
         try cluster.sendSnapshots()
         try cluster.elect(4)
-        try meeting.greet(1, by: 4)
+        try meeting.sendHello(1, by: 4)
 
         try cluster.start(3)
         #expect(try cluster.replica(3).machine.member(4) == nil)
-        #expect(try cluster.replica(4).standing.knowsLaterMembership(than: cluster.replica(3).standing))
-        #expect(try meeting.greet(3, by: 4).refusal == nil)
+        #expect(try cluster.replica(4).peerInfo.knowsLaterMembership(than: cluster.replica(3).peerInfo))
+        #expect(try meeting.sendHello(3, by: 4).rejection == nil)
         cluster.crash(1)
         cluster.crash(2)
         try cluster.start(2)
@@ -251,17 +251,17 @@ extension [HandshakeEffect] {
         try cluster.pass(ticks: 5)
         #expect(try cluster.replica(3).machine.member(4) != nil)
         #expect(try cluster.put("a", by: 3).wasApplied)
-        // Its data folder was recorded before its first message, so it cannot return with an empty one.
+        // Its data directory was recorded before its first message, so it cannot return with an empty one.
         try cluster.replaceDisk(4)
-        #expect(try meeting.greet(3, by: 4).refusal?.reason == .otherFolder)
+        #expect(try meeting.sendHello(3, by: 4).rejection?.reason == .otherDirectory)
     }
 
     /// The votes of members that leave count until the joint configuration has been left, so the others must still tell
-    /// their data folders apart.
-    @Test func aLeavingMemberStaysOnTheRoster() throws {
+    /// their data directories apart.
+    @Test func aLeavingMemberStaysOnTheIncarnationTable() throws {
         let meeting = try Meeting(wait: 1)
         let cluster = meeting.cluster
-        try meeting.greetAll()
+        try meeting.sendHelloToAll()
         try cluster.elect(1)
         // Members 4 and 5 never start, so the joint configuration cannot be left.
         let changes: [MembershipChange] = [
@@ -272,18 +272,18 @@ extension [HandshakeEffect] {
         try cluster.give(.changeMembership(changes, Asked()), to: 1)
         try cluster.pass(ticks: 2)
         #expect(try cluster.replica(2).machine.isRemoved(3))
-        try meeting.greet(2, by: 1)
+        try meeting.sendHello(2, by: 1)
         try cluster.replaceDisk(3)
-        #expect(try meeting.greet(2, by: 3).refusal?.reason == .otherFolder)
+        #expect(try meeting.sendHello(2, by: 3).rejection?.reason == .otherDirectory)
     }
 
     /// Versions before 0.3 do not send an instance. During a rolling upgrade they are accepted and not recorded.
-    @Test func aPeerWithoutAnInstanceIsLetIn() throws {
+    @Test func aPeerWithoutAnIncarnationIsLetIn() throws {
         let meeting = try Meeting(wait: 1)
         try meeting.cluster.pass(ticks: 1)
         meeting.cluster.handshakes = []
-        try meeting.cluster.give(.greeted(PeerGreeting(peer: 2, standing: Standing(), handshake: 1)), to: 1)
-        #expect(meeting.cluster.handshakes.refusal == nil)
-        #expect(try meeting.cluster.replica(1).standing.roster.entries.isEmpty)
+        try meeting.cluster.give(.receivedHello(PeerHello(peer: 2, peerInfo: PeerInfo(), handshake: 1)), to: 1)
+        #expect(meeting.cluster.handshakes.rejection == nil)
+        #expect(try meeting.cluster.replica(1).peerInfo.incarnations.entries.isEmpty)
     }
 }

@@ -12,10 +12,10 @@ import Testing
     // MARK: Leaders
 
     /// The facts of member 1, whose election timeout is 1000.
-    private func facts(
+    private func logEvents(
         _ leadership: inout Leadership, leader: NodeID?, term: Term, at now: UInt64, heard: UInt64? = nil,
         isMember: Bool = true
-    ) -> [NodeFact] {
+    ) -> [NodeLogEvent] {
         leadership.changed(
             to: SoftState(role: leader == 1 ? .leader : .follower, term: term, leader: leader), own: 1,
             isMember: isMember, now: now, electionNanoseconds: 1000, heard: { _ in heard }, name: name)
@@ -23,26 +23,26 @@ import Testing
 
     private func following(_ leader: NodeID) -> Leadership {
         var leadership = Leadership(now: 0)
-        _ = facts(&leadership, leader: leader, term: 2, at: 0)
+        _ = logEvents(&leadership, leader: leader, term: 2, at: 0)
         return leadership
     }
 
     @Test func anElectionSaysHowLongThereWasNoLeader() {
         var state = Leadership(now: 100)
-        #expect(facts(&state, leader: nil, term: 1, at: 150).isEmpty)
+        #expect(logEvents(&state, leader: nil, term: 1, at: 150).isEmpty)
         #expect(
-            facts(&state, leader: 2, term: 2, at: 400) == [
+            logEvents(&state, leader: 2, term: 2, at: 400) == [
                 .leaderElected(name(2), term: 2, previous: nil, withoutLeader: 300)
             ])
-        #expect(facts(&state, leader: 2, term: 2, at: 450).isEmpty)
+        #expect(logEvents(&state, leader: 2, term: 2, at: 450).isEmpty)
         #expect(
-            facts(&state, leader: 3, term: 3, at: 500) == [
+            logEvents(&state, leader: 3, term: 3, at: 500) == [
                 .leaderElected(name(3), term: 3, previous: name(2), withoutLeader: 0)
             ])
-        #expect(facts(&state, leader: nil, term: 4, at: 2000) == [.leaderLost(name(3), term: 3, .silent(nil))])
-        #expect(facts(&state, leader: nil, term: 5, at: 2100).isEmpty)
+        #expect(logEvents(&state, leader: nil, term: 4, at: 2000) == [.leaderLost(name(3), term: 3, .silent(nil))])
+        #expect(logEvents(&state, leader: nil, term: 5, at: 2100).isEmpty)
         #expect(
-            facts(&state, leader: 1, term: 5, at: 2250) == [
+            logEvents(&state, leader: 1, term: 5, at: 2250) == [
                 .leaderElected(name(1), term: 5, previous: nil, withoutLeader: 250)
             ])
     }
@@ -51,18 +51,21 @@ import Testing
         for (now, loss) in [(1499, .laterTerm(from: name(3))), (1500, .silent(500))] as [(UInt64, LeaderLoss)] {
             var state = following(2)
             state.termRaised(by: 3, handingOverTo: nil)
-            #expect(facts(&state, leader: nil, term: 3, at: now, heard: 1000) == [.leaderLost(name(2), term: 2, loss)])
+            #expect(
+                logEvents(&state, leader: nil, term: 3, at: now, heard: 1000) == [.leaderLost(name(2), term: 2, loss)])
         }
     }
 
     @Test func aLeaderKnowsWhyItNoLongerLeads() {
         var removed = following(1)
         #expect(
-            facts(&removed, leader: nil, term: 2, at: 9, isMember: false) == [.leaderLost(name(1), term: 2, .removed)])
+            logEvents(&removed, leader: nil, term: 2, at: 9, isMember: false) == [
+                .leaderLost(name(1), term: 2, .removed)
+            ])
         var replaced = following(1)
         replaced.termRaised(by: 3, handingOverTo: nil)
         #expect(
-            facts(&replaced, leader: 3, term: 3, at: 9) == [
+            logEvents(&replaced, leader: 3, term: 3, at: 9) == [
                 .leaderLost(name(1), term: 2, .laterTerm(from: name(3))),
                 .leaderElected(name(3), term: 3, previous: name(1), withoutLeader: 0),
             ])
@@ -72,10 +75,10 @@ import Testing
         var state = following(1)
         state.stalled = 7
         state.termRaised(by: 3, handingOverTo: 3)
-        _ = facts(&state, leader: nil, term: 3, at: 9)
-        _ = facts(&state, leader: 1, term: 4, at: 10)
+        _ = logEvents(&state, leader: nil, term: 3, at: 9)
+        _ = logEvents(&state, leader: 1, term: 4, at: 10)
         #expect(
-            facts(&state, leader: nil, term: 4, at: 11) == [
+            logEvents(&state, leader: nil, term: 4, at: 11) == [
                 .leaderLost(name(1), term: 4, .noMajority(electionTimeout: 1000))
             ])
     }
@@ -86,9 +89,9 @@ import Testing
         cluster.crash(3)
         let heard = cluster.now
         try cluster.give(.unreachable(1), to: 2)
-        _ = try cluster.ticks { cluster.facts[2]?.isEmpty == false }
+        _ = try cluster.ticks { cluster.logEvents[2]?.isEmpty == false }
         let term = try cluster.replica(2).term
-        #expect(cluster.facts[2] == [.leaderLost(name(1), term: term, .silent(cluster.now - heard))])
+        #expect(cluster.logEvents[2] == [.leaderLost(name(1), term: term, .silent(cluster.now - heard))])
     }
 
     @Test func pausesCountOnlyBeyondTheirLimits() throws {
@@ -100,21 +103,21 @@ import Testing
             late.append(try cluster.replica(1).statistics.lateHeartbeats)
         }
         #expect(late == [0, 2, 4, 6], "two intervals are not late yet")
-        #expect(cluster.facts[1] == [.stoodStill(1100 * Cluster.millisecond)])
+        #expect(cluster.logEvents[1] == [.stoodStill(1100 * Cluster.millisecond)])
     }
 
-    @Test func messagesThatRaftRefusesAreCountedAndThoseOfRemovedMembersAreNotLogged() throws {
+    @Test func messagesThatRaftRejectsAreCountedAndThoseOfRemovedMembersAreNotLogged() throws {
         let cluster = try Cluster.led()
         try cluster.change(.remove(3))
         cluster.crash(3)
         let replica = try cluster.replica(1)
-        let before = replica.statistics.refusedMessages
+        let before = replica.statistics.rejectedMessages
         let complaints = try ([3, 0x1F] as [NodeID]).map { sender in
             let message = Message(from: sender, to: 1, term: replica.term, body: .readRequest(id: 1))
             return try cluster.effects(of: .received(.raft(message)), at: 1).complaint?.prefix(21)
         }
         #expect(complaints == [nil, "message of member 1f:"])
-        #expect(replica.statistics.refusedMessages == before + 2)
+        #expect(replica.statistics.rejectedMessages == before + 2)
     }
 
     // MARK: Members and users
@@ -122,20 +125,20 @@ import Testing
     @Test func changedAddressesAreToldButNotTheFirstPublication() throws {
         let cluster = try Cluster.led()
         try cluster.change(.newLearner(9))
-        cluster.facts = [:]
+        cluster.logEvents = [:]
         var member = Member(id: 9, name: "m9", peerURLs: ["http://m9"], clientURLs: ["http://c9"], isLearner: true)
         try cluster.propose(Command.memberUpdate(member), by: 1)
         try cluster.propose(Command.memberUpdate(member), by: 1)
-        #expect(cluster.facts[1] == [])
+        #expect(cluster.logEvents[1] == [])
 
         let first = member
-        try cluster.propose(Command.memberURLs(id: 9, ["http://new"]), by: 1, asker: "c")
+        try cluster.propose(Command.memberURLs(id: 9, ["http://new"]), by: 1, requester: "c")
         member.peerURLs = ["http://new"]
         let second = member
         member.clientURLs = ["http://other"]
         try cluster.propose(Command.memberUpdate(member), by: 1)
         #expect(
-            cluster.facts[1] == [
+            cluster.logEvents[1] == [
                 .memberUpdated(second, was: first, by: .client("c")),
                 .memberUpdated(member, was: second, by: .automatic),
             ])
@@ -160,8 +163,8 @@ import Testing
     @Test func aPromotedLearnerIsToldAndVotes() throws {
         let cluster = Cluster(3)
         cluster.configure = { options in
-            guard case .found(let founders) = options.beginning else { return }
-            options.beginning = options.memberID == 3 ? .join : .found(Array(founders.prefix(2)))
+            guard case .found(let initialMembers) = options.beginning else { return }
+            options.beginning = options.memberID == 3 ? .join : .found(Array(initialMembers.prefix(2)))
         }
         try cluster.startAll()
         try cluster.elect(1)
@@ -171,33 +174,33 @@ import Testing
         try cluster.pass(ticks: 5)
         #expect(try cluster.replica(3).isLearner)
 
-        cluster.facts = [:]
-        try cluster.give(.changeMembership([.promote(3)], Asked(asker: "c")), to: 2)
+        cluster.logEvents = [:]
+        try cluster.give(.changeMembership([.promote(3)], Asked(requester: "c")), to: 2)
         let member = Member(id: 3, name: "m3", peerURLs: ["http://m3"], clientURLs: ["http://c3"])
-        #expect(cluster.facts[2] == [.memberPromoted(member, by: .client("c"))])
-        #expect(cluster.facts[1] == [.memberPromoted(member, by: .remoteClient)])
+        #expect(cluster.logEvents[2] == [.memberPromoted(member, by: .client("c"))])
+        #expect(cluster.logEvents[1] == [.memberPromoted(member, by: .remoteClient)])
         #expect(try !cluster.replica(3).isLearner)
     }
 
     @Test func changesOfUsersAndAlarmsNameWhoAsked() throws {
         let cluster = try Cluster.led(1)
-        try cluster.propose(Command.roleAdd("r"), by: 1, asker: "c")
-        try cluster.propose(Command.roleAdd("r"), by: 1, asker: "refused")
-        try cluster.propose(Command.alarm(.activate, member: 1, type: .corrupt, origin: .plugin), by: 1, asker: "c")
-        guard case .usersChanged(let change, by: .client("c"))? = cluster.facts[1]?.first else {
-            Issue.record("told \(cluster.facts)")
+        try cluster.propose(Command.roleAdd("r"), by: 1, requester: "c")
+        try cluster.propose(Command.roleAdd("r"), by: 1, requester: "refused")
+        try cluster.propose(Command.alarm(.activate, member: 1, type: .corrupt, origin: .plugin), by: 1, requester: "c")
+        guard case .usersChanged(let change, by: .client("c"))? = cluster.logEvents[1]?.first else {
+            Issue.record("told \(cluster.logEvents)")
             return
         }
         #expect(change.kind == .roleAdd && change.name == "r")
-        #expect(cluster.facts[1]?.dropFirst() == [.alarmRaised(.corrupt, name(1), by: .plugin, use: nil)])
+        #expect(cluster.logEvents[1]?.dropFirst() == [.alarmRaised(.corrupt, name(1), by: .plugin, use: nil)])
     }
 
-    @Test(arguments: [0, 3000] as [UInt64]) func aFoundingMemberSaysForWhomItWaits(limit: UInt64) throws {
+    @Test(arguments: [0, 3000] as [UInt64]) func anInitialMemberSaysForWhomItWaits(limit: UInt64) throws {
         let cluster = Cluster()
-        cluster.configure = { $0.replica.foundingWaitMilliseconds = limit }
+        cluster.configure = { $0.replica.bootstrapWaitMilliseconds = limit }
         try cluster.startAll()
-        let greeting = PeerGreeting(peer: 2, standing: try cluster.replica(2).standing, handshake: 1)
-        try cluster.give(.greeted(greeting), to: 1)
+        let hello = PeerHello(peer: 2, peerInfo: try cluster.replica(2).peerInfo, handshake: 1)
+        try cluster.give(.receivedHello(hello), to: 1)
         var complaints: [Int: String] = [:]
         for tick in 1...60 { complaints[tick] = try cluster.effectsOfTick(at: 1).complaint }
 
@@ -207,7 +210,7 @@ import Testing
             30: "this member continues without member 3 (m3), which did not answer for 3000 ms (cluster.founding-wait)",
         ]
         #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait)"] : limited))
-        #expect(try cluster.replica(1).standing.isWaiting == (limit == 0))
+        #expect(try cluster.replica(1).peerInfo.isWaiting == (limit == 0))
     }
 
     @Test(arguments: [false, true]) func onlyAVoterThatJoinsWaitsAndOnlyForVoters(isLearner: Bool) throws {
@@ -219,9 +222,9 @@ import Testing
             [(1, isLearner), (2, false), (3, true)].map {
                 Member(id: $0.0, name: "", peerURLs: [], clientURLs: [], isLearner: $0.1)
             })
-        #expect(replica.standing.isWaiting == !isLearner)
-        try cluster.give(.greeted(PeerGreeting(peer: 2, standing: Standing(), handshake: 1)), to: 1)
-        #expect(!replica.standing.isWaiting)
+        #expect(replica.peerInfo.isWaiting == !isLearner)
+        try cluster.give(.receivedHello(PeerHello(peer: 2, peerInfo: PeerInfo(), handshake: 1)), to: 1)
+        #expect(!replica.peerInfo.isWaiting)
     }
 
     @Test func aBackendWithoutItsLogDoesNotStart() throws {

@@ -1,4 +1,4 @@
-// Which changes of members and of the leader are refused, with etcd's errors, and how a member ends its work.
+// Which changes of members and of the leader are rejected, with etcd's errors, and how a member ends its work.
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -15,8 +15,8 @@ import Testing
             (.add(twin), .peerURLExists), (.promote(2), .notLearner), (.promote(9), .learnerNotReady),
             (.newLearner(8), .tooManyLearners),
         ]
-        for (change, error) in cases { #expect(try cluster.change(change, by: member).refusal == error, "\(change)") }
-        #expect(try cluster.ask(member) { .changeMembership([], $0) }.refusal == .unhealthyCluster)
+        for (change, error) in cases { #expect(try cluster.change(change, by: member).rejection == error, "\(change)") }
+        #expect(try cluster.ask(member) { .changeMembership([], $0) }.rejection == .unhealthyCluster)
         #expect(try cluster.change(.newVoter(8), by: member).memberIDs == [1, 2, 3, 8, 9], "it is no learner")
     }
 
@@ -24,9 +24,9 @@ import Testing
         let cluster = try Cluster.led()
         cluster.crash(3)
         try cluster.give(.unreachable(3), to: 1)
-        #expect(try cluster.change(.newVoter(9)).refusal == .unhealthyCluster)
-        #expect(try cluster.change(.remove(2)).refusal == .unhealthyCluster)
-        #expect(try cluster.change(.remove(1)).refusal == .unhealthyCluster)
+        #expect(try cluster.change(.newVoter(9)).rejection == .unhealthyCluster)
+        #expect(try cluster.change(.remove(2)).rejection == .unhealthyCluster)
+        #expect(try cluster.change(.remove(1)).rejection == .unhealthyCluster)
         #expect(try cluster.change(.newLearner(9)).memberIDs == [1, 2, 3, 9])
         #expect(try cluster.change(.remove(9)).memberIDs == [1, 2, 3])
         #expect(try cluster.change(.remove(3)).memberIDs == [1, 2])
@@ -38,7 +38,7 @@ import Testing
         for id in cluster.ids.suffix(down) { cluster.crash(id) }
         try cluster.pass(ticks: 12)
         let asked = try cluster.change(.remove(2))
-        #expect(asked.refusal == (isAllowed ? nil : .unhealthyCluster))
+        #expect(asked.rejection == (isAllowed ? nil : .unhealthyCluster))
         #expect((asked.memberIDs != nil) == isAllowed)
     }
 
@@ -46,21 +46,21 @@ import Testing
         let cluster = try Cluster.led()
         cluster.crash(3)
         try cluster.pass(ticks: ticks)
-        #expect(try cluster.change(.remove(2)).refusal == (ticks == 10 ? .unhealthyCluster : nil))
+        #expect(try cluster.change(.remove(2)).rejection == (ticks == 10 ? .unhealthyCluster : nil))
     }
 
     @Test func votersThatNeverStartedDoNotCountTowardsTheQuorum() throws {
         let cluster = try Cluster.led(2)
         #expect(try cluster.change(.newVoter(8)).memberIDs == [1, 2, 8])
-        #expect(try cluster.change(.newVoter(9)).refusal == .notEnoughStartedMembers)
-        #expect(try cluster.change(.remove(2)).refusal == .notEnoughStartedMembers)
+        #expect(try cluster.change(.newVoter(9)).rejection == .notEnoughStartedMembers)
+        #expect(try cluster.change(.remove(2)).rejection == .notEnoughStartedMembers)
         #expect(try cluster.change(.remove(8)).memberIDs == [1, 2])
     }
 
     @Test func aSoleVoterCannotGoButMayGetASecondOne() throws {
         let cluster = try Cluster.led(1)
         let replica = try cluster.replica(1)
-        #expect(try cluster.change(.remove(1)).refusal == .notEnoughStartedMembers)
+        #expect(try cluster.change(.remove(1)).rejection == .notEnoughStartedMembers)
         #expect(try cluster.change(.newLearner(8)).memberIDs == [1, 8])
         #expect(replica.isSoleVoter && replica.canReadWithoutRound)
         #expect(try cluster.change(.newVoter(9)).memberIDs == [1, 8, 9])
@@ -71,19 +71,19 @@ import Testing
         let cluster = try Cluster.led { $0.replica.strictReconfiguration = false }
         cluster.crash(3)
         try cluster.pass(ticks: 12)
-        #expect(try cluster.change(.newLearner(7), .newLearner(8)).refusal == .tooManyLearners)
+        #expect(try cluster.change(.newLearner(7), .newLearner(8)).rejection == .tooManyLearners)
         #expect(try cluster.change(.newVoter(9)).memberIDs == [1, 2, 3, 9])
     }
 
     @Test func onlyTheLeaderHandsOverAndOnlyToAVoter() throws {
         let cluster = try Cluster.led()
         try cluster.change(.newLearner(9))
-        #expect(try cluster.ask(2) { .transferLeadership(to: 3, $0) }.refusal == .notLeader)
-        #expect(try cluster.ask(2) { .transferLeadership(to: 2, $0) }.refusal == .notLeader)
-        #expect(try cluster.ask(1) { .transferLeadership(to: 8, $0) }.refusal == .badTransferTarget)
-        #expect(try cluster.ask(1) { .transferLeadership(to: 9, $0) }.refusal == .badTransferTarget)
+        #expect(try cluster.ask(2) { .transferLeadership(to: 3, $0) }.rejection == .notLeader)
+        #expect(try cluster.ask(2) { .transferLeadership(to: 2, $0) }.rejection == .notLeader)
+        #expect(try cluster.ask(1) { .transferLeadership(to: 8, $0) }.rejection == .badTransferTarget)
+        #expect(try cluster.ask(1) { .transferLeadership(to: 9, $0) }.rejection == .badTransferTarget)
         let toItself = try cluster.ask(1) { .transferLeadership(to: 1, $0) }
-        #expect(toItself.answers.map { "\($0)" } == ["leadershipTransferred"])
+        #expect(toItself.responses.map { "\($0)" } == ["leadershipTransferred"])
         #expect(try cluster.replica(1).role == .leader)
     }
 
@@ -131,7 +131,7 @@ import Testing
         let cluster = try Cluster.led(1)
         let replica = try cluster.replica(1)
         try cluster.change(.newLearner(9))
-        let before = replica.standing.membershipIndex
+        let before = replica.peerInfo.membershipIndex
         #expect(before == replica.machine.appliedIndex)
 
         let moved = try cluster.alone(.propose(Proposal(entry: Command.memberURLs(id: 9, ["http://n"]), waiter: nil)))
@@ -139,10 +139,10 @@ import Testing
         let removed = try cluster.alone(.changeMembership([.remove(9)], Asked()))
         #expect(removed.compactMap(\.peers).last?.map(\.id) == [1])
         #expect(removed.flatMap(\.removedPeers) == [9])
-        let greetings = removed.flatMap(\.handshakes).compactMap { effect in
-            if case .greetAs(let standing) = effect { standing.membershipIndex } else { nil }
+        let hellos = removed.flatMap(\.handshakes).compactMap { effect in
+            if case .sendHelloAs(let peerInfo) = effect { peerInfo.membershipIndex } else { nil }
         }
-        #expect(greetings == [before + 2])
+        #expect(hellos == [before + 2])
     }
 
     @Test(arguments: [1, 3]) func aLeaderWhoseDiskStallsResignsIfOthersCanLead(members: Int) throws {
@@ -156,9 +156,9 @@ import Testing
 
         let later = cluster.now + 100 * Cluster.millisecond
         replica.tick(now: later)
-        let lost = NodeFact.leaderLost(
+        let lost = NodeLogEvent.leaderLost(
             MemberName(id: 1, name: "m1"), term: replica.term, .diskStalled(1100 * Cluster.millisecond))
-        #expect(replica.takeEffects(now: later).facts == (members == 1 ? [] : [lost]))
+        #expect(replica.takeEffects(now: later).logEvents == (members == 1 ? [] : [lost]))
         #expect(replica.statistics.stallResignations == (members == 1 ? 0 : 1))
     }
 }

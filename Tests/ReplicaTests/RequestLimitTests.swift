@@ -1,4 +1,4 @@
-// Every queue of the replica has a limit. The last request that fits is served, and the next one is refused.
+// Every queue of the replica has a limit. The last request that fits is served, and the next one is rejected.
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -26,7 +26,7 @@ import Testing
         let cluster = try Cluster.led { $0.replica.maxPendingProposals = 3 }
         cluster.loseAppends()
         let asked = try (0..<4).map { try cluster.put("k\($0)", by: member) }
-        #expect(asked.map(\.refusal) == [nil, nil, nil, .tooManyRequests])
+        #expect(asked.map(\.rejection) == [nil, nil, nil, .tooManyRequests])
         #expect(try cluster.replica(member).pendingRequests == 3)
         #expect(try cluster.replica(member).statistics.failedProposals == 0, "it never reached Raft")
 
@@ -39,11 +39,11 @@ import Testing
     @Test func questionsAndChangesShareTheLimitOfProposals() throws {
         let cluster = try Cluster.led { $0.replica.maxPendingProposals = 2 }
         cluster.loseRequests()
-        #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.answers.isEmpty)
-        #expect(try cluster.change(.newLearner(9), by: 2).answers.isEmpty)
-        #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.refusal == .tooManyRequests)
-        #expect(try cluster.change(.newLearner(9), by: 2).refusal == .tooManyRequests)
-        #expect(try cluster.put("a", by: 2).refusal == .tooManyRequests)
+        #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.responses.isEmpty)
+        #expect(try cluster.change(.newLearner(9), by: 2).responses.isEmpty)
+        #expect(try cluster.ask(2) { .leaseRenew(7, $0) }.rejection == .tooManyRequests)
+        #expect(try cluster.change(.newLearner(9), by: 2).rejection == .tooManyRequests)
+        #expect(try cluster.put("a", by: 2).rejection == .tooManyRequests)
     }
 
     @Test func onlySoManyRequestsWaitForALeader() throws {
@@ -52,7 +52,7 @@ import Testing
         try cluster.startAll()
         let put = try cluster.put("a", by: 2)
         let reads = try (0..<2).map { _ in try cluster.ask(2) { .read($0) } }
-        #expect(reads.map(\.refusal) == [nil, .tooManyRequests])
+        #expect(reads.map(\.rejection) == [nil, .tooManyRequests])
         #expect(try cluster.replica(2).statistics.failedReads == 1)
         try cluster.elect(1)
         #expect(put.wasApplied && reads.map(\.mayRead) == [true, false])
@@ -65,8 +65,8 @@ import Testing
         }
         for member in [1, 2] as [NodeID] {
             #expect(try cluster.put("a", by: member).wasApplied)
-            #expect(try cluster.put("a", by: 1).refusal == .tooManyRequests)
-            #expect(try cluster.put("a", by: 2).refusal == .tooManyRequests)
+            #expect(try cluster.put("a", by: 1).rejection == .tooManyRequests)
+            #expect(try cluster.put("a", by: 2).rejection == .tooManyRequests)
             try cluster.ask(1) { .commitToBackend($0) }
             try cluster.pass(ticks: 1)
         }
@@ -76,25 +76,25 @@ import Testing
     @Test func writesStopWhileTooMuchIsNotCommitted() throws {
         let cluster = try Cluster.led { $0.raft.maxUncommittedBytes = 100 }
         cluster.loseAppends()
-        #expect(try cluster.propose(putEntry(ofBytes: 90), by: 1).answers.isEmpty)
-        #expect(try cluster.propose(putEntry(ofBytes: 11), by: 1).refusal == .tooManyRequests)
-        #expect(try cluster.propose(putEntry(ofBytes: 11), by: 2).refusal == .tooManyRequests)
-        #expect(try cluster.propose(putEntry(ofBytes: 10), by: 1).answers.isEmpty)
+        #expect(try cluster.propose(putEntry(ofBytes: 90), by: 1).responses.isEmpty)
+        #expect(try cluster.propose(putEntry(ofBytes: 11), by: 1).rejection == .tooManyRequests)
+        #expect(try cluster.propose(putEntry(ofBytes: 11), by: 2).rejection == .tooManyRequests)
+        #expect(try cluster.propose(putEntry(ofBytes: 10), by: 1).responses.isEmpty)
     }
 
     @Test func onlySoManyReadsShareARound() throws {
         let cluster = try Cluster.led { $0.replica.maxPendingReads = 2 }
         let asked = try together(3, cluster, at: 2) { .read($1) }
         #expect(asked.map(\.mayRead) == [true, true, false])
-        #expect(asked.last?.refusal == .tooManyRequests)
+        #expect(asked.last?.rejection == .tooManyRequests)
     }
 
     @Test func onlySoManyCallersWaitForTheBackend() throws {
         let cluster = try Cluster.led(1) { $0.replica.maxCommitWaiters = 2 }
         let commits = try together(3, cluster, at: 1) { .commitToBackend($1) }
-        #expect(commits.map(\.refusal) == [nil, nil, .tooManyRequests])
+        #expect(commits.map(\.rejection) == [nil, nil, .tooManyRequests])
         let rebuilds = try together(3, cluster, at: 1) { .defragment($1) }
-        #expect(rebuilds.map(\.refusal) == [nil, nil, .tooManyRequests])
+        #expect(rebuilds.map(\.rejection) == [nil, nil, .tooManyRequests])
     }
 
     @Test func changesOfMembersQueueUpToTheLimitAndAreMadeInOrder() throws {
@@ -104,7 +104,7 @@ import Testing
         }
         cluster.loseAppends()
         let asked = try (11...14).map { try cluster.change(.newLearner($0)) }
-        #expect(asked.map(\.refusal) == [nil, nil, nil, .tooManyRequests])
+        #expect(asked.map(\.rejection) == [nil, nil, nil, .tooManyRequests])
         cluster.loseNothing()
         try cluster.pass(ticks: 15)
         #expect(asked.map(\.memberIDs?.last) == [11, 12, 13, nil])
@@ -116,7 +116,7 @@ import Testing
         let cluster = try Cluster.led { $0.raft.maxEntryBytes = 100 }
         let asked = try proposeTogether([20, largest + 1, largest].map(putEntry), cluster, at: member)
         #expect(asked.map(\.wasApplied) == [true, false, true])
-        #expect(asked.map(\.refusal) == [nil, .requestTooLarge, nil])
+        #expect(asked.map(\.rejection) == [nil, .requestTooLarge, nil])
         #expect(try cluster.replica(member).statistics.failedProposals == 0)
         #expect(try cluster.replica(member).statistics.proposedBytes == UInt64(21 + 2 * largest))
     }
@@ -136,7 +136,7 @@ import Testing
         let cluster = try Cluster.led()
         let asked = try proposeTogether([putEntry(ofBytes: 10), Command.roleAdd("r")], cluster, at: 1)
         #expect(asked.map(\.wasApplied) == [true, false])
-        #expect(asked.map(\.refusal) == [nil, .notCapable])
+        #expect(asked.map(\.rejection) == [nil, .notCapable])
         #expect(try cluster.replica(1).machine.auth.roles.isEmpty)
     }
 

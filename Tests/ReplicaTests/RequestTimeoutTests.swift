@@ -16,7 +16,7 @@ import Testing
         ]
     }
 
-    private func refusals(_ asked: [Asked]) -> Set<NodeError?> { Set(asked.map(\.refusal)) }
+    private func rejections(_ asked: [Asked]) -> Set<NodeError?> { Set(asked.map(\.rejection)) }
 
     @Test func requestsThatTheLeaderNeverGetsTimeOut() throws {
         let cluster = try Cluster.led()
@@ -29,15 +29,15 @@ import Testing
         let later = try oneOfEachKind(cluster, at: 2)
 
         try cluster.pass(ticks: 60)
-        #expect(asked.flatMap(\.answers).isEmpty)
+        #expect(asked.flatMap(\.responses).isEmpty)
         try cluster.pass(ticks: 1)
-        #expect(refusals(asked) == [.timedOut])
-        #expect(later.flatMap(\.answers).isEmpty)
+        #expect(rejections(asked) == [.timedOut])
+        #expect(later.flatMap(\.responses).isEmpty)
         let late = try #require(asked.first?.late)
         #expect(late.since == since && late.until == cluster.now && !late.lackedLeader)
 
         try cluster.pass(ticks: 10)
-        #expect(refusals(asked + later) == [.timedOut])
+        #expect(rejections(asked + later) == [.timedOut])
         #expect(try cluster.replica(2).statistics.failedProposals == 2)
         #expect(try cluster.replica(2).pendingRequests == 0)
     }
@@ -49,13 +49,13 @@ import Testing
             try cluster.put("a", by: 1), try cluster.change(.newLearner(8)), try cluster.change(.newLearner(9)),
         ]
         try cluster.pass(ticks: 70)
-        #expect(asked.flatMap(\.answers).isEmpty)
+        #expect(asked.flatMap(\.responses).isEmpty)
         try cluster.pass(ticks: 1)
-        #expect(refusals(asked) == [.timedOut])
+        #expect(rejections(asked) == [.timedOut])
 
         cluster.loseNothing()
         try cluster.pass(ticks: 15)
-        #expect(refusals(asked) == [.timedOut])
+        #expect(rejections(asked) == [.timedOut])
         #expect(try cluster.version(of: "a", at: 1) == 1)
         #expect(try cluster.replica(1).machine.members.map(\.id) == [1, 2, 3, 8], "the second was never proposed")
     }
@@ -66,9 +66,9 @@ import Testing
         cluster.passes = { $0.from != 2 && $0.to != 2 }
         let asked = try oneOfEachKind(cluster, at: 2)
         try cluster.pass(ticks: 70)
-        #expect(asked.flatMap(\.answers).isEmpty)
+        #expect(asked.flatMap(\.responses).isEmpty)
         try cluster.pass(ticks: 1)
-        #expect(refusals(asked) == [.timedOutByLeaderFailure])
+        #expect(rejections(asked) == [.timedOutByLeaderFailure])
         #expect(asked.first?.late?.lackedLeader == true)
         let statistics = try cluster.replica(2).statistics
         #expect([statistics.failedProposals, statistics.failedReads, statistics.slowReads] == [1, 1, 1])
@@ -82,14 +82,14 @@ import Testing
         try cluster.pass(ticks: 40)
         let later = try oneOfEachKind(cluster, at: 2)
         try cluster.pass(ticks: 30)
-        #expect(asked.flatMap(\.answers).isEmpty)
+        #expect(asked.flatMap(\.responses).isEmpty)
         try cluster.pass(ticks: 1)
-        #expect(asked.allSatisfy { $0.refusal == .timedOut || $0.refusal == .timedOutByLeaderFailure })
+        #expect(asked.allSatisfy { $0.rejection == .timedOut || $0.rejection == .timedOutByLeaderFailure })
         #expect(try cluster.replica(2).pendingRequests == 5)
 
         cluster.loseNothing()
         try cluster.elect(1)
-        #expect(later.map(\.answers.count) == [1, 1, 1, 1, 1] && refusals(later) == [nil])
+        #expect(later.map(\.responses.count) == [1, 1, 1, 1, 1] && rejections(later) == [nil])
         #expect(try cluster.version(of: "a", at: 1) == 1)
     }
 
@@ -102,9 +102,9 @@ import Testing
             try cluster.change(.newLearner(9), by: 2),
         ]
         try cluster.pass(ticks: 3)
-        #expect(cluster.requests.count == before && asked.flatMap(\.answers).isEmpty)
+        #expect(cluster.requests.count == before && asked.flatMap(\.responses).isEmpty)
         try cluster.give(.reachable(1), to: 2)
-        #expect(asked.map(\.answers.count) == [1, 1, 1] && refusals(asked) == [nil])
+        #expect(asked.map(\.responses.count) == [1, 1, 1] && rejections(asked) == [nil])
     }
 
     @Test func whatTheOldLeaderNeverGotGoesToTheNewOne() throws {
@@ -113,13 +113,13 @@ import Testing
         let asked = try oneOfEachKind(cluster, at: 2)
         cluster.loseNothing()
         try cluster.elect(3)
-        #expect(asked.map(\.answers.count) == [1, 1, 1, 1, 1] && refusals(asked) == [nil])
+        #expect(asked.map(\.responses.count) == [1, 1, 1, 1, 1] && rejections(asked) == [nil])
         #expect(try cluster.version(of: "a", at: 3) == 1)
     }
 
     enum Place: CaseIterable { case leader, follower, withoutLeader }
 
-    @Test(arguments: Place.allCases) func aMemberThatStopsRefusesEveryRequestOnce(place: Place) throws {
+    @Test(arguments: Place.allCases) func aMemberThatStopsRejectsEveryRequestOnce(place: Place) throws {
         let cluster = Cluster()
         try cluster.startAll()
         if place != .withoutLeader { try cluster.elect(1) }
@@ -131,40 +131,40 @@ import Testing
         let unseen = Asked()
         let replica = try cluster.replica(id)
         replica.handle(.propose(Proposal(entry: putEntry(ofBytes: 10), waiter: unseen)), now: cluster.now)
-        #expect(asked.flatMap(\.answers).isEmpty)
+        #expect(asked.flatMap(\.responses).isEmpty)
 
-        for _ in 0..<2 { replica.refuseAll(.stopped) }
+        for _ in 0..<2 { replica.rejectAll(.stopped) }
         try cluster.settle()
-        #expect(refusals(asked + [unseen]) == [.stopped])
+        #expect(rejections(asked + [unseen]) == [.stopped])
         #expect(replica.pendingRequests == 0 && replica.statistics.failedProposals == 0)
     }
 
     // MARK: Requests and replies that are not right
 
-    @Test func onlyAFittingReplyEndsARequest() throws {
+    @Test func onlyAFittingResponseEndsARequest() throws {
         let cluster = try Cluster.led()
         cluster.loseRequests()
         let asked = try (0..<3).map { try cluster.put("k\($0)", by: 2) }
         let last = try #require(cluster.requests.last)
-        func reply(run: UInt64, _ body: PeerReply.Body) throws {
-            let reply = PeerReply(from: 1, to: 2, run: run, number: last.number - 1, count: 1, body: body)
-            try cluster.give(.received(.reply(reply)), to: 2)
+        func respond(run: UInt64, _ body: PeerResponse.Body) throws {
+            let response = PeerResponse(from: 1, to: 2, run: run, number: last.number - 1, count: 1, body: body)
+            try cluster.give(.received(.response(response)), to: 2)
         }
-        try reply(run: last.run + 1, .refused(.tooManyRequests))
-        try reply(run: last.run, .leaseRenewed(timeToLiveSeconds: 5))
-        #expect(asked.flatMap(\.answers).isEmpty)
-        try reply(run: last.run, .refused(.tooManyRequests))
-        #expect(asked.map(\.refusal) == [nil, .tooManyRequests, nil])
+        try respond(run: last.run + 1, .rejected(.tooManyRequests))
+        try respond(run: last.run, .leaseRenewed(timeToLiveSeconds: 5))
+        #expect(asked.flatMap(\.responses).isEmpty)
+        try respond(run: last.run, .rejected(.tooManyRequests))
+        #expect(asked.map(\.rejection) == [nil, .tooManyRequests, nil])
     }
 
-    @Test func aForwardedCommandWithAnotherTagIsRefused() throws {
+    @Test func aForwardedCommandWithAnotherTagIsRejected() throws {
         let cluster = try Cluster.led()
         let entry = Command.tagged(putEntry(ofBytes: 10), tag: EntryTag(run: 5, number: 8).bytes)
         let request = PeerRequest(
             from: 2, to: 1, term: try cluster.replica(1).term, run: 5, number: 7, body: .propose([entry, entry]))
         let effects = try cluster.effects(of: .received(.request(request)), at: 1)
-        let refusal = PeerReply(from: 1, to: 2, run: 5, number: 7, count: 2, body: .refused(.requestTooLarge))
-        #expect(effects.messages == [.reply(refusal)])
+        let rejection = PeerResponse(from: 1, to: 2, run: 5, number: 7, count: 2, body: .rejected(.requestTooLarge))
+        #expect(effects.messages == [.response(rejection)])
         #expect(effects.complaint?.contains("member 2 ") == true)
         #expect(try cluster.version(of: "k", at: 1) == 0)
     }

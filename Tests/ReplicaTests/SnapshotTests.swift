@@ -34,21 +34,21 @@ import Testing
             try cluster.pass(ticks: 3)
             #expect(try cluster.replica(1).machine.members.contains { $0.id == 9 })
         }
-        #expect(asked.answers.isEmpty)
+        #expect(asked.responses.isEmpty)
         cluster.passes = { _ in true }
         try cluster.pass(ticks: 3)
         try cluster.sendSnapshots()
         try cluster.pass(ticks: 3)
         #expect(try cluster.replica(3).statistics.snapshotsInstalled == 1)
-        // Nobody can tell member 3 the outcome of its request, so it must not say that the request was refused.
-        #expect(asked.refusal == .timedOutByLeaderFailure)
+        // Nobody can tell member 3 the outcome of its request, so it must not say that the request was rejected.
+        #expect(asked.rejection == .timedOutByLeaderFailure)
         try cluster.elect(2)
         try cluster.pass(ticks: 3)
-        #expect(asked.answers.count == 1)
+        #expect(asked.responses.count == 1)
     }
 
     /// A snapshot message without data must not crash the member.
-    @Test func aSnapshotMessageWithoutDataIsRefused() throws {
+    @Test func aSnapshotMessageWithoutDataIsRejected() throws {
         let cluster = Cluster()
         try cluster.startAll()
         try cluster.elect(1)

@@ -18,20 +18,20 @@ import Testing
         cluster.passes = { !self.asksToCampaign($0) }
         let (first, second) = (Asked(), Asked())
         try cluster.give(.transferLeadership(to: 2, first), to: 1)
-        #expect(first.answers.isEmpty)
+        #expect(first.responses.isEmpty)
         try cluster.give(.transferLeadership(to: 3, second), to: 1)
-        #expect(first.refusal == .transferTimedOut && second.answers.isEmpty)
+        #expect(first.rejection == .transferTimedOut && second.responses.isEmpty)
         cluster.passes = { _ in true }
         try cluster.give(.received(try #require(cluster.sent.last(where: asksToCampaign))), to: 3)
         #expect(try cluster.replica(3).role == .leader)
-        guard case .leadershipTransferred? = second.answers.first, second.answers.count == 1 else {
-            Issue.record("\(second.answers)")
+        guard case .leadershipTransferred? = second.responses.first, second.responses.count == 1 else {
+            Issue.record("\(second.responses)")
             return
         }
-        #expect(first.answers.count == 1)
+        #expect(first.responses.count == 1)
     }
 
-    @Test func aMoveThatDoesNotHappenIsRefused() throws {
+    @Test func aMoveThatDoesNotHappenIsRejected() throws {
         let cluster = Cluster()
         try cluster.startAll()
         try cluster.elect(1)
@@ -39,7 +39,7 @@ import Testing
         let asked = Asked()
         try cluster.give(.transferLeadership(to: 2, asked), to: 1)
         try cluster.pass(ticks: 20)
-        #expect(asked.refusal == .transferTimedOut)
+        #expect(asked.rejection == .transferTimedOut)
         #expect(try cluster.put("a", by: 1).wasApplied)
     }
 }

@@ -92,7 +92,7 @@ import Testing
         #expect(initial == "m.toml:16:11: cluster.initial: differs between members; say it in [[cluster.member]]")
     }
 
-    @Test func mistakesInAnyTableAreFound() {
+    @Test func errorsInAnyTableAreFound() {
         let good = "[[cluster.member]]\nname = \"a\"\npeer-urls = [\"http://a:1\"]\nclient-urls = [\"http://a:2\"]\n"
         let cases: [(String, String)] = [
             (

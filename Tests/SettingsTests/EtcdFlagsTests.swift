@@ -88,14 +88,14 @@ import Testing
         ),
     ]
 
-    @Test func everyFlagIsJudgedByItsValue() {
+    @Test func everyFlagIsEvaluatedByItsValue() {
         for (expected, flags) in Self.values {
             for flag in flags {
                 #expect(outcome(["--\(flag)"]) == expected, "--\(flag)")
                 // The environment variable has the same effect.
-                let pieces = flag.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-                let variable = Setting.environmentName(prefix: "ETCD", String(pieces[0]))
-                let text = pieces.count == 2 ? String(pieces[1]) : "true"
+                let chunks = flag.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+                let variable = Setting.environmentName(prefix: "ETCD", String(chunks[0]))
+                let text = chunks.count == 2 ? String(chunks[1]) : "true"
                 #expect(outcome([], environment: [variable: text]) == expected, "\(variable)=\(text)")
             }
         }
@@ -239,7 +239,7 @@ import Testing
         #expect(variable.configuration.member.name == "v" && variable.warnings.isEmpty)
     }
 
-    @Test func mistakesInEtcdsFileHaveTheirPlace() throws {
+    @Test func errorsInEtcdsFileHaveTheirPlace() throws {
         func problem(_ text: String) -> String {
             do {
                 return try loadEtcdFile(text).warnings.first ?? "no problem"

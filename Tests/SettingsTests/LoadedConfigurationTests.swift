@@ -99,7 +99,7 @@ func failure(
         #expect(c.watch.progressNotifyInterval == .seconds(60) && c.compaction.sleepInterval == .zero)
     }
 
-    @Test func mistakesInTheFileAreFound() {
+    @Test func errorsInTheFileAreFound() {
         #expect(
             failure("\n[raft]\nhartbeat-interval = \"1s\"\n")
                 == "m.toml:3:1: unknown key \"raft.hartbeat-interval\"; did you mean \"raft.heartbeat-interval\"?")
@@ -134,7 +134,7 @@ func failure(
         #expect(failure("a = = 1").hasPrefix("m.toml:1:5: "))
     }
 
-    @Test func mistakesInFlagsAndVariablesAreFound() {
+    @Test func errorsInFlagsAndVariablesAreFound() {
         #expect(failure(nil, ["--nmae", "x"]) == "flag provided but not defined: --nmae; did you mean --name?")
         #expect(failure(nil, ["--name"]) == "flag needs an argument: --name")
         #expect(failure(nil, ["name"]) == "\"name\" is not a valid flag")
@@ -171,7 +171,7 @@ func failure(
         _ = try load("[transport]\nconnection-window = \"1MiB\"\nstream-window = \"1MiB\"", [])
     }
 
-    @Test func aSegmentSizeThatTheLogWouldRefuseIsRefusedAtOnce() throws {
+    @Test func aSegmentSizeThatTheLogWouldRejectIsRejectedAtOnce() throws {
         #expect(failure("[storage]\nwal-segment-size = 2100001").hasSuffix("must be a multiple of 8 bytes"))
         _ = try load("[storage]\nwal-segment-size = 2100008", [])
     }

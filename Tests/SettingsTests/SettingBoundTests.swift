@@ -88,7 +88,7 @@ import Testing
         for (arguments, expected) in cases { #expect(failure(nil, arguments).contains(expected), "\(arguments)") }
     }
 
-    @Test func whatCannotWorkIsRefusedAtItsFlag() {
+    @Test func whatCannotWorkIsRejectedAtItsFlag() {
         let cases: [[String]] = [
             ["--name=a,b"], ["--name=a=b"], ["--name=a b"], ["--plugins.folder="], ["--listen-peer-urls="],
             ["--clients.console", "--enable-grpc-gateway=false"], ["--listen-metrics-urls=http://localhost:2380"],
@@ -104,14 +104,14 @@ import Testing
         #expect(failure("[member]\ndata-dir = \"a\\u0000\"").contains("U+0000"))
     }
 
-    @Test func onlyAFoundingMemberWithoutDataMustAdvertiseItsInitialURLs() throws {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "moonraft-\(UUID())").path
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        let arguments = ["--initial-cluster=default=http://h:1", "--data-dir=\(folder)"]
-        try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    @Test func onlyAnInitialMemberWithoutDataMustAdvertiseItsInitialURLs() throws {
+        let directory = FileManager.default.temporaryDirectory.appending(path: "moonraft-\(UUID())").path
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let arguments = ["--initial-cluster=default=http://h:1", "--data-dir=\(directory)"]
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         #expect(failure(nil, arguments).contains("but missing from"))
         #expect(failure(nil, arguments + ["--initial-cluster-state=existing"]) == "no error")
-        try FileManager.default.createDirectory(atPath: folder + "/member", withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(atPath: directory + "/member", withIntermediateDirectories: true)
         #expect(failure(nil, arguments) == "no error")
     }
 

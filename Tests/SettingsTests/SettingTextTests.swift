@@ -1,4 +1,4 @@
-// Durations, sizes and URLs must be read exactly or refused, never rounded or wrapped, and their printed
+// Durations, sizes and URLs must be read exactly or rejected, never rounded or wrapped, and their printed
 // form must read back as the same value. Checked with tables of hand-written cases and a sweep of values.
 
 import Testing

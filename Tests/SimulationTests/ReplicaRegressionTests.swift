@@ -15,8 +15,8 @@ private struct Bench {
 
     /// Member `id` of the founders 1, 2 and 3.
     init(member id: NodeID) throws {
-        let founders = (1...3).map { Simulation.describe($0) }
-        let member = SimulatedMember(id: id, founders: founders)
+        let initialMembers = (1...3).map { Simulation.describe($0) }
+        let member = SimulatedMember(id: id, initialMembers: initialMembers)
         simulation.start(member)
         replica = try #require(member.process?.replica)
     }
@@ -39,9 +39,9 @@ private struct Bench {
 }
 
 @Suite struct ReplicaRegressionTests {
-    /// A member that led, crashed and returned in the same term may have accepted the request before. If it refused
+    /// A member that led, crashed and returned in the same term may have accepted the request before. If it rejected
     /// the request now, the sender would propose the command a second time.
-    @Test func requestsOfTermsBeforeTheRestartAreNotRefused() throws {
+    @Test func requestsOfTermsBeforeTheRestartAreNotRejected() throws {
         var bench = try Bench(member: 1)
         func request(_ term: Term, _ number: UInt64) -> ReplicaInput {
             let tag = EntryTag(run: 9, number: number)
@@ -54,12 +54,12 @@ private struct Bench {
 
         // In a later term it is certain that this member accepted nothing, and it says so.
         _ = bench.feed(.heartbeat(commit: 1, round: 1), from: 3, term: 5)
-        let answers = bench.feed(request(5, 2)).flatMap(\.messages)
-        guard case .reply(let reply)? = answers.first else {
-            Issue.record("no answer: \(answers)")
+        let responses = bench.feed(request(5, 2)).flatMap(\.messages)
+        guard case .response(let response)? = responses.first else {
+            Issue.record("no answer: \(responses)")
             return
         }
-        #expect(reply.body == .refused(.leaderChanged) && reply.number == 2)
+        #expect(response.body == .rejected(.leaderChanged) && response.number == 2)
     }
 
     /// The second copy of a snapshot is not needed, but its file is the one being installed.

@@ -1,4 +1,4 @@
-// Property: alarms are raised, listed, cleared and kept as in etcd, and refuse exactly the commands that they must.
+// Property: alarms are raised, listed, cleared and kept as in etcd, and reject exactly the commands that they must.
 // Method: a table of commands under each alarm.
 
 import MoonraftMVCC
@@ -10,24 +10,24 @@ import Testing
     @Test func alarmsAreRaisedListedAndTakenBack() throws {
         let machine = Machine()
         let raised = machine.alarm(.activate, .noSpace, member: 9)
-        #expect(try Reply.alarms(raised.body) == ["9:1"])
+        #expect(try Response.alarms(raised.body) == ["9:1"])
         #expect(raised.effect == .alarmChanged(member: 9, type: .noSpace, active: true))
         // Raised again: there is an answer, but nothing changes.
         let again = machine.alarm(.activate, .noSpace, member: 9)
-        #expect(try Reply.alarms(again.body) == ["9:1"])
+        #expect(try Response.alarms(again.body) == ["9:1"])
         #expect(again.effect == .none)
 
         machine.alarm(.activate, .corrupt, member: 9)
         machine.alarm(.activate, .noSpace, member: 3)
-        #expect(try Reply.alarms(machine.alarm(.get, nil, member: 0).body) == ["3:1", "9:1", "9:2"])
-        #expect(try Reply.alarms(machine.alarm(.get, .noSpace).body) == ["3:1", "9:1"])
+        #expect(try Response.alarms(machine.alarm(.get, nil, member: 0).body) == ["3:1", "9:1", "9:2"])
+        #expect(try Response.alarms(machine.alarm(.get, .noSpace).body) == ["3:1", "9:1"])
         #expect(machine.state.alarms.map(\.member) == [3, 9, 9])
 
         let back = machine.alarm(.deactivate, .noSpace, member: 9)
-        #expect(try Reply.alarms(back.body) == ["9:1"])
+        #expect(try Response.alarms(back.body) == ["9:1"])
         #expect(back.effect == .alarmChanged(member: 9, type: .noSpace, active: false))
-        #expect(try Reply.alarms(machine.alarm(.deactivate, .noSpace, member: 9).body) == [])
-        #expect(try Reply.alarms(machine.alarm(.get, nil).body) == ["3:1", "9:2"])
+        #expect(try Response.alarms(machine.alarm(.deactivate, .noSpace, member: 9).body) == [])
+        #expect(try Response.alarms(machine.alarm(.get, nil).body) == ["3:1", "9:2"])
     }
 
     @Test func oddRequestsAreAnsweredTheSameWayEveryTime() throws {
@@ -93,12 +93,12 @@ import Testing
         return machine
     }
 
-    @Test func noSpaceRefusesWhatGrows() {
+    @Test func noSpaceRejectsWhatGrows() {
         let machine = machine()
         machine.alarm(.activate, .noSpace, member: 77)
-        let refused = outcomes(machine).filter { $0.value == .noSpace }.keys.sorted()
+        let rejected = outcomes(machine).filter { $0.value == .noSpace }.keys.sorted()
         #expect(
-            refused == [
+            rejected == [
                 "grant", "put", "put with unknown lease", "txn with nested put", "txn with put",
                 "txn with put not taken",
             ])
@@ -108,13 +108,13 @@ import Testing
         #expect(outcomes(machine)["put"] == .some(nil))
     }
 
-    @Test func corruptRefusesWhatChangesKeysOrLeases() {
+    @Test func corruptRejectsWhatChangesKeysOrLeases() {
         let machine = machine()
         machine.alarm(.activate, .corrupt, member: 77)
         machine.alarm(.activate, .noSpace, member: 77)
-        let refused = outcomes(machine).filter { $0.value == .corrupt }.keys.sorted()
+        let rejected = outcomes(machine).filter { $0.value == .corrupt }.keys.sorted()
         #expect(
-            refused == [
+            rejected == [
                 "compact", "delete", "grant", "put", "put with unknown lease", "revoke",
                 "txn with delete", "txn with get", "txn with nested put", "txn with put",
                 "txn with put not taken",

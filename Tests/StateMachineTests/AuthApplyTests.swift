@@ -44,7 +44,7 @@ import Testing
         #expect(Machine().apply([1, 1, 0, 2] + caller).error == .unknownCommand)
     }
 
-    @Test func aCommandWithoutACallerIsRefusedWhileAuthenticationIsOn() {
+    @Test func aCommandWithoutACallerIsRejectedWhileAuthenticationIsOn() {
         let machine = machine()
         #expect(machine.put(Put("a"), as: nil).error == .userNameEmpty)
         #expect(machine.put(Put("a"), as: machine.caller("")).error == .userNameEmpty)
@@ -89,7 +89,7 @@ import Testing
 
     // MARK: Keys
 
-    @Test func previousValuesNeedTheRightToRead() {
+    @Test func previousValuesNeedPermissionToRead() {
         let machine = machine()
         let user = machine.staleCaller("u")
         #expect(machine.put(Put("b"), as: user).error == nil)
@@ -205,13 +205,13 @@ import Testing
     // MARK: Other commands
 
     @Test(arguments: Command.Kind.allCases)
-    func everyCommandNeedsItsRight(_ kind: Command.Kind) {
+    func everyCommandNeedsItsPermission(_ kind: Command.Kind) {
         let machine = machine()
         func error(_ caller: Caller?, body: [UInt8] = []) -> ApplyError? {
             machine.apply(Command.encode(kind: kind, body: body, caller: caller)).error
         }
         let user = machine.staleCaller("u")
-        switch kind.neededRight {
+        switch kind.requiredPermission {
         case .none: #expect(error(nil) == .authenticationFailed)
         case .anyUser, .lease:
             #expect(error(nil) == .userNameEmpty)

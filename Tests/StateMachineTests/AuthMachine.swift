@@ -51,7 +51,7 @@ extension AuthPermission {
     }
 }
 
-extension UserRights {
+extension UserPermissions {
     func allows(_ access: Access, _ key: [UInt8], _ rangeEnd: [UInt8] = []) -> Bool {
         key.withUnsafeBytes { key in rangeEnd.withUnsafeBytes { allows(access, key: key, rangeEnd: $0) } }
     }

@@ -91,11 +91,11 @@ import Testing
         machine.apply(Command.userGrantRole("b", to: "v"))
         machine.grant(AuthPermission(.read, "k"), to: "b")
         #expect(machine.state.auth.users["u"]?.roles == ["a", "b", "c", "root"])
-        #expect(machine.state.auth.rights(of: "v")?.allows(.read, "k") == true)
+        #expect(machine.state.auth.permissions(of: "v")?.allows(.read, "k") == true)
         machine.apply(Command.roleDelete("b"))
         #expect(machine.state.auth.users["u"]?.roles == ["a", "c", "root"])
         #expect(machine.state.auth.users["v"]?.roles == [])
-        #expect(machine.state.auth.rights(of: "v")?.allows(.read, "k") == false)
+        #expect(machine.state.auth.permissions(of: "v")?.allows(.read, "k") == false)
     }
 
     @Test func aPermissionIsKnownByItsExactRange() {
@@ -123,7 +123,7 @@ import Testing
         #expect(machine.grant(AuthPermission(.read, key, end), to: "r").error == .invalidAuthManagement)
     }
 
-    @Test func aGrantWithoutAPermissionOrOfUnknownTypeIsRefused() {
+    @Test func aGrantWithoutAPermissionOrOfUnknownTypeIsRejected() {
         let machine = Machine()
         machine.apply(Command.roleAdd("r"))
         #expect(
@@ -191,7 +191,7 @@ import Testing
         #expect(restarted.state.auth == machine.state.auth)
         #expect(restarted.state.stateHash() == machine.state.stateHash())
         #expect(restarted.state.freeze() == nil)
-        #expect(restarted.state.auth.rights(of: "näme")?.allows(.write, "b") == true)
+        #expect(restarted.state.auth.permissions(of: "näme")?.allows(.write, "b") == true)
         #expect(restarted.backend.buckets[.authUsers]?.keys.map { text($0) }.sorted() == ["none", "näme", "root"])
 
         let other = Machine()

@@ -1,4 +1,4 @@
-// Property: an entry has exactly the documented bytes, and all others are refused without a trap. Method: bytes
+// Property: an entry has exactly the documented bytes, and all others are rejected without a trap. Method: bytes
 // written by hand.
 
 import Testing

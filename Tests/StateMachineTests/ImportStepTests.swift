@@ -61,7 +61,7 @@ import Testing
         return account("authRoles", name, message { role.encode(into: &$0) })
     }
 
-    @Test func theAnswerSaysWhereTheMigrationStandsAlsoAfterARestart() throws {
+    @Test func theResponseSaysWhereTheMigrationStandsAlsoAfterARestart() throws {
         #expect(step(.ask).body.isEmpty && step(.ask).error == nil)
         step(.begin)
         let taken = step(.records, 3, [record("a"), record("b", sub: 1), record("c", sub: 2)])
@@ -157,7 +157,7 @@ import Testing
         #expect(step(.accounts, 5, accounts).error == nil)
         let auth = machine.state.auth
         #expect(auth.users["u"]?.roles == ["r", "s"] && auth.roles["r"]?.permissions == sorted)
-        #expect(auth.revision == 9 && !auth.isEnabled && auth.rights(of: "u")?.allows(.write, "b") == true)
+        #expect(auth.revision == 9 && !auth.isEnabled && auth.permissions(of: "u")?.allows(.write, "b") == true)
     }
 
     @Test func aNameMustFitIntoAKeyOfTheBackend() {
@@ -169,12 +169,12 @@ import Testing
         #expect(step(.accounts, 5, [account("lease", "k", [1])]).error == .malformed)
     }
 
-    @Test func everythingThatAMigrationBringsIsRefusedMeanwhile() {
+    @Test func everythingThatAMigrationBringsIsRejectedMeanwhile() {
         step(.begin)
-        let refused = Command.Kind.allCases.filter {
+        let rejected = Command.Kind.allCases.filter {
             machine.apply(Command.encode(kind: $0, body: [UInt8]())).error == .importing
         }
         let expected: [UInt8] = Array(1...7) + Array(12...22)
-        #expect(refused.map(\.rawValue) == expected)
+        #expect(rejected.map(\.rawValue) == expected)
     }
 }

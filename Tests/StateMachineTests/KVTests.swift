@@ -19,7 +19,7 @@ import Testing
 
         let deleted = machine.delete("a")
         #expect(deleted.revision == 4)
-        #expect(try Reply.delete(deleted.body) == "delete 1")
+        #expect(try Response.delete(deleted.body) == "delete 1")
         #expect(try machine.pairs() == "[]")
 
         machine.put("a", "3")
@@ -33,22 +33,22 @@ import Testing
         #expect(result.error == nil)
         #expect(result.revision == 2)
         #expect(result.events == nil)
-        #expect(try Reply.delete(result.body) == "delete 0")
+        #expect(try Response.delete(result.body) == "delete 0")
     }
 
     @Test func prevKVGivesThePairBefore() throws {
         let machine = Machine()
-        #expect(try Reply.put(machine.put(Put("a", "1", prevKV: true)).body) == "put")
+        #expect(try Response.put(machine.put(Put("a", "1", prevKV: true)).body) == "put")
         #expect(
-            try Reply.put(machine.put(Put("a", "2", prevKV: true)).body) == "put was a=1(c2 m2 v1)")
+            try Response.put(machine.put(Put("a", "2", prevKV: true)).body) == "put was a=1(c2 m2 v1)")
         machine.put("b", "x")
         machine.put("c", "y")
         #expect(
-            try Reply.delete(machine.delete("a", "c", prevKV: true).body)
+            try Response.delete(machine.delete("a", "c", prevKV: true).body)
                 == "delete 2 was [a=2(c2 m3 v2) b=x(c4 m4 v1)]")
     }
 
-    @Test func fieldsOfADeleteReplyAreInOrder() {
+    @Test func fieldsOfADeleteResponseAreInOrder() {
         let machine = Machine()
         machine.put("a", "1")
         let body = machine.delete("a", prevKV: true).body
@@ -69,7 +69,7 @@ import Testing
         #expect(machine.keys(ofLease: 7) == ["a"])
 
         let both = machine.put(Put("a", prevKV: true, ignoreValue: true, ignoreLease: true))
-        #expect(try Reply.put(both.body) == "put was a=2(c2 m5 v4 l7)")
+        #expect(try Response.put(both.body) == "put was a=2(c2 m5 v4 l7)")
         #expect(try machine.pairs() == "[a=2(c2 m6 v5 l7)]")
     }
 
@@ -120,7 +120,7 @@ import Testing
         #expect(machine.revoke(8, expired: true).events?.reason == .leaseExpired)
     }
 
-    @Test func compactionRefusesThePastAndTheFuture() throws {
+    @Test func compactionRejectsThePastAndTheFuture() throws {
         let machine = Machine()
         for value in 1...5 { machine.put("a", "\(value)") }
         #expect(machine.compact(7).error == .futureRevision)
@@ -134,9 +134,9 @@ import Testing
         #expect(machine.compact(-1).error == .compacted)
         let physical = machine.apply(Command.compact(revision: 5, physical: true))
         #expect(physical.effect == .compactionStarted(revision: 5, physical: true))
-        #expect(try machine.reply(Txn(then: [.get(Get("a", revision: 4))])) == "compacted")
+        #expect(try machine.response(Txn(then: [.get(Get("a", revision: 4))])) == "compacted")
         #expect(
-            try machine.reply(Txn(then: [.get(Get("a", revision: 5))]))
+            try machine.response(Txn(then: [.get(Get("a", revision: 5))]))
                 == "then {get@6 [a=4(c2 m5 v4)] of 1}")
     }
 

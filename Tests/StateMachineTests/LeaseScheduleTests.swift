@@ -24,7 +24,7 @@ import Testing
         machine.clock = 39_999
         #expect(machine.checkpoint() == nil && deadline == 40_000)
         machine.clock = 40_000
-        #expect(machine.checkpoint(isRefused: true) != nil && deadline == 41_000)
+        #expect(machine.checkpoint(isRejected: true) != nil && deadline == 41_000)
     }
 
     @Test func aNewLeaderTakesEveryLeaseForRenewed() {

@@ -20,7 +20,7 @@ import Testing
         return machine
     }
 
-    private func reply(_ result: ApplyResult) throws -> (id: Int64, ttl: Int64) {
+    private func response(_ result: ApplyResult) throws -> (id: Int64, ttl: Int64) {
         try result.body.withUnsafeBytes { bytes in
             let fields = try NumberFields(bytes)
             return (fields[2], fields[3])
@@ -32,16 +32,16 @@ import Testing
     @Test func aGrantAnswersItsIdAndTTL() throws {
         let machine = leader()
         let granted = machine.grant(7, ttl: 60)
-        #expect(try reply(granted) == (7, 60))
+        #expect(try response(granted) == (7, 60))
         #expect(granted.effect == .leaseGranted(id: 7, ttlSeconds: 60))
         #expect(granted.revision == 1)
-        #expect(try reply(machine.grant(-5, ttl: 1)) == (-5, 1))
-        #expect(try reply(machine.grant(8, ttl: 0)) == (8, 1))
-        #expect(try reply(machine.grant(9, ttl: .min)) == (9, 1))
-        #expect(try reply(machine.grant(10, ttl: 9_000_000_000)) == (10, 9_000_000_000))
+        #expect(try response(machine.grant(-5, ttl: 1)) == (-5, 1))
+        #expect(try response(machine.grant(8, ttl: 0)) == (8, 1))
+        #expect(try response(machine.grant(9, ttl: .min)) == (9, 1))
+        #expect(try response(machine.grant(10, ttl: 9_000_000_000)) == (10, 9_000_000_000))
     }
 
-    @Test func aGrantIsRefusedForIdTTLAndExistence() {
+    @Test func aGrantIsRejectedForIdTTLAndExistence() {
         let machine = leader()
         #expect(machine.grant(0, ttl: 60).error == .leaseNotFound)
         #expect(machine.grant(1, ttl: 9_000_000_001).error == .leaseTTLTooLarge)
@@ -457,11 +457,11 @@ import Testing
         #expect(machine.state.leaseRenew(1, now: machine.now) == .checkpointFirst(clear))
     }
 
-    @Test func aCheckpointThatTheLogRefusedIsNotTheLast() throws {
+    @Test func aCheckpointThatTheLogRejectedIsNotTheLast() throws {
         let machine = leader()
         machine.grant(1, ttl: 500)
         machine.clock = 1000
-        #expect(try checkpoints(machine.checkpoint(isRefused: true)) == ["0:1000", "1:499"])
+        #expect(try checkpoints(machine.checkpoint(isRejected: true)) == ["0:1000", "1:499"])
         // There is no checkpoint in the log, so a renewal is answered at once.
         #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: 500))
         machine.clock = 301_000
@@ -538,7 +538,7 @@ import Testing
         #expect(machine.secondsLeft(1) == 40)
     }
 
-    @Test func aRestartedMemberJudgesTheFirstCheckpointLikeTheOthers() throws {
+    @Test func aRestartedMemberEvaluatesTheFirstCheckpointLikeTheOthers() throws {
         let running = leader()
         running.grant(1, ttl: 60)
         running.apply(Command.leaseCheckpoint([(id: 1, remainingSeconds: 50)]))
@@ -603,8 +603,8 @@ import Testing
                 case .notFound, .expired, .notLeader: break
                 }
             case 4:
-                let isRefused = random.chance(10)
-                if let entry = machine.checkpoint(isRefused: isRefused), !isRefused { pipeline.append(entry) }
+                let isRejected = random.chance(10)
+                if let entry = machine.checkpoint(isRejected: isRejected), !isRejected { pipeline.append(entry) }
             case 5, 6:
                 if !pipeline.isEmpty { machine.apply(pipeline.removeFirst()) }
             case 7 where random.chance(3):

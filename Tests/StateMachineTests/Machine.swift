@@ -185,10 +185,10 @@ final class Machine {
     }
 
     /// The reply to a transaction, or the name of its error.
-    func reply(_ txn: Txn) throws -> String {
+    func response(_ txn: Txn) throws -> String {
         let result = self.txn(txn)
         if let error = result.error { return "\(error)" }
-        return try Reply.txn(result.body)
+        return try Response.txn(result.body)
     }
 
     @discardableResult
@@ -212,11 +212,11 @@ final class Machine {
     }
 
     /// The checkpoint command that the leader proposes now; nil when none is due.
-    func checkpoint(isRefused: Bool = false) -> [UInt8]? {
+    func checkpoint(isRejected: Bool = false) -> [UInt8]? {
         var proposed: [UInt8]?
         state.checkpointLeases(now: now) {
             proposed = $0
-            return !isRefused
+            return !isRejected
         }
         return proposed
     }
@@ -226,7 +226,7 @@ final class Machine {
     /// All pairs of a range as text.
     func pairs(_ key: String = "\0", _ end: String = "\0") throws -> String {
         let txn = Txn(then: [.get(Get(key, end))])
-        return try reply(txn)
+        return try response(txn)
             .replacing(#/^then \{get@\d+ /#, with: "")
             .replacing(#/ of \d+\}$/#, with: "")
     }

@@ -25,13 +25,13 @@ private func member(
     @Test func aClusterIsFoundedOnce() throws {
         var machine = cluster()
         #expect(machine.state.appliedIndex == 1)
-        let founded = [
+        let initialMembers = [
             Member(id: 1, name: "a", peerURLs: ["http://a"], clientURLs: []),
             Member(id: 2, name: "b", peerURLs: ["http://b", "http://b2"], clientURLs: []),
         ]
-        #expect(machine.state.members == founded)
+        #expect(machine.state.members == initialMembers)
         machine = try machine.restarted()
-        #expect(machine.state.members == founded)
+        #expect(machine.state.members == initialMembers)
     }
 
     @Test func aMemberComesAsALearnerIsPromotedAndGoes() throws {
@@ -88,7 +88,7 @@ private func member(
         #expect(machine.state.members.isEmpty)
     }
 
-    @Test func refusalsAreEtcdsInEtcdsOrder() {
+    @Test func rejectionsAreEtcdsInEtcdsOrder() {
         var configuration = StateMachineConfiguration()
         configuration.maximumMembers = 4
         let machine = cluster(configuration)
@@ -153,7 +153,7 @@ private func member(
         #expect(machine.state.member(3)?.peerURLs == ["http://y", "http://x"])
     }
 
-    @Test func aStrangerCannotPublishItself() {
+    @Test func anUnauthenticatedClientCannotPublishItself() {
         let machine = cluster()
         #expect(machine.apply(Command.memberUpdate(member(9, "http://z"))).error == .memberNotFound)
         #expect(machine.state.members.map(\.id) == [1, 2])
@@ -219,7 +219,7 @@ private func member(
             ([1, 3, 1, 0, 0, 0, 0, 0, 0, 0, 0], .malformed),
             ([1, 3, 0, 0, 0, 0, 0, 0, 0, 0], .malformed),
         ] as [([UInt8], ApplyError)])
-    func otherBytesAreRefused(_ bytes: [UInt8], _ error: ApplyError) {
+    func otherBytesAreRejected(_ bytes: [UInt8], _ error: ApplyError) {
         #expect(throws: error) { try MembershipChange(decoding: bytes) }
     }
 

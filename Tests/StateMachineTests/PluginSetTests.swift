@@ -14,7 +14,7 @@ import Testing
         let machine = Machine()
         machine.found((1...3).map { Member(id: $0, name: "m\($0)", peerURLs: ["http://m\($0)"], clientURLs: []) })
         for digest in [Self.digest, Self.other] {
-            machine.apply(Command.pluginPiece([1, 2], 0, of: 1, digest: digest))
+            machine.apply(Command.pluginChunk([1, 2], 0, of: 1, digest: digest))
         }
         #expect(machine.push(Self.digest).error == nil)
         #expect(machine.push(Self.other).error == nil)
@@ -22,7 +22,8 @@ import Testing
     }
 
     private func put(_ machine: Machine, under activation: UInt64) -> ApplyError? {
-        machine.apply(Command.judged(Command.encode(kind: .put, body: Put("k", "v").message), under: activation)).error
+        machine.apply(Command.evaluated(Command.encode(kind: .put, body: Put("k", "v").message), under: activation))
+            .error
     }
 
     // MARK: Activations
@@ -55,12 +56,12 @@ import Testing
         #expect(machine.state.plugins.active == 1)
     }
 
-    @Test func oneRefusalChangesNothingAndIsRemembered() {
+    @Test func oneRejectionChangesNothingAndIsRemembered() {
         let machine = cluster()
         machine.activate(.set(1))
         machine.apply(Command.pluginActivate(.set(2)))
         machine.apply(Command.pluginVote(2, by: 1))
-        machine.apply(Command.pluginVote(2, by: 3, refusal: "no such file"))
+        machine.apply(Command.pluginVote(2, by: 3, rejection: "no such file"))
         #expect(machine.state.plugins.active == 1)
         #expect(machine.state.plugins.activation == 1)
         #expect(machine.state.plugins.outcomes.last?.member == 3)
@@ -127,7 +128,7 @@ import Testing
         #expect(machine.store.currentRevision == 4)
     }
 
-    @Test func theCoreIsNotJudged() {
+    @Test func theCoreIsNotEvaluated() {
         let machine = cluster()
         machine.grant(7, ttl: 60)
         machine.activate(.set(1))
@@ -140,25 +141,25 @@ import Testing
         let caller = Caller(user: "u", revision: 9)
         let entry = Command.encode(
             kind: .put, body: Put("k").message.withUnsafeBytes { [UInt8]($0) }, caller: caller)
-        let judged = Command.judged(entry, under: 258)
-        #expect(judged[..<12] == [1, 1, 0, 10, 2, 1, 0, 0, 0, 0, 0, 0])
-        let tagged = Command.tagged(judged, tag: [UInt8](1...16))
+        let evaluated = Command.evaluated(entry, under: 258)
+        #expect(evaluated[..<12] == [1, 1, 0, 10, 2, 1, 0, 0, 0, 0, 0, 0])
+        let tagged = Command.tagged(evaluated, tag: [UInt8](1...16))
         try tagged.withUnsafeBytes { bytes in
             let command = try Command.parse(bytes)
             #expect(command.activation == 258)
             #expect(try Caller(command.caller) == caller)
             #expect([UInt8](command.body) == Put("k").message)
         }
-        #expect(Command.judged(entry, under: 0) == entry)
+        #expect(Command.evaluated(entry, under: 0) == entry)
     }
 
     // MARK: Packages and sets
 
-    @Test func aSetNeedsAllPiecesOfItsPackages() {
+    @Test func aSetNeedsAllChunksOfItsPackages() {
         let machine = Machine()
-        machine.apply(Command.pluginPiece([1], 0, of: 2, digest: Self.digest))
+        machine.apply(Command.pluginChunk([1], 0, of: 2, digest: Self.digest))
         #expect(machine.push(Self.digest).error == .pluginPackageMissing)
-        machine.apply(Command.pluginPiece([2, 3], 1, of: 2, digest: Self.digest))
+        machine.apply(Command.pluginChunk([2, 3], 1, of: 2, digest: Self.digest))
         #expect(machine.push(Self.digest).error == nil)
         #expect(machine.state.plugins.packages[Self.digest]?.bytes == [1, 2, 3])
     }
@@ -174,9 +175,9 @@ import Testing
         let machine = Machine()
         func fill(_ letter: Character) -> ApplyError? {
             let digest = "sha256:" + String(repeating: letter, count: 64)
-            let piece = [UInt8](repeating: 7, count: PluginState.maximumPieceBytes)
+            let chunk = [UInt8](repeating: 7, count: PluginState.maximumChunkBytes)
             for index in 0..<12 {
-                if let error = machine.apply(Command.pluginPiece(piece, index, of: 12, digest: digest)).error {
+                if let error = machine.apply(Command.pluginChunk(chunk, index, of: 12, digest: digest)).error {
                     return error
                 }
             }
@@ -207,7 +208,7 @@ import Testing
         let machine = cluster()
         machine.activate(.set(2))
         machine.commit()
-        machine.apply(Command.pluginPiece([9], 1, of: 2, digest: "sha256:" + String(repeating: "c", count: 64)))
+        machine.apply(Command.pluginChunk([9], 1, of: 2, digest: "sha256:" + String(repeating: "c", count: 64)))
         machine.apply(Command.pluginActivate(.set(1)))
         machine.apply(Command.pluginVote(2, by: 3))
         let hash = machine.state.stateHash()
@@ -215,7 +216,7 @@ import Testing
         #expect(restarted.state.stateHash() == hash)
         #expect(restarted.state.plugins.pending?.agreed == [3])
         let newcomer = Machine()
-        newcomer.apply(Command.pluginPiece([1], 0, of: 1, digest: Self.digest))
+        newcomer.apply(Command.pluginChunk([1], 0, of: 1, digest: Self.digest))
         newcomer.commit()
         try newcomer.install(from: machine)
         #expect(newcomer.state.stateHash() == hash)
@@ -225,12 +226,12 @@ import Testing
     @Test func deletedPackagesLeaveNothingBehind() throws {
         let machine = cluster()
         machine.commit()
-        let piece = [UInt8](repeating: 7, count: PluginState.maximumPieceBytes)
+        let chunk = [UInt8](repeating: 7, count: PluginState.maximumChunkBytes)
         let unused = "sha256:" + String(repeating: "c", count: 64)
-        for index in 0..<31 { machine.apply(Command.pluginPiece(piece, index, of: 31, digest: unused)) }
+        for index in 0..<31 { machine.apply(Command.pluginChunk(chunk, index, of: 31, digest: unused)) }
         machine.commit()
         let next = "sha256:" + String(repeating: "d", count: 64)
-        for index in 0..<2 { machine.apply(Command.pluginPiece(piece, index, of: 2, digest: next)) }
+        for index in 0..<2 { machine.apply(Command.pluginChunk(chunk, index, of: 2, digest: next)) }
         machine.commit()
         #expect(try machine.restarted().state.plugins.packages.keys.sorted() == [Self.digest, Self.other, next])
     }

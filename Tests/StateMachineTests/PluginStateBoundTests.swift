@@ -19,7 +19,7 @@ import Testing
 
     @discardableResult
     private func upload(_ number: Int, _ data: [UInt8] = [1], _ index: Int = 0, of count: Int = 1) -> ApplyError? {
-        machine.apply(Command.pluginPiece(data, index, of: count, digest: digest(number))).error
+        machine.apply(Command.pluginChunk(data, index, of: count, digest: digest(number))).error
     }
 
     @discardableResult
@@ -34,28 +34,28 @@ import Testing
         machine.apply(Command.pluginConclude(plugins.pending?.id ?? 0, absent: [1, 2]))
     }
 
-    @Test func aPieceMustFitItsLimits() {
+    @Test func aChunkMustFitItsLimits() {
         let largest = [UInt8](repeating: 1, count: 1 << 20)
         let taken = [upload(1, largest), upload(2, [1], 63, of: 64)]
         #expect(taken == [nil, nil])
-        let refused = [
+        let rejected = [
             upload(3, largest + [1]), upload(3, []), upload(3, [1], 0, of: 65), upload(3, [1], 0, of: 0),
             upload(3, [1], 2, of: 2),
         ]
-        #expect(refused.allSatisfy { $0 == .malformed })
+        #expect(rejected.allSatisfy { $0 == .malformed })
     }
 
     @Test func aDigestHasSixtyFourSmallHexadecimalDigits() {
         let most = String(repeating: "0", count: 63)
         func isTaken(_ digest: String) -> Bool {
-            machine.apply(Command.pluginPiece([1], 0, of: 1, digest: digest)).error == nil
+            machine.apply(Command.pluginChunk([1], 0, of: 1, digest: digest)).error == nil
         }
         let ends = ["", "00", "/", "0", "9", ":", "`", "a", "f", "g", "A"]
         #expect(ends.filter { isTaken("sha256:" + most + $0) } == ["0", "9", "a", "f"])
         #expect(!isTaken("sha512:0" + most) && !isTaken("sha256:/" + most))
     }
 
-    @Test func aPieceStaysAsItIsUnlessThePackageIsCutAnew() throws {
+    @Test func aChunkStaysAsItIsUnlessThePackageIsCutAnew() throws {
         upload(0, [2])
         #expect(plugins.packages[digest(0)]?.bytes == [1])
         machine.commit()
@@ -71,20 +71,20 @@ import Testing
         for number in (1...127).reversed() { upload(number) }
         #expect(plugins.packages.count == 128)
         let restarted = try machine.restarted()
-        restarted.apply(Command.pluginPiece([1], 0, of: 1, digest: digest(128)))
+        restarted.apply(Command.pluginChunk([1], 0, of: 1, digest: digest(128)))
         let packages = restarted.state.plugins.packages
         #expect((0...128).filter { packages[digest($0)] == nil } == [127])
     }
 
     @Test func allPackagesMayHaveExactlyThirtyTwoMebibytes() {
         push()
-        let piece = [UInt8](repeating: 1, count: 1 << 20)
-        for index in 0..<31 { upload(1, piece, index, of: 33) }
-        #expect(upload(1, Array(piece.dropLast()), 31, of: 33) == nil)
+        let chunk = [UInt8](repeating: 1, count: 1 << 20)
+        for index in 0..<31 { upload(1, chunk, index, of: 33) }
+        #expect(upload(1, Array(chunk.dropLast()), 31, of: 33) == nil)
         #expect(upload(1, [1], 32, of: 33) == .pluginsTooLarge)
     }
 
-    @Test func aPieceNeedsSpace() {
+    @Test func aChunkNeedsSpace() {
         machine.alarm(.activate, .noSpace)
         #expect(upload(1) == .noSpace)
     }
@@ -92,10 +92,10 @@ import Testing
     @Test func aSetMustFitItsLimitsAndIsAnsweredWithItsNumber() {
         let names = (0..<64).map { "p\($0)" }
         let longest = String(repeating: "x", count: 256 << 10)
-        let refused = [
+        let rejected = [
             push(names: []), push(names: names + ["q"]), push(names: ["p", "p"]), push(bindings: longest + "x"),
         ]
-        #expect(refused.allSatisfy { $0.error == .malformed })
+        #expect(rejected.allSatisfy { $0.error == .malformed })
         let taken = [push(names: names), push(bindings: longest)]
         #expect(taken.map(\.body) == [[0x10, 1], [0x10, 2]] && taken.allSatisfy { $0.effect == .pluginsStored })
     }
@@ -118,7 +118,7 @@ import Testing
         for _ in 0..<2 { push() }
         var expected = PluginActivation(id: 1, set: 2)
         #expect(machine.apply(Command.pluginActivate(.head)).effect == .pluginsProposed(expected))
-        machine.apply(Command.pluginVote(7, by: 5, refusal: "late"))
+        machine.apply(Command.pluginVote(7, by: 5, rejection: "late"))
         machine.apply(Command.pluginConclude(7, absent: [1, 2]))
         for member in [2, 1, 2] as [UInt64] { machine.apply(Command.pluginVote(1, by: member)) }
         machine.put("a", "1")
@@ -128,14 +128,14 @@ import Testing
         #expect(plugins.head == 2 && plugins.active == 0 && plugins.history == [0, 2])
     }
 
-    @Test(arguments: [false, true]) func aRefusalNamesItsMemberAndIsShortened(byLeader: Bool) throws {
+    @Test(arguments: [false, true]) func aRejectionNamesItsMemberAndIsShortened(byLeader: Bool) throws {
         push()
         machine.apply(Command.pluginActivate(.head))
         let reason = String(repeating: "x", count: 4096)
         let entry =
             byLeader
-            ? Command.pluginConclude(1, absent: [1, 2], member: 2, refusal: reason + "y")
-            : Command.pluginVote(1, by: 2, refusal: reason + "y")
+            ? Command.pluginConclude(1, absent: [1, 2], member: 2, rejection: reason + "y")
+            : Command.pluginVote(1, by: 2, rejection: reason + "y")
         var expected = PluginActivation(id: 1, set: 1)
         (expected.member, expected.reason) = (2, reason)
         #expect(machine.apply(entry).effect == .pluginsDecided(expected))
@@ -175,12 +175,12 @@ import Testing
         #expect(restarted.state.plugins.history.isEmpty)
     }
 
-    @Test func requestsAboutKeysAndLeasesMustBeJudgedByThePluginsInForce() {
+    @Test func requestsAboutKeysAndLeasesMustBeEvaluatedByThePluginsInForce() {
         push()
         activate(.head)
-        let refused = Command.Kind.allCases.filter {
+        let rejected = Command.Kind.allCases.filter {
             machine.apply(Command.encode(kind: $0, body: [UInt8]())).error == .pluginsChanged
         }
-        #expect(refused == [.put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke])
+        #expect(rejected == [.put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke])
     }
 }

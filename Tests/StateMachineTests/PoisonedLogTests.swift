@@ -67,17 +67,17 @@ import Testing
         let second = Machine()
         second.clock = 999_999
         second.state.promote(now: second.now, extendMilliseconds: 0)
-        var replies: [String] = []
+        var responses: [String] = []
         for (step, entry) in log.enumerated() {
-            let reply = describe(first.apply(entry))
-            #expect(describe(second.apply(entry)) == reply, "\(entry)")
-            replies.append(reply)
+            let response = describe(first.apply(entry))
+            #expect(describe(second.apply(entry)) == response, "\(entry)")
+            responses.append(response)
             if step % 400 == 0 { first.commit() }
         }
         #expect(first.state.stateHash() == second.state.stateHash())
         let restarted = try first.restarted()
         #expect(restarted.state.stateHash() == second.state.stateHash())
-        return replies
+        return responses
     }
 
     @Test func cutAndChangedCommands() throws {
@@ -90,11 +90,11 @@ import Testing
                 log.append(changed)
             }
         }
-        let replies = try agree(log)
-        #expect(replies.count > 3000)
-        let malformed = replies.filter { $0.hasPrefix("malformed") }.count
-        let unknown = replies.filter { $0.hasPrefix("unknownCommand") }.count
-        let fine = replies.filter { $0.hasPrefix("ok") }.count
+        let responses = try agree(log)
+        #expect(responses.count > 3000)
+        let malformed = responses.filter { $0.hasPrefix("malformed") }.count
+        let unknown = responses.filter { $0.hasPrefix("unknownCommand") }.count
+        let fine = responses.filter { $0.hasPrefix("ok") }.count
         #expect(malformed > 500)
         #expect(unknown > 100)
         #expect(fine > 500)
@@ -177,12 +177,12 @@ import Testing
         }
         let wide = Txn(then: [Operation](repeating: .get(Get("a", "\0")), count: 20_000))
         log.append(Command.encode(kind: .txn, body: wide.message))
-        let replies = try agree(log)
-        #expect(replies[0].hasPrefix("malformed"))
-        #expect(replies[1].hasPrefix("ok @2"))
-        #expect(replies[2].hasPrefix("malformed"))
+        let responses = try agree(log)
+        #expect(responses[0].hasPrefix("malformed"))
+        #expect(responses[1].hasPrefix("ok @2"))
+        #expect(responses[2].hasPrefix("malformed"))
         // The proposing member checks the number of operations, not the state machine.
-        #expect(replies[3].hasPrefix("ok @2"))
+        #expect(responses[3].hasPrefix("ok @2"))
     }
 
     @Test func theMachineGoesOnAfterPoison() throws {

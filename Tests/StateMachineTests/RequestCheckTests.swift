@@ -1,4 +1,4 @@
-// Property: every request that etcd refuses for its form is refused with the same error, and no other request is.
+// Property: every request that etcd rejects for its form is rejected with the same error, and no other request is.
 // Method: a table with one line for each condition of etcd's server/etcdserver/api/v3rpc/key.go; the overlap rules
 // are compared with a naive model for all operations on a few keys.
 
@@ -194,7 +194,7 @@ private func verdict(_ get: Get) -> ApplyError? {
 
     @Test func overlapsAgreeWithANaiveModel() {
         var random = SplitMix(seed: 11)
-        var refused = 0
+        var rejected = 0
         for _ in 0..<6000 {
             let txn = Txn(
                 then: randomOperations(&random, depth: 0), else: randomOperations(&random, depth: 1)
@@ -202,10 +202,10 @@ private func verdict(_ get: Get) -> ApplyError? {
             let expected: ApplyError? =
                 naiveOverlap(txn.success) == nil || naiveOverlap(txn.failure) == nil
                 ? .duplicateKey : nil
-            if expected != nil { refused += 1 }
+            if expected != nil { rejected += 1 }
             #expect(verdict(txn, maxOps: 1000) == expected, "\(txn)")
         }
-        #expect((1500...4500).contains(refused))
+        #expect((1500...4500).contains(rejected))
     }
 
     @Test func manyOperationsTakeLittleTime() {
@@ -227,8 +227,8 @@ private func verdict(_ get: Get) -> ApplyError? {
             message.withUnsafeBytes { bytes in
                 do {
                     try RequestCheck.txn(try TxnRequestView(bytes), maxOps: 128)
-                } catch let refusal {
-                    error = refusal as? ApplyError
+                } catch let rejection {
+                    error = rejection as? ApplyError
                 }
             }
         }
@@ -276,9 +276,9 @@ private func verdict(_ get: Get) -> ApplyError? {
         ]
         for error in ApplyError.allCases {
             if let text = expected[error] {
-                #expect(error.text == text)
+                #expect(error.message == text)
             } else {
-                #expect(error.text.hasPrefix("moonraft: "))
+                #expect(error.message.hasPrefix("moonraft: "))
             }
         }
     }
@@ -336,7 +336,7 @@ private func randomOperations(_ random: inout SplitMix, depth: Int) -> [Operatio
     }
 }
 
-/// The puts and deleted keys of a branch, found by checking every key there is; nil if the branch is refused.
+/// The puts and deleted keys of a branch, found by checking every key there is; nil if the branch is rejected.
 private func naiveOverlap(_ operations: [Operation]) -> (puts: Set<String>, deletes: Set<String>)? {
     var deletes: Set<String> = []
     var puts: Set<String> = []

@@ -200,7 +200,7 @@ func line(_ record: KeyValueView) -> String {
 }
 
 /// The fields of a reply after its header, as text.
-enum Reply {
+enum Response {
     static func put(_ body: [UInt8]) throws -> String {
         try body.withUnsafeBytes { try put($0) }
     }

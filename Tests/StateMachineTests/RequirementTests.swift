@@ -157,8 +157,8 @@ extension Condition {
         let mixed = machine.apply(
             entry, requiring: Requirement([yes]), Requirement([no], isAdvisory: true), Requirement([yes, no]))
         #expect(mixed.error == nil && mixed.unmet == [1])
-        let refused = machine.apply(entry, requiring: Requirement([no], isAdvisory: true), Requirement([no]))
-        #expect(refused.error == .requirementNotMet && refused.unmet == [0, 1])
+        let rejected = machine.apply(entry, requiring: Requirement([no], isAdvisory: true), Requirement([no]))
+        #expect(rejected.error == .requirementNotMet && rejected.unmet == [0, 1])
     }
 
     @Test func membersThatDoNotKnowRequirementsStayOutForEver() throws {
@@ -191,7 +191,7 @@ extension Condition {
         commands.alarms = false
         let machine = Machine()
         for id in 1...5 { machine.grant(Int64(id), ttl: 60) }
-        var judged = 0
+        var evaluated = 0
         for _ in 0..<400 {
             let entry: [UInt8] =
                 switch commands.random.below(10) {
@@ -213,7 +213,7 @@ extension Condition {
                 condition(.deletesAtMost))
             commands.revision = result.revision
             guard result.error == nil else { continue }
-            judged += 1
+            evaluated += 1
             let after = machine.total(key, end)
             var deleted: Set<String> = []
             if let batch = result.events {
@@ -234,6 +234,6 @@ extension Condition {
             if deleted.count > limit { expected.append(3) }
             #expect(result.unmet == expected, "seed \(seed), revision \(result.revision)")
         }
-        #expect(judged > 100)
+        #expect(evaluated > 100)
     }
 }

@@ -21,7 +21,7 @@ private struct Pair {
     }
 }
 
-private struct Refusal: Error { var error: ApplyError }
+private struct Rejection: Error { var error: ApplyError }
 
 private struct Model {
     /// The state after each revision; the last one is the current.
@@ -56,7 +56,7 @@ private struct Model {
     func holds(_ compare: Compare) -> Bool {
         let state = states[states.count - 1]
         let keys = select(state, compare.key, compare.end)
-        let judge = { (pair: Pair) -> Bool in
+        let evaluate = { (pair: Pair) -> Bool in
             let order: Int
             switch compare.operand {
             case .version(let number)?: order = sign(pair.version - number)
@@ -71,9 +71,9 @@ private struct Model {
         }
         if keys.isEmpty {
             if case .value = compare.operand { return false }
-            return judge(Pair(value: "", create: 0, mod: 0, version: 0, lease: 0))
+            return evaluate(Pair(value: "", create: 0, mod: 0, version: 0, lease: 0))
         }
-        return keys.allSatisfy { key in state[key].map(judge) ?? false }
+        return keys.allSatisfy { key in state[key].map(evaluate) ?? false }
     }
 
     mutating func put(_ put: Put) -> String {
@@ -93,7 +93,7 @@ private struct Model {
         for key in keys { working[key] = nil }
         if !keys.isEmpty { wrote = true }
         return " \(keys.count)"
-            + (delete.prevKV && !lines.isEmpty ? " was \(Reply.list(lines))" : "")
+            + (delete.prevKV && !lines.isEmpty ? " was \(Response.list(lines))" : "")
     }
 
     func get(_ get: Get) -> String {
@@ -109,7 +109,7 @@ private struct Model {
             keys = Array(keys.prefix(Int(get.limit)))
             more = true
         }
-        return Reply.range(
+        return Response.range(
             "@\(seen)", keys.compactMap { state[$0]?.line($0) }, more: more, count: Int64(count))
     }
 
@@ -127,13 +127,13 @@ private struct Model {
         for operation in taken ? txn.success : txn.failure {
             switch operation {
             case .get(let get):
-                if get.revision > revision { throw Refusal(error: .futureRevision) }
+                if get.revision > revision { throw Rejection(error: .futureRevision) }
             case .put(let put):
                 if put.lease != 0, !leases.contains(put.lease) {
-                    throw Refusal(error: .leaseNotFound)
+                    throw Rejection(error: .leaseNotFound)
                 }
                 if put.ignoreValue || put.ignoreLease, !alive.contains(put.key) {
-                    throw Refusal(error: .keyNotFound)
+                    throw Rejection(error: .keyNotFound)
                 }
             case .delete(let delete):
                 for key in select(states[states.count - 1], delete.key, delete.end) {
@@ -161,7 +161,7 @@ private struct Model {
             case .empty: break
             }
         }
-        return Reply.txn("", taken, parts)
+        return Response.txn("", taken, parts)
     }
 
     mutating func txn(_ txn: Txn) -> String {
@@ -175,14 +175,14 @@ private struct Model {
             var alive = Set(working.keys)
             try check(txn, &rest, &alive)
         } catch {
-            return "\((error as? Refusal)?.error as Any? ?? error)"
+            return "\((error as? Rejection)?.error as Any? ?? error)"
         }
         var rest = path[...]
         defer { commit() }
         return carryOut(txn, &rest)
     }
 
-    /// The puts and deletes of a branch, found by checking the few keys there are; nil if the branch is refused.
+    /// The puts and deletes of a branch, found by checking the few keys there are; nil if the branch is rejected.
     private func overlaps(_ operations: [Operation]) -> (puts: Set<String>, gone: Set<String>)? {
         var gone: Set<String> = []
         var puts: Set<String> = []
@@ -228,11 +228,11 @@ private func sign(_ number: Int64) -> Int { number == 0 ? 0 : number < 0 ? -1 : 
             switch commands.random.below(20) {
             case 0..<12:
                 let txn = commands.txn()
-                let reply = try machine.reply(txn)
+                let response = try machine.response(txn)
                 let expected = model.txn(txn)
-                #expect(reply == expected, "step \(step): \(txn)")
-                if reply != expected { return }
-                if reply.contains("{") { answered += 1 }
+                #expect(response == expected, "step \(step): \(txn)")
+                if response != expected { return }
+                if response.contains("{") { answered += 1 }
             case 12..<15:
                 let put = commands.put()
                 let result = machine.put(put)
@@ -244,14 +244,14 @@ private func sign(_ number: Int64) -> Int { number == 0 ? 0 : number < 0 ? -1 : 
                 } else if !exists, put.ignoreValue || put.ignoreLease {
                     #expect(result.error == .keyNotFound)
                 } else {
-                    #expect(try Reply.put(result.body) == "put" + model.put(put))
+                    #expect(try Response.put(result.body) == "put" + model.put(put))
                     model.commit()
                 }
             case 15..<17:
                 let delete = commands.delete()
                 let result = machine.delete(delete.key, delete.end, prevKV: delete.prevKV)
                 model.begin()
-                #expect(try Reply.delete(result.body) == "delete" + model.delete(delete))
+                #expect(try Response.delete(result.body) == "delete" + model.delete(delete))
                 model.commit()
             case 17, 18:
                 let id = Int64(1 + commands.random.below(5))
@@ -271,7 +271,7 @@ private func sign(_ number: Int64) -> Int { number == 0 ? 0 : number < 0 ? -1 : 
             }
             #expect(machine.store.currentRevision == model.revision)
             if step % 10 == 0 {
-                #expect(try machine.pairs() == Reply.list(model.lines))
+                #expect(try machine.pairs() == Response.list(model.lines))
                 for id in model.leases {
                     let keys = model.states[model.states.count - 1]
                         .filter { $0.value.lease == id }.keys.sorted()

@@ -25,7 +25,7 @@ import Testing
                 #expect(writer.bytes == Array("before".utf8))
                 return "\(error)"
             }
-            return try Reply.txn([UInt8](writer.bytes.dropFirst(6)))
+            return try Response.txn([UInt8](writer.bytes.dropFirst(6)))
         }
     }
 
@@ -66,7 +66,7 @@ import Testing
         for compare in compares {
             for operation in operations {
                 let txn = Txn(compare, then: operation, else: [.get(Get("k10001"))])
-                let applied = try machine.reply(txn)
+                let applied = try machine.response(txn)
                 #expect(try read(machine, txn) == applied)
                 seen.insert(applied)
             }
@@ -133,12 +133,12 @@ private final class Shared: @unchecked Sendable {
     /// All six pairs of the reply show the same value and the header's revision.
     func read() {
         message.withUnsafeBytes { bytes in
-            var reply = ByteWriter()
+            var response = ByteWriter()
             do {
                 let revision = try TxnReader.execute(
-                    try TxnRequestView(bytes), store: store, reader: reader, into: &reply)
+                    try TxnRequestView(bytes), store: store, reader: reader, into: &response)
                 revisions.insert(revision)
-                let text = try Reply.txn(reply.bytes)
+                let text = try Response.txn(response.bytes)
                 let pair = "=\(revision - 2)(c2 m\(revision) "
                 #expect(text.split(separator: pair, omittingEmptySubsequences: false).count == 7)
             } catch {

@@ -20,10 +20,10 @@ import Testing
     }
 
     private func holds(_ machine: Machine, _ compare: Compare...) throws -> Bool {
-        try machine.reply(Txn(compare)).hasPrefix("then")
+        try machine.response(Txn(compare)).hasPrefix("then")
     }
 
-    @Test func comparisonsJudgeEveryTarget() throws {
+    @Test func comparisonsEvaluateEveryTarget() throws {
         let machine = filled()
         let table: [(Compare.Operand, Compare.Operand, Compare.Operand)] = [
             // values below, equal to and above those of key b (c for leases)
@@ -103,7 +103,7 @@ import Testing
 
     @Test func operationsSeeTheWritesBeforeThemAtOneRevision() throws {
         let machine = filled()
-        let reply = try machine.reply(
+        let response = try machine.response(
             Txn(then: [
                 .get(Get("a", "c")),
                 .put(Put("a", "x", prevKV: true)),
@@ -113,7 +113,7 @@ import Testing
                 .get(Get("b", revision: 5)),
             ]))
         #expect(
-            reply
+            response
                 == "then {get@5 [a=1(c2 m2 v1) b=3(c3 m4 v2)] of 2; put@6 was a=1(c2 m2 v1); "
                 + "get@6 [a=x(c2 m6 v2)] of 1; delete@6 1 was [b=3(c3 m4 v2)]; get@6 [] of 1; "
                 + "get@6 [b=3(c3 m4 v2)] of 1}")
@@ -125,7 +125,7 @@ import Testing
         let result = machine.txn(
             Txn(then: [.get(Get("a")), .delete(Delete("x")), .txn(Txn(then: [.get(Get("b"))]))]))
         #expect(
-            try Reply.txn(result.body)
+            try Response.txn(result.body)
                 == "then {get@5 [a=1(c2 m2 v1)] of 1; delete@5 0; "
                 + "then {get@5 [b=3(c3 m4 v2)] of 1}}")
         #expect(result.revision == 5)
@@ -135,7 +135,7 @@ import Testing
     @Test func limitAndMoreWorkInside() throws {
         let machine = filled()
         #expect(
-            try machine.reply(Txn(then: [.get(Get("a", "z", limit: 1))]))
+            try machine.response(Txn(then: [.get(Get("a", "z", limit: 1))]))
                 == "then {get@5 [a=1(c2 m2 v1)] more of 3}")
     }
 
@@ -146,12 +146,12 @@ import Testing
         #expect(result.body.isEmpty)
         #expect(result.revision == 5)
         #expect(
-            try machine.reply(
+            try machine.response(
                 Txn([Compare("a", "", Outcome.equal, .version(9))], else: [.put(Put("x", "y"))]))
                 == "else {put@6}")
     }
 
-    @Test func headersOfNestedRepliesAreEmpty() throws {
+    @Test func headersOfNestedResponsesAreEmpty() throws {
         let machine = Machine()
         let result = machine.txn(Txn(then: [.txn(Txn(then: [.put(Put("a"))]))]))
         // then, responses { response_txn { header {}, then, responses { response_put {
@@ -165,7 +165,7 @@ import Testing
     @Test func nestedComparisonsLookAtTheStateBefore() throws {
         let machine = filled()
         let isOne = Compare("a", "", Outcome.equal, .value("1"))
-        let reply = try machine.reply(
+        let response = try machine.response(
             Txn(then: [
                 .put(Put("a", "9")),
                 .txn(Txn([isOne], then: [.get(Get("a"))], else: [.put(Put("z"))])),
@@ -175,7 +175,7 @@ import Testing
                         else: [.txn(Txn([isOne], then: [.put(Put("y"))]))])),
             ]))
         #expect(
-            reply
+            response
                 == "then {put@6; then {get@6 [a=9(c2 m6 v2)] of 1}; else {then {put@6}}}")
         #expect(try machine.pairs("x", "\0") == "[y=(c6 m6 v1)]")
     }
@@ -196,13 +196,13 @@ import Testing
         let before = try machine.pairs()
         for (operation, error) in attempts {
             #expect(
-                try machine.reply(Txn(then: [.put(Put("x", "1")), .delete(Delete("b")), operation]))
+                try machine.response(Txn(then: [.put(Put("x", "1")), .delete(Delete("b")), operation]))
                     == error)
             #expect(
-                try machine.reply(
+                try machine.response(
                     Txn(then: [.put(Put("x", "1")), .txn(Txn(then: [operation]))])) == error)
             // The branch that is not taken is not checked.
-            #expect(try machine.reply(Txn(else: [operation])) == "then {}")
+            #expect(try machine.response(Txn(else: [operation])) == "then {}")
         }
         #expect(try machine.pairs() == before)
         #expect(machine.store.currentRevision == 5)
@@ -212,15 +212,15 @@ import Testing
     @Test func aNegativeRevisionIsTheLatestUntilSomethingIsCompacted() throws {
         let machine = filled()
         #expect(
-            try machine.reply(Txn(then: [.get(Get("a", revision: -1))]))
+            try machine.response(Txn(then: [.get(Get("a", revision: -1))]))
                 == "then {get@5 [a=1(c2 m2 v1)] of 1}")
     }
 
     @Test func everythingCanBeClearedAndPutAgainAtOnce() throws {
         let machine = filled()
-        let reply = try machine.reply(
+        let response = try machine.response(
             Txn(then: [.delete(Delete("\0", "\0")), .put(Put("b", "new", prevKV: true))]))
-        #expect(reply == "then {delete@6 3; put@6}")
+        #expect(response == "then {delete@6 3; put@6}")
         #expect(try machine.pairs() == "[b=new(c6 m6 v1)]")
         #expect(machine.keys(ofLease: 7) == [])
     }
@@ -229,11 +229,11 @@ import Testing
     @Test func aPutKeepsItsValueBesideADelete() throws {
         let machine = filled()
         #expect(
-            try machine.reply(
+            try machine.response(
                 Txn(then: [.delete(Delete("b", "\0")), .put(Put("a", ignoreValue: true))]))
                 == "then {delete@6 2; put@6}")
         #expect(
-            try machine.reply(
+            try machine.response(
                 Txn(then: [.put(Put("a", ignoreValue: true)), .delete(Delete("a", "\0"))]))
                 == "then {put@7; delete@7 1}")
     }
@@ -242,7 +242,7 @@ import Testing
         let machine = filled()
         machine.grant(8, ttl: 60)
         #expect(
-            try machine.reply(
+            try machine.response(
                 Txn(then: [
                     .put(Put("c", "5", lease: 8)), .put(Put("a", prevKV: true, ignoreValue: true)),
                     .txn(Txn(then: [.put(Put("d", "1", lease: 8))])),
@@ -255,7 +255,7 @@ import Testing
     }
 
     /// Members may have different limits while an operator changes the setting one by one.
-    @Test func theNumberOfOperationsIsNotJudgedAgainWhenApplied() {
+    @Test func theNumberOfOperationsIsNotEvaluatedAgainWhenApplied() {
         let machine = Machine(StateMachineConfiguration())
         let puts = (0..<1000).map { Operation.put(Put("k\($0)", "v")) }
         #expect(machine.txn(Txn(then: puts)).error == nil)

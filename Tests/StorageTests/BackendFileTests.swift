@@ -51,7 +51,7 @@ import Testing
         let data = try BackendFile(disk: disk, file: file, byteCount: byteCount ?? size)
         var hash = BackendHash()
         var entries = 0
-        try data.walk { bucket, key, value throws(BackendFileFault) in
+        try data.walk { bucket, key, value throws(BackendFileError) in
             hash.add(bucket: bucket, key: key, value: value)
             entries += 1
         }
@@ -66,7 +66,7 @@ import Testing
         do {
             try BackendFile(disk: disk, file: file, byteCount: try disk.size(file)).checkStructure()
             return true
-        } catch is BackendFileFault {
+        } catch is BackendFileError {
             return false
         }
     }
@@ -87,7 +87,7 @@ import Testing
         var cuts = Array(stride(from: UInt64(0), to: size, by: 4096))
         cuts += cuts.map { $0 + 1 } + cuts.dropFirst().map { $0 - 1 }
         for cut in cuts {
-            #expect(throws: BackendFileFault.self) { try walk(made.path, byteCount: cut) }
+            #expect(throws: BackendFileError.self) { try walk(made.path, byteCount: cut) }
         }
     }
 
@@ -113,7 +113,7 @@ import Testing
             try handle.seek(toOffset: UInt64(position))
             try handle.write(contentsOf: [sound[position] ^ damage])
             var isFault = false
-            do { _ = try walk(path) } catch is BackendFileFault { isFault = true }
+            do { _ = try walk(path) } catch is BackendFileError { isFault = true }
             if isFault { faults += 1 }
             #expect(try isSound(path) == !isFault, "byte \(position)")
             try handle.seek(toOffset: UInt64(position))
@@ -129,7 +129,7 @@ import Testing
         for size in [0, 1, 151, 4096, 8192, 65_536] {
             let bytes = (0..<size).map { _ in UInt8.random(in: 0...255, using: &random) }
             try Data(bytes).write(to: URL(fileURLWithPath: path))
-            #expect(throws: BackendFileFault.self) { try walk(path) }
+            #expect(throws: BackendFileError.self) { try walk(path) }
         }
     }
 
@@ -171,7 +171,7 @@ import Testing
         return images
     }
 
-    /// Opens a backend with these bytes and reads all of it; nil if it is refused as damaged.
+    /// Opens a backend with these bytes and reads all of it; nil if it is rejected as damaged.
     private func open(_ bytes: [UInt8], _ directory: String) throws -> UInt32? {
         try Data(bytes).write(to: URL(fileURLWithPath: directory + "/data.mdb"))
         do throws(BackendError) {
@@ -186,15 +186,15 @@ import Testing
     }
 
     /// A meta page that is a mix of two commits, or cut, or zeros: the file opens as one of the commits, or is
-    /// refused.
-    @Test func aDamagedMetaPageIsRefusedOrNotInForce() throws {
+    /// rejected.
+    @Test func aDamagedMetaPageIsRejectedOrNotInForce() throws {
         let images = try makeImages(temporary.path + "/db")
         let directory = temporary.path + "/torn"
         try PosixDisk().createDirectory(directory)
         let last = images[images.count - 1]
         let hashes = Set(images.map(\.hash))
         #expect(try open(last.bytes, directory) == last.hash)
-        var refused = 0
+        var rejected = 0
         for older in images.dropLast() {
             for page in [0, 4096] {
                 for cut in stride(from: 0, through: 152, by: 16) {
@@ -205,13 +205,13 @@ import Testing
                         if let hash = try open(torn, directory) {
                             #expect(hashes.contains(hash))
                         } else {
-                            refused += 1
+                            rejected += 1
                         }
                     }
                 }
             }
         }
-        #expect(refused > 0)
+        #expect(rejected > 0)
         for page in [0, 4096] {
             for length in [16, 512, 4096] {
                 for filler in [UInt8(0), 0xFF] {
@@ -224,13 +224,13 @@ import Testing
         }
     }
 
-    /// A file that lost its end is refused, unless the lost pages were free.
-    @Test func aCutFileIsRefusedBeforeItIsMapped() throws {
+    /// A file that lost its end is rejected, unless the lost pages were free.
+    @Test func aCutFileIsRejectedBeforeItIsMapped() throws {
         let images = try makeImages(temporary.path + "/db")
         let directory = temporary.path + "/cut"
         try PosixDisk().createDirectory(directory)
         let last = images[images.count - 1]
-        var refused = 0
+        var rejected = 0
         for pages in 0..<(last.bytes.count / 4096) where pages > 0 {
             for extra in [0, 100] {
                 let found: UInt32?
@@ -239,14 +239,14 @@ import Testing
                     #expect(pages < 2, "\(error)")
                     continue
                 }
-                if let found { #expect(found == last.hash) } else { refused += 1 }
+                if let found { #expect(found == last.hash) } else { rejected += 1 }
             }
         }
-        #expect(refused > 50)
+        #expect(rejected > 50)
     }
 
-    /// Damages every field by which pages are found. The file opens and can be read, or it is refused.
-    @Test func damagedStructureIsRefusedBeforeItIsMapped() throws {
+    /// Damages every field by which pages are found. The file opens and can be read, or it is rejected.
+    @Test func damagedStructureIsRejectedBeforeItIsMapped() throws {
         let images = try makeImages(temporary.path + "/db")
         let directory = temporary.path + "/damaged"
         try PosixDisk().createDirectory(directory)
@@ -259,13 +259,13 @@ import Testing
         for page in stride(from: 8192, to: sound.count, by: 4096) where sound[page + 10] == 2 && page % 5 == 0 {
             positions += (8..<60).map { page + $0 } + stride(from: 2_000, to: 4096, by: 61).map { page + $0 }
         }
-        var refused = 0
+        var rejected = 0
         for (number, position) in positions.enumerated() {
             var damaged = sound
             damaged[position] ^= number % 3 == 0 ? 0xFF : 1 << UInt8(number % 8)
-            if try open(damaged, directory) == nil { refused += 1 }
+            if try open(damaged, directory) == nil { rejected += 1 }
         }
-        #expect(refused > positions.count / 10)
+        #expect(rejected > positions.count / 10)
     }
 
     @Test func anOpenBackendIsCheckedAsItWasWhileWritesContinue() throws {

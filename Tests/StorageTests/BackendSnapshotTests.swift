@@ -74,11 +74,11 @@ extension BackendReader {
 
     /// Reads a snapshot in pieces that do not match the page size, and calls `between` after each one.
     private func bytes(
-        _ source: some ByteSource, piece: Int = 10_007, between: () throws -> Void = {}
+        _ source: some ByteSource, chunk: Int = 10_007, between: () throws -> Void = {}
     ) throws -> [UInt8] {
         var all: [UInt8] = []
         while all.count < Int(source.byteCount) {
-            var next = [UInt8](repeating: 0xEE, count: min(piece, Int(source.byteCount) - all.count))
+            var next = [UInt8](repeating: 0xEE, count: min(chunk, Int(source.byteCount) - all.count))
             try next.withUnsafeMutableBytes { try source.read(at: UInt64(all.count), into: $0) }
             all += next
             try between()

@@ -302,7 +302,7 @@ extension BackendReader {
         #expect(try backend.hash() != hash)
     }
 
-    @Test func refusals() throws {
+    @Test func rejections() throws {
         let newer = try open("newer")
         try newer.update { transaction throws(BackendError) in
             let key = Array(Backend.formatKey.utf8)

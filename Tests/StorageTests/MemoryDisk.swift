@@ -215,7 +215,7 @@ final class MemoryDisk: Disk {
         return hasDirectIO
     }
 
-    /// Linux refuses direct I/O that is not aligned.
+    /// Linux rejects direct I/O that is not aligned.
     private func checkAlignment(
         _ operation: DiskError.Operation, _ handle: DiskFile, _ offset: UInt64, _ bytes: UnsafeRawBufferPointer
     ) throws(DiskError) {

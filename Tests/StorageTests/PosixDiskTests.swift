@@ -28,7 +28,7 @@ final class TemporaryDirectory {
     }
 }
 
-/// The real files: what is refused, and that the log works on them as on the disk in memory.
+/// The real files: what is rejected, and that the log works on them as on the disk in memory.
 @Suite struct PosixDiskTests {
     @Test func logOnRealFiles() throws {
         let temporary = TemporaryDirectory()
@@ -62,7 +62,7 @@ final class TemporaryDirectory {
         }
     }
 
-    @Test func secondProcessIsRefusedByName() throws {
+    @Test func secondProcessIsRejectedByName() throws {
         let temporary = TemporaryDirectory()
         let root = temporary.path + "/data"
         let held = try DataDirectory(root: root, disk: PosixDisk())
@@ -100,7 +100,7 @@ final class TemporaryDirectory {
 
     /// A volume mounted by a container platform has mode 0755, so others may read it. They must not be able to
     /// replace the data.
-    @Test func onlyDirectoriesThatOthersCanWriteToAreRefused() throws {
+    @Test func onlyDirectoriesThatOthersCanWriteToAreRejected() throws {
         let temporary = TemporaryDirectory()
         let root = temporary.path + "/data"
         mkdir(root, 0o700)
@@ -155,10 +155,10 @@ final class TemporaryDirectory {
             error?.description
                 == "cannot open \"/nonexistent/file\": No such file or directory (errno 2)")
         let full = try PosixDisk().open("/dev/full", .readWrite)
-        let refused = #expect(throws: DiskError.self) {
+        let rejected = #expect(throws: DiskError.self) {
             try PosixDisk().write(full, at: 0, [1, 2, 3])
         }
-        #expect(refused?.reason == .system(ENOSPC))
+        #expect(rejected?.reason == .system(ENOSPC))
         try PosixDisk().close(full)
     }
 }

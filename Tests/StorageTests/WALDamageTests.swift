@@ -3,12 +3,12 @@ import Testing
 
 /// A damaged log never returns an entry that was not written, and never silently loses data that later records
 /// prove to have been durable. Method: every byte of a small log is flipped, and the log is cut at every byte. Each
-/// variant either opens in a state that the log really had, not older than its last but one batch, or is refused
+/// variant either opens in a state that the log really had, not older than its last but one batch, or is rejected
 /// with segment and offset.
 @Suite struct WALDamageTests {
     /// Checks one damaged disk. Returns true if it opened.
     @discardableResult
-    private func judge(
+    private func evaluate(
         _ disk: MemoryDisk, _ log: RecordedLog, atLeast: Int, _ what: @autoclosure () -> String
     ) throws -> Bool {
         let before = disk.paths(under: "/wal").map { disk.content($0) }
@@ -44,7 +44,7 @@ import Testing
             default:
                 Issue.record("\(what()): \(error)")
             }
-            // A refused log is not changed, so it can be examined.
+            // A rejected log is not changed, so it can be examined.
             if before != disk.paths(under: "/wal").map({ disk.content($0) }) {
                 Issue.record("\(what()): refused, but changed")
             }
@@ -62,7 +62,7 @@ import Testing
         #expect(paths.count > 2)
         let confirmed = log.flushed[log.flushed.count - 2]
         var opened = 0
-        var refused = 0
+        var rejected = 0
         for path in paths {
             let content = log.disk.content(path)
             for offset in content.indices {
@@ -71,13 +71,13 @@ import Testing
                 var bytes = content
                 bytes[offset] ^= 1 << UInt8(offset % 8)
                 disk.setContent(path, bytes)
-                let ok = try judge(
+                let ok = try evaluate(
                     disk, log, atLeast: confirmed, "\(path) flipped at \(offset)")
-                if ok { opened += 1 } else { refused += 1 }
+                if ok { opened += 1 } else { rejected += 1 }
             }
         }
-        // Damage after the end and in the last batch is accepted; all other damage is refused.
-        #expect(refused > 1500)
+        // Damage after the end and in the last batch is accepted; all other damage is rejected.
+        #expect(rejected > 1500)
         #expect(opened > 300)
     }
 
@@ -92,7 +92,7 @@ import Testing
                 let disk = log.disk.clone()
                 disk.setContent(path, Array(content.prefix(length)))
                 // Cut records leave no trace. So only a file that is followed by others is known to be incomplete.
-                let opened = try judge(disk, log, atLeast: 0, "\(path) cut to \(length)")
+                let opened = try evaluate(disk, log, atLeast: 0, "\(path) cut to \(length)")
                 if opened, number < paths.count - 1 {
                     let end = content.lastIndex { $0 != 0 } ?? 0
                     if length <= end - 8 {
@@ -114,7 +114,7 @@ import Testing
             var bytes = Array(content.prefix(length))
             bytes += [UInt8](repeating: 0, count: content.count - length)
             disk.setContent(path, bytes)
-            try judge(disk, log, atLeast: 0, "zeros from \(length)")
+            try evaluate(disk, log, atLeast: 0, "zeros from \(length)")
         }
     }
 
@@ -206,7 +206,7 @@ import Testing
     }
 
     /// The names say which segments hold which entries, so they must be true.
-    @Test func aSegmentUnderAnotherFirstIndexIsRefusedWithItsRealName() throws {
+    @Test func aSegmentUnderAnotherFirstIndexIsRejectedWithItsRealName() throws {
         var log = try RecordedLog()
         try log.fill()
         for path in log.disk.paths(under: "/wal") {
@@ -214,12 +214,13 @@ import Testing
             let wrong = String(name.prefix(17)) + "0000000000000fff.wal"
             let disk = log.disk.clone()
             try disk.rename(path, to: "/wal/" + wrong)
-            let refusal = WALError.corrupt(segment: wrong, offset: 16, reason: "the header belongs to segment \(name)")
-            #expect(throws: refusal) { try openLog(disk) }
+            let rejection = WALError.corrupt(
+                segment: wrong, offset: 16, reason: "the header belongs to segment \(name)")
+            #expect(throws: rejection) { try openLog(disk) }
         }
     }
 
-    @Test func gapsAgainstTheStateMachineAreRefused() throws {
+    @Test func gapsAgainstTheStateMachineAreRejected() throws {
         let disk = MemoryDisk()
         let wal = try WAL.create(
             disk: disk, directory: "/wal", configuration: small, metadata: testMetadata)

@@ -150,7 +150,7 @@ import Testing
         #expect(throws: WALError.entryTooLarge(bytes: 3 << 20, limit: configuration.maxEntryBytes)) {
             try wal.append(entries(3...3, term: 1, bytes: 3 << 20)[0])
         }
-        // The refused entry left nothing behind, and the largest allowed one fits.
+        // The rejected entry left nothing behind, and the largest allowed one fits.
         try wal.append(entries(3...3, term: 1, bytes: configuration.maxEntryBytes)[0])
         try wal.flush()
         #expect(try openLog(disk.clone(), configuration: configuration).replay.lastIndex == 3)

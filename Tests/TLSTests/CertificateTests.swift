@@ -8,7 +8,7 @@ import Testing
     private let authority = TestAuthority.shared
 
     /// What the server says about a client with this certificate; nil if it lets it in.
-    private func refusal(
+    private func rejection(
         of client: TestAuthority.Identity?, _ change: (inout TLSContext.Options) -> Void = { _ in }
     ) throws -> String? {
         var options = authority.serverOptions(clientsNeedCertificate: true)
@@ -27,23 +27,23 @@ import Testing
         #expect(pair.server.peer.commonName == "client")
     }
 
-    @Test func clientsWithoutAGoodCertificateAreRefused() throws {
-        #expect(try refusal(of: nil) == "the peer showed no certificate")
+    @Test func clientsWithoutAGoodCertificateAreRejected() throws {
+        #expect(try rejection(of: nil) == "the peer showed no certificate")
         let expired = authority.issue("expired", from: "20200101000000Z", until: "20200201000000Z")
-        #expect(try refusal(of: expired) == "certificate has expired")
+        #expect(try rejection(of: expired) == "certificate has expired")
         let early = authority.issue("early", from: "20400101000000Z", until: "20400201000000Z")
-        #expect(try refusal(of: early) == "certificate is not yet valid")
-        #expect(try refusal(of: authority.server)?.contains("purpose") == true)
+        #expect(try rejection(of: early) == "certificate is not yet valid")
+        #expect(try rejection(of: authority.server)?.contains("purpose") == true)
         let stranger = TestAuthority("another authority")
-        #expect(try refusal(of: stranger.client)?.contains("issuer") == true)
+        #expect(try rejection(of: stranger.client)?.contains("issuer") == true)
     }
 
-    @Test func revokedClientsAreRefused() throws {
+    @Test func revokedClientsAreRejected() throws {
         let own = TestAuthority("authority with revocations")
         let revoked = own.issue("revoked")
         let list = own.revoke("revoked")
-        TestAuthority.openssl(own.folder, "crl", "-in", "crl.pem", "-outform", "DER", "-out", "crl.der")
-        for list in [list, TestAuthority.read(own.folder + "/crl.der")] {
+        TestAuthority.openssl(own.directory, "crl", "-in", "crl.pem", "-outform", "DER", "-out", "crl.der")
+        for list in [list, TestAuthority.read(own.directory + "/crl.der")] {
             var options = own.serverOptions(clientsNeedCertificate: true)
             options.revocations = list
             let bad = try SessionPair(own.clientOptions(revoked), options)
@@ -55,13 +55,13 @@ import Testing
     }
 
     @Test func onlyAllowedNamesAndHostsAreLetIn() throws {
-        #expect(try refusal(of: authority.client) { $0.allowedNames = ["other", "client"] } == nil)
-        #expect(try refusal(of: authority.client) { $0.allowedNames = ["clien", "client2"] } != nil)
+        #expect(try rejection(of: authority.client) { $0.allowedNames = ["other", "client"] } == nil)
+        #expect(try rejection(of: authority.client) { $0.allowedNames = ["clien", "client2"] } != nil)
         let host = authority.issue("host", names: "DNS:a.test,IP:10.0.0.7")
-        #expect(try refusal(of: host) { $0.allowedHosts = ["b.test", "a.test"] } == nil)
-        #expect(try refusal(of: host) { $0.allowedHosts = ["10.0.0.7"] } == nil)
+        #expect(try rejection(of: host) { $0.allowedHosts = ["b.test", "a.test"] } == nil)
+        #expect(try rejection(of: host) { $0.allowedHosts = ["10.0.0.7"] } == nil)
         // The common name is no host name.
-        #expect(try refusal(of: host) { $0.allowedHosts = ["host", "b.test"] } != nil)
+        #expect(try rejection(of: host) { $0.allowedHosts = ["host", "b.test"] } != nil)
     }
 
     @Test func clientsCheckTheServersName() throws {

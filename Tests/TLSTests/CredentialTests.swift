@@ -16,7 +16,7 @@ import Testing
         func note(_ change: TLSCredentials.Change) {
             let text =
                 switch change {
-                case .replaced(let facts): "replaced: " + facts.map(\.name).joined(separator: ",")
+                case .replaced(let details): "replaced: " + details.map(\.name).joined(separator: ",")
                 case .broken(let problem): "broken: \(problem.reason)"
                 }
             texts.withLock { $0.append(text) }
@@ -25,16 +25,16 @@ import Testing
 
     private func load() throws -> TLSCredentials {
         var files = TLSFiles()
-        files.certificate = authority.folder + "/live.pem"
-        files.key = authority.folder + "/live.key"
-        files.authorities = authority.folder + "/ca.pem"
+        files.certificate = authority.directory + "/live.pem"
+        files.key = authority.directory + "/live.key"
+        files.authorities = authority.directory + "/ca.pem"
         return try TLSCredentials(TLSContext.Options(.server), files: files, changed: changes.note)
     }
 
     private func install(_ name: String, _ types: String...) throws {
         for type in types {
-            try Data(TestAuthority.read("\(authority.folder)/\(name).\(type)"))
-                .write(to: URL(filePath: "\(authority.folder)/live.\(type)"), options: .atomic)
+            try Data(TestAuthority.read("\(authority.directory)/\(name).\(type)"))
+                .write(to: URL(filePath: "\(authority.directory)/live.\(type)"), options: .atomic)
         }
     }
 
@@ -62,7 +62,7 @@ import Testing
         try install("server", "pem", "key")
         let credentials = try load()
         let first = credentials.newest()
-        try FileManager.default.removeItem(atPath: authority.folder + "/live.pem")
+        try FileManager.default.removeItem(atPath: authority.directory + "/live.pem")
         for _ in 0..<25 {
             #expect(credentials.newest() === first)
             usleep(100_000)
@@ -76,8 +76,8 @@ import Testing
     @Test func unusableFilesAreNamed() throws {
         try install("server", "pem", "key")
         var files = TLSFiles()
-        files.certificate = authority.folder
-        #expect(throws: TLSFiles.Problem(part: .certificate, path: authority.folder, reason: "is not a file")) {
+        files.certificate = authority.directory
+        #expect(throws: TLSFiles.Problem(part: .certificate, path: authority.directory, reason: "is not a file")) {
             try TLSCredentials(TLSContext.Options(.server), files: files)
         }
     }

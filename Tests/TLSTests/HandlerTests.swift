@@ -20,7 +20,7 @@ import Testing
         #expect(server.say("hello", client) == "-:hello")
         let large = String(repeating: "x", count: 1_500_000)
         #expect(server.say(large, client) == "-:" + large)
-        #expect(server.refusals.isEmpty)
+        #expect(server.rejections.isEmpty)
     }
 
     @Test func callsKnowTheNameInTheCertificate() throws {
@@ -29,28 +29,28 @@ import Testing
         #expect(server.say("hello", client) == "client:hello")
     }
 
-    @Test func refusedClientsLearnWhy() throws {
+    @Test func rejectedClientsLearnWhy() throws {
         let server = try TestServer(authority.serverOptions(clientsNeedCertificate: true))
         let client = try server.client(authority.clientOptions())
-        let answer = server.say("hello", client)
-        #expect(answer.hasPrefix("unavailable"))
-        #expect(answer.contains("certificate required"))
-        #expect(server.firstRefusal() == "certificate: the peer showed no certificate")
+        let response = server.say("hello", client)
+        #expect(response.hasPrefix("unavailable"))
+        #expect(response.contains("certificate required"))
+        #expect(server.firstRejection() == "certificate: the peer showed no certificate")
     }
 
-    @Test func clientsRefuseAWrongServer() throws {
+    @Test func clientsRejectAWrongServer() throws {
         let server = try TestServer(authority.serverOptions())
         let client = try server.client(authority.clientOptions(), host: "other.test")
         #expect(server.say("hello", client).contains("hostname mismatch"))
-        #expect(server.firstRefusal().hasPrefix("tls: "))
+        #expect(server.firstRejection().hasPrefix("tls: "))
     }
 
     @Test func plainTextOnATLSPortGetsAClearAnswer() throws {
         let server = try TestServer(authority.serverOptions())
-        let answer = exchange(port: server.port, Array("GET /health HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
-        #expect(answer.hasPrefix("HTTP/1.0 400 Bad Request\r\n"))
-        #expect(answer.hasSuffix("Client sent an HTTP request to an HTTPS server.\n"))
-        #expect(server.firstRefusal() == "scheme: an HTTP request without TLS")
+        let response = exchange(port: server.port, Array("GET /health HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
+        #expect(response.hasPrefix("HTTP/1.0 400 Bad Request\r\n"))
+        #expect(response.hasSuffix("Client sent an HTTP request to an HTTPS server.\n"))
+        #expect(server.firstRejection() == "scheme: an HTTP request without TLS")
         #expect(exchange(port: server.port, [1, 2, 3, 4, 5]) == "")
     }
 
@@ -58,28 +58,28 @@ import Testing
         let server = try TestServer(authority.serverOptions())
         let client = try server.client(nil)
         #expect(server.say("hello", client) == "failedPrecondition: this port speaks TLS: use an https:// endpoint")
-        #expect(server.firstRefusal() == "scheme: an HTTP request without TLS")
+        #expect(server.firstRejection() == "scheme: an HTTP request without TLS")
     }
 
     @Test func tlsOnAPlainPortGetsAClearAnswer() throws {
         let server = try TestServer(authority.serverOptions(), hasTLS: false)
         let client = try server.client(authority.clientOptions())
         #expect(server.say("hello", client).hasPrefix("unavailable"))
-        #expect(server.firstRefusal() == "scheme: a TLS handshake on a port without TLS")
+        #expect(server.firstRejection() == "scheme: a TLS handshake on a port without TLS")
     }
 
     @Test func aHandshakeHasATimeLimit() throws {
         let server = try TestServer(authority.serverOptions(), handshakeTimeout: .milliseconds(500))
         #expect(exchange(port: server.port, [0x16, 3, 1, 0, 200, 1]) == "")
-        #expect(server.firstRefusal() == "handshake: ")
+        #expect(server.firstRejection() == "handshake: ")
     }
 
-    @Test func tooManyHandshakesAreRefused() throws {
+    @Test func tooManyHandshakesAreRejected() throws {
         let threads = HandshakeThreads(count: 1, limit: 0)
         let server = try TestServer(authority.serverOptions(), threads: threads)
         let client = try server.client(authority.clientOptions())
         #expect(server.say("hello", client).hasPrefix("unavailable"))
-        #expect(server.firstRefusal() == "busy: too many handshakes are queued")
+        #expect(server.firstRejection() == "busy: too many handshakes are queued")
     }
 
     /// A flood of new connections does not hold up the clients that have been answered already.

@@ -24,7 +24,7 @@ import Testing
 
     @Test func aHandshakeMayArriveByteByByte() throws {
         var pair = try SessionPair(authority.clientOptions(), authority.serverOptions())
-        pair.pieceBytes = 1
+        pair.chunkBytes = 1
         #expect(pair.handshake().isComplete)
     }
 
@@ -39,8 +39,8 @@ import Testing
             for message in messages { #expect(pair.client.encrypt(ByteBuffer(string: message), into: &wire)) }
             let cut = min(cut, wire.readableBytes)
             var text = ByteBuffer()
-            for piece in [wire.getSlice(at: 0, length: cut), wire.getSlice(at: cut, length: wire.readableBytes - cut)] {
-                #expect(pair.server.decrypt(piece ?? ByteBuffer(), into: &text) == .wantsInput)
+            for chunk in [wire.getSlice(at: 0, length: cut), wire.getSlice(at: cut, length: wire.readableBytes - cut)] {
+                #expect(pair.server.decrypt(chunk ?? ByteBuffer(), into: &text) == .wantsInput)
             }
             #expect(String(buffer: text) == messages.joined())
         }
@@ -90,7 +90,7 @@ import Testing
         #expect(pair.server.decrypt(goodbye, into: &text) == .ended)
     }
 
-    @Test func garbageIsRefusedWithoutHarm() throws {
+    @Test func garbageIsRejectedWithoutHarm() throws {
         var random = SystemRandomNumberGenerator()
         let context = try TLSContext(authority.serverOptions())
         for length in 1...300 {

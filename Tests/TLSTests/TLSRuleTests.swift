@@ -18,7 +18,7 @@ import Testing
         return pair.handshake().isComplete ? pair.server.peer : nil
     }
 
-    @Test func aVersionBelowTheMinimumIsRefused() throws {
+    @Test func aVersionBelowTheMinimumIsRejected() throws {
         #expect(try peer(client: .tls12) { $0.minimumVersion = .tls13 } == nil)
         #expect(try peer(client: .tls13) { $0.minimumVersion = .tls13 }?.version == "TLSv1.3")
     }
@@ -39,9 +39,9 @@ import Testing
         #expect(names == ["node.test", "*.wild.test"] && hasHosts == [true, false] && isValid == [true, false])
     }
 
-    @Test func theFileWithTheMistakeIsNamedAndAnEmptyOneIsAMistake() throws {
+    @Test func theFileWithTheErrorIsNamedAndAnEmptyOneIsAnError() throws {
         var files = TLSFiles()
-        (files.certificate, files.key) = (authority.folder + "/server.pem", authority.folder + "/server.key")
+        (files.certificate, files.key) = (authority.directory + "/server.pem", authority.directory + "/server.key")
         files.authorities = NSTemporaryDirectory() + "moonraft-tls-\(UUID().uuidString).pem"
         defer { try? FileManager.default.removeItem(atPath: files.authorities) }
         for text in ["", "nothing"] {
@@ -56,7 +56,7 @@ import Testing
 
     @Test func ofABundleSixteenCertificatesAreLookedAt() {
         let bundle = Array(repeatElement(authority.certificate, count: 17).joined())
-        #expect(TLSCertificateFacts.all(in: .authorities, bundle).count == 16)
+        #expect(TLSCertificateInfo.all(in: .authorities, bundle).count == 16)
     }
 
     @Test func theFirstBytesTellWhatAClientSpeaks() {
@@ -64,7 +64,7 @@ import Testing
             switch PlainTextClient.guess(ByteBuffer(string: text)) {
             case .tls: "tls"
             case .undecided: "undecided"
-            case .plainText(let client): client.refusal.description
+            case .plainText(let client): client.rejection.description
             }
         }
         #expect(
@@ -84,18 +84,18 @@ import Testing
         }
         let frames: [UInt8] = [0, 0, 6, 4, 0, 0, 0, 0, 0, 1, 1, 1, 1, 1, 1, 0, 0, 0, 1, 4, 0x80, 0, 0, 3]
         var input = ByteBuffer()
-        var answer: [UInt8] = []
+        var response: [UInt8] = []
         var ends: [Bool] = []
         for byte in Array(preface.utf8) + frames {
             input.writeInteger(byte)
-            let (bytes, isLast) = client.answer(&input)
-            answer += bytes.readableBytesView
+            let (bytes, isLast) = client.respond(&input)
+            response += bytes.readableBytesView
             ends.append(isLast)
         }
         #expect(ends.firstIndex(of: true) == ends.count - 1)
-        #expect(Array(answer.prefix(9)) == [0, 0, 0, 4, 0, 0, 0, 0, 0])
-        #expect(Array(answer.dropFirst(12).prefix(6)) == [1, 5, 0, 0, 0, 3])
-        #expect(Array(answer.suffix(17).prefix(4)) == [0, 0, 8, 7])
+        #expect(Array(response.prefix(9)) == [0, 0, 0, 4, 0, 0, 0, 0, 0])
+        #expect(Array(response.dropFirst(12).prefix(6)) == [1, 5, 0, 0, 0, 3])
+        #expect(Array(response.suffix(17).prefix(4)) == [0, 0, 8, 7])
     }
 
     @Test func stoppedThreadsTakeNoWork() {

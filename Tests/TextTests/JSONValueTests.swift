@@ -40,7 +40,7 @@ import Testing
         }
     }
 
-    private static let mistakes: [(String, String)] = [
+    private static let errors: [(String, String)] = [
         ("", "unexpected end @0"), ("1 2", "text after the value @2"), ("01", "text after the value @1"),
         ("trux", "unexpected character @3"), ("-", "unexpected character @1"), ("+1", "unexpected character @0"),
         ("1.", "bad number @2"), ("1e", "bad number @2"), ("1e+", "bad number @3"), ("{1:2}", "expected a key @1"),
@@ -50,14 +50,14 @@ import Testing
         (#""\u12g4""#, "bad \\u escape @5"),
     ]
 
-    @Test func mistakesAreNamedWithTheirPlace() {
-        for (text, expected) in Self.mistakes {
+    @Test func errorsAreNamedWithTheirPlace() {
+        for (text, expected) in Self.errors {
             #expect(read(text) == expected, "\(text)")
             #expect(!isValue(text), "\(text)")
         }
     }
 
-    @Test func whatTwoReadersCouldUnderstandDifferentlyIsRefused() {
+    @Test func whatTwoReadersCouldUnderstandDifferentlyIsRejected() {
         #expect(read(#"{"a":1,"a":1}"#).hasPrefix("repeated key"))
         #expect(read("1e999").hasPrefix("bad number"))
         for text in [#""\ud800""#, #""\udc00""#, #""\ud800\udbff""#, #""\ud800\ue000""#] {

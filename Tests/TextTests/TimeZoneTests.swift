@@ -45,5 +45,5 @@ import Testing
     @Test(arguments: [
         "", "C-1", "CET", "CET-1CEST", "CET-1CEST,M3.5.0", "CET-1CEST,M13.5.0,M10.5.0", "CET-1 ", "<+1-1",
     ])
-    func malformedRulesAreRefused(_ text: String) { #expect(YearlyRule(text) == nil) }
+    func malformedRulesAreRejected(_ text: String) { #expect(YearlyRule(text) == nil) }
 }

@@ -55,7 +55,7 @@ _failures = 0
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item, nextitem):
-    """Removes the folders of a module that passed: each node's log takes 64 MiB, which filled a disk over all modules."""
+    """Removes the directories of a module that passed: each node's log takes 64 MiB, which filled a disk over all modules."""
     global _failures
     yield
     if nextitem is not None and nextitem.path == item.path:
@@ -65,8 +65,8 @@ def pytest_runtest_teardown(item, nextitem):
         _kept.update(made)
         _failures = item.session.testsfailed
     else:
-        for folder in made:
-            shutil.rmtree(folder, ignore_errors=True)
+        for directory in made:
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -76,9 +76,10 @@ private final class ServedMember {
         let environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: directory + "/sinks")
         let tables = try TOMLDocument.parse(text: Self.bindings, file: "bindings")["plugin"]?.array ?? []
         let set = try PluginSet(
-            bindings: PluginBinding.parse(tables.compactMap(\.table)), folder: "plugins", environment: environment)
+            bindings: PluginBinding.parse(tables.compactMap(\.table)), directory: "plugins", environment: environment)
         let policy = PolicyEngine(
-            set: set, folder: "plugins", environment: environment, node: node, logger: logger, fatal: { fatalError($0) }
+            set: set, directory: "plugins", environment: environment, node: node, logger: logger,
+            fatal: { fatalError($0) }
         )
         try policy.start()
         var options = APIOptions()

@@ -49,7 +49,7 @@ func httpHarnesses() -> [Harness] {
             guard case .plainText(var client) = PlainTextClient.guess(buffer) else { throw Rejected() }
             for read in [[]] + reads.dropFirst() {
                 buffer.writeBytes(read)
-                if client.answer(&buffer).isLast { break }
+                if client.respond(&buffer).isLast { break }
             }
         },
         Harness("gRPC client", seeds: [response]) { try receive(parts($0)) },
@@ -99,7 +99,7 @@ private func serve(_ reads: [[UInt8]]) throws {
         Route("/t/Stream", MethodID(rawValue: 1), .stream { _ in Echo() }),
     ])
     loop.countMethods(routes.methodCount)
-    let client = ArrivingClient(channel, loop, isSecure: false)
+    let client = AcceptedClient(channel, loop, isSecure: false)
     try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
     try channel.pipeline.syncOperations.addHandler(
         ProtocolSniffer(loop: loop, sessions: .init(routes: routes), http: { echo($0, $2) }, client: client))

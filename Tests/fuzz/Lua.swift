@@ -56,7 +56,7 @@ func luaHarnesses() throws -> [Harness] {
         Harness("plugin check", seeds: [bytes(hook)] + bundled("init.lua").filter { $0.count < 4096 }) { input in
             let package = try PluginPackage(name: "p", files: [("plugin.toml", manifest), ("init.lua", input)])
             try PluginCheck.syntax(package, tests: false)
-            _ = PluginLint.mistakes(package, try PluginManifest(package))
+            _ = PluginLint.errors(package, try PluginManifest(package))
         },
     ]
 }

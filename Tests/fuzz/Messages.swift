@@ -67,10 +67,10 @@ func messageHarnesses() throws -> [Harness] {
         },
         raw(
             "greeting",
-            [Greeting(purpose: try accepted(PeerPurpose(rawValue: 1)), sender: identity, targetID: 3).encoded()]
+            [Hello(purpose: try accepted(PeerPurpose(rawValue: 1)), sender: identity, targetID: 3).encoded()]
         ) {
-            _ = try? Greeting(decoding: $0, isRefusal: true)
-            let sender = try Greeting(decoding: $0, isRefusal: false).sender
+            _ = try? Hello(decoding: $0, isRejection: true)
+            let sender = try Hello(decoding: $0, isRejection: false).sender
             _ = (ReleaseVersion(sender.productVersion), sender.peerURLs.map(PeerEndpoint.init))
         },
         raw("peer message", messages.map { $0.encoded() }) { input in

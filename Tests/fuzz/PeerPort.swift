@@ -27,7 +27,7 @@ func peerHarness() throws -> Harness {
 
     func part(_ kind: FrameKind, _ payload: [UInt8]) -> [UInt8] { [kind.rawValue] + payload }
     func hello(_ purpose: PeerPurpose) -> [UInt8] {
-        part(.hello, Greeting(purpose: purpose, sender: identity(1), targetID: 2).encoded())
+        part(.hello, Hello(purpose: purpose, sender: identity(1), targetID: 2).encoded())
     }
     func raft(_ body: Message.Body) -> [UInt8] {
         PeerMessage.raft(Message(from: 1, to: 2, term: 3, body: body)).encoded()
@@ -51,16 +51,16 @@ func peerHarness() throws -> Harness {
 private final class AgreeingInbox: PeerInbox {
     let transport = Mutex<PeerTransport?>(nil)
 
-    func introduced(_ greeting: PeerGreeting) {
-        if let handshake = greeting.handshake { transport.withLock { $0 }?.answer(handshake: handshake, nil) }
+    func introduced(_ hello: PeerHello) {
+        if let handshake = hello.handshake { transport.withLock { $0 }?.respond(handshake: handshake, nil) }
     }
     func snapshotArrived(_ message: Message, file: String, from: NodeID) { unlink(file) }
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: 1, members: [], version: "1.2.3") }
     func received(_ messages: [PeerMessage], from: NodeID) {}
     func peerReachable(_ id: NodeID) {}
     func peerUnreachable(_ id: NodeID) {}
-    func greeted(_ peer: PeerIdentity) {}
+    func receivedHello(_ peer: PeerIdentity) {}
     func removedFromCluster(_ text: String) {}
-    func report(_ fact: NodeFact) {}
+    func report(_ event: NodeLogEvent) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}
 }

@@ -24,11 +24,11 @@ func storageHarnesses() throws -> [Harness] {
             try check(!EtcdLog.entries(in: directory, after: 0).isEmpty)
         },
         try fileHarness("roster") { directory in
-            var roster = Roster()
-            roster.add(1, 2)
-            try RosterStore(disk: PosixDisk(), directory: directory).save(roster)
+            var incarnations = IncarnationTable()
+            incarnations.add(1, 2)
+            try IncarnationStore(disk: PosixDisk(), directory: directory).save(incarnations)
         } read: {
-            _ = try RosterStore(disk: PosixDisk(), directory: $0).load()
+            _ = try IncarnationStore(disk: PosixDisk(), directory: $0).load()
         },
         try fileHarness("positions") {
             try FeedPositions(directory: $0, clusterID: 1).write([("feed", 7)])

@@ -69,7 +69,7 @@ func textHarnesses() throws -> [Harness] {
         Harness("metrics page", seeds: [bytes("# a\na 1\nb_bucket{le=\"0.5\"} 2\nb_bucket{le=\"+Inf\"} 3\n")]) {
             input in
             let page = MetricsPage(input, names: ["a", "b_bucket"])
-            _ = (page.count("a"), DurationSpread("b", in: page, since: MetricsPage([], names: [])).quantile(0.99))
+            _ = (page.count("a"), HistogramDelta("b", in: page, since: MetricsPage([], names: [])).quantile(0.99))
         },
     ]
 }
@@ -88,7 +88,7 @@ private func auditHarness() throws -> Harness {
     }
     var queries = [AuditQuery](repeating: AuditQuery(), count: 4)
     (queries[0].user, queries[0].since, queries[1].prefix) = ("alice", "2023", "/a")
-    (queries[2].plugin, queries[3].isRefused) = ("p", true)
+    (queries[2].plugin, queries[3].isRejected) = ("p", true)
     return Harness("audit file", seeds: [file.copy]) { input in
         try write(input, to: path)
         for query in queries { try? AuditSearch(query).search([path]) { _ in } }

@@ -325,7 +325,7 @@ class Compactor(Client):
         revision = min(w.next for w in self.run_.watchers) - 300
         if revision <= self.run_.compacted:
             return
-        # Raised first: from now on reads below may be refused, whatever the answer.
+        # Raised first: from now on reads below may be rejected, whatever the answer.
         self.run_.compacted = revision
         try:
             self.member().client.compact(revision, physical=self.chance.random() < 0.3, timeout=TIMEOUT)

@@ -1,4 +1,4 @@
-"""How long writes are refused when the leader is killed: the distribution over many trials, in election timeouts.
+"""How long writes are rejected when the leader is killed: the distribution over many trials, in election timeouts.
 
     python failover.py --trials 50
     E2E_TARGET=etcd python failover.py --trials 50

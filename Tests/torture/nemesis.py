@@ -322,7 +322,7 @@ class Nemesis:
         self.say("  %s promoted" % joiner.name)
 
     def replace_disk(self):
-        """A member comes back with an empty disk. It is refused, says what to do, and is replaced at its old address."""
+        """A member comes back with an empty disk. It is rejected, says what to do, and is replaced at its old address."""
         victim = self.chance.choice(self.cluster.list())
         old = victim.id
         self.say("  %s loses its disk" % victim.name)

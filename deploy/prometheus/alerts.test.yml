@@ -348,7 +348,7 @@ tests:
           - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#plugins-are-missing
-              summary: "a:2379 cannot load the plugins of the cluster and refuses requests."
+              summary: "a:2379 cannot load the plugins of the cluster and rejects requests."
       - eval_time: 90m
         alertname: MoonraftFeedBehind
         exp_alerts:

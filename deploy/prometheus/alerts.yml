@@ -203,7 +203,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot load the plugins of the cluster and refuses requests."
+          summary: "{{ $labels.instance }} cannot load the plugins of the cluster and rejects requests."
           runbook_url: docs/operating/runbook.md#plugins-are-missing
 
       # A rejection is no error of a hook, so it does not count here.

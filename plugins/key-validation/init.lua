@@ -1,4 +1,4 @@
--- Refuses writes whose keys or values violate the rules of their prefix. All rules that a write touches apply.
+-- Rejects writes whose keys or values violate the rules of their prefix. All rules that a write touches apply.
 local INVALID, CONFLICT = "invalid_argument", "failed_precondition"
 
 local rules

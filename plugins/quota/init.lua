@@ -8,7 +8,7 @@ function M.init(conf)
   end
 end
 
--- The prefix whose keys are counted, or nil for a key that is in no folder.
+-- The prefix whose keys are counted, or nil for a key that is in no directory.
 local function counted(rule, key)
   if not rule.each then return rule.prefix end
   local slash = key:find("/", #rule.prefix + 1, true)

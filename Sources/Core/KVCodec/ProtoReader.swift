@@ -13,7 +13,7 @@
     case nestingTooDeep
 
     /// The message that follows `grpc: error while unmarshalling request:` in a response.
-    package var text: String {
+    package var message: String {
         switch self {
         case .truncated: "unexpected EOF"
         case .varintTooLong: "proto: integer overflow"

@@ -115,8 +115,8 @@ struct KeyArena: ~Copyable {
     private mutating func newChunk() {
         // The rest of the old chunk goes to the free lists.
         while left >= 8 {
-            let piece = left >= 64 ? min(Self.largestClass, left & ~63) : left & ~7
-            let size = piece <= Self.fineLimit ? piece : piece & ~63
+            let chunk = left >= 64 ? min(Self.largestClass, left & ~63) : left & ~7
+            let size = chunk <= Self.fineLimit ? chunk : chunk & ~63
             let sizeClass = Self.sizeClass(size)
             next.storeBytes(of: free[sizeClass], as: UnsafeMutableRawPointer?.self)
             free[sizeClass] = next

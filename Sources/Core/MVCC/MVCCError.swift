@@ -1,4 +1,4 @@
-/// Why the store refused a call.
+/// Why the store rejected a call.
 package enum MVCCError: Error, Equatable, Sendable {
     /// The revision is below the compaction revision, or a compaction requests a revision that has been compacted
     /// already.

@@ -2,7 +2,7 @@
 // long.
 
 extension MVCCStore {
-    /// Makes `revision` the compaction revision: reads below it are refused from now on. Starts the physical
+    /// Makes `revision` the compaction revision: reads below it are rejected from now on. Starts the physical
     /// compaction. If one is already running, it restarts with the higher revision.
     ///
     /// - Throws: `.compacted` when `revision` is not above the last one; `.futureRevision`.

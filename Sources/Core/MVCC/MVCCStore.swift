@@ -53,7 +53,7 @@ import Synchronization
         publishedCompactRevision.load(ordering: .acquiring)
     }
 
-    /// Whether reads of clients are refused, because another cluster's data is being imported. Hashes and history can
+    /// Whether reads of clients are rejected, because another cluster's data is being imported. Hashes and history can
     /// still be read. Any thread.
     @inlinable package var isSealed: Bool { sealed.load(ordering: .acquiring) }
 

@@ -43,8 +43,8 @@ package struct HardState: Sendable, Equatable {
     package var vote: NodeID
     package var commit: LogIndex
 
-    /// The hard state of an initial member that has never run. Use it with `RaftLog.founding`.
-    package static let founding = HardState(term: 1, vote: 0, commit: 1)
+    /// The hard state of an initial member that has never run. Use it with `RaftLog.bootstrap`.
+    package static let bootstrap = HardState(term: 1, vote: 0, commit: 1)
 
     /// Makes a hard state. The defaults are those of a node that has never run.
     package init(term: Term = 0, vote: NodeID = 0, commit: LogIndex = 0) {

@@ -60,7 +60,7 @@ package enum ProposalError: Error, Sendable, Equatable {
     /// raft-dev 2015).
     case notCommittedInTerm
     /// The current membership does not allow the change.
-    case configChangeRefused(ConfigChangeError)
+    case configChangeRejected(ConfigChangeError)
 }
 
 /// Why a read request was not accepted.

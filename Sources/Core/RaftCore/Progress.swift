@@ -95,7 +95,7 @@ package struct Progress: Sendable {
     }
 
     /// Records that `commit` was sent to the member.
-    mutating func told(commit: LogIndex) { sentCommit = max(sentCommit, commit) }
+    mutating func reported(commit: LogIndex) { sentCommit = max(sentCommit, commit) }
 
     /// Requests an append even if there is nothing new, to find out how far the member is.
     mutating func requestAppend() { owesAppend = true }
@@ -103,7 +103,7 @@ package struct Progress: Sendable {
     /// Records that an append was sent with `count` entries starting at `next` and `bytes` of payload.
     mutating func sent(count: Int, bytes: Int, commit: LogIndex) {
         owesAppend = false
-        told(commit: commit)
+        reported(commit: commit)
         switch state {
         case .probe:
             isProbeOutstanding = true
@@ -152,7 +152,7 @@ package struct Progress: Sendable {
     }
 
     /// Handles the response to a heartbeat. The member is reachable, so a lost probe or append can now be detected.
-    mutating func heartbeatAnswered(lastIndex: LogIndex) {
+    mutating func heartbeatAcknowledged(lastIndex: LogIndex) {
         isProbeOutstanding = false
         if match < lastIndex || state == .probe { owesAppend = true }
     }

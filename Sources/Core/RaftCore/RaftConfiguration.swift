@@ -30,14 +30,14 @@ package struct RaftConfiguration: Sendable, Equatable {
     package var maxInflightBytes: Int = 32 << 20
 
     /// Payload bytes proposed by this leader and not yet handed out for applying. At this limit proposals are
-    /// refused. One batch of any size is accepted when nothing is outstanding.
+    /// rejected. One batch of any size is accepted when nothing is outstanding.
     package var maxUncommittedBytes: Int = 256 << 20
 
     /// New entries that a leader batches while earlier ones are not committed (``RaftCore/gathersEntries``). At this
     /// limit it writes and sends them.
     package var maxGatheredEntries: Int = 256
 
-    /// Payload bytes of one proposal. Larger ones are refused.
+    /// Payload bytes of one proposal. Larger ones are rejected.
     package var maxEntryBytes: Int = 16 << 20
 
     /// Payload bytes handed out for applying in one `Ready`. The rest follows in the next ones.
@@ -54,7 +54,7 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// Payload bytes kept before the compaction point, regardless of the two limits above.
     package var maxRetainedBytes: Int = 64 << 20
 
-    /// Read requests that wait for a quorum; further ones are refused.
+    /// Read requests that wait for a quorum; further ones are rejected.
     package var maxPendingReads: Int = 10_000
 
     /// Responses that wait for the disk; further ones are dropped, as if the network had lost them.

@@ -58,7 +58,7 @@ extension RaftCore {
 
     /// Responds to a candidate. Every member responds in any role, because the candidate may know a later membership in
     /// which this member votes.
-    mutating func answerVote(_ request: Message.VoteRequest, from candidate: NodeID, term asked: Term) {
+    mutating func respondToVote(_ request: Message.VoteRequest, from candidate: NodeID, term asked: Term) {
         let isFree =
             vote == candidate || (vote == 0 && leader == nil)
             || (request.isPreVote && asked > term)

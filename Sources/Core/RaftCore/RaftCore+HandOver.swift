@@ -3,8 +3,8 @@
 extension RaftCore {
     /// Transfers leadership to a voter (thesis 3.10).
     ///
-    /// Proposals are refused until the target is the leader or an election timeout has passed. A new target replaces an
-    /// earlier one.
+    /// Proposals are rejected until the target is the leader or an election timeout has passed. A new target replaces
+    /// an earlier one.
     package mutating func transferLeadership(to target: NodeID) throws(TransferError) {
         guard role == .leader else { throw .notLeader(leader: leader) }
         guard target != id else { throw .alreadyLeader }
@@ -24,7 +24,7 @@ extension RaftCore {
     /// Asks the member at `position` to start an election. Sends it the commit index first: without knowing that a
     /// membership change is committed, it could not win.
     mutating func requestCampaign(at position: Int) {
-        tellCommit(at: position)
+        announceCommit(at: position)
         sendNow(.timeoutNow, to: progress[position].id, term: term)
     }
 

@@ -14,14 +14,14 @@ extension RaftCore {
             _ = try confState.applying(change)
             try checkCaughtUp(change)
         } catch {
-            throw .configChangeRefused(error)
+            throw .configChangeRejected(error)
         }
         return append(change)
     }
 
     /// Applies the membership change at `index` and returns the new membership.
     ///
-    /// All entries up to `index` then count as applied. Pass nil if the host refuses the change, by a rule that all
+    /// All entries up to `index` then count as applied. Pass nil if the host rejects the change, by a rule that all
     /// members share. A change that the current membership does not allow has no effect either. The membership at
     /// an index is the same on all members, so they all agree on this.
     @discardableResult
@@ -86,7 +86,7 @@ extension RaftCore {
     }
 
     private mutating func adopt(_ new: ConfState) {
-        if role == .leader { tellLeaving(new) }
+        if role == .leader { reportLeaving(new) }
         confState = new
         rebuildProgress()
         guard role == .leader else { return }
@@ -107,7 +107,7 @@ extension RaftCore {
 
     /// Informs members that are about to leave that the change is committed. Nothing is sent to them afterwards, and
     /// members that have not responded yet could not learn it otherwise.
-    private mutating func tellLeaving(_ new: ConfState) {
+    private mutating func reportLeaving(_ new: ConfState) {
         let members = new.members
         for position in progress.indices where progress[position].id != id {
             if !members.contains(progress[position].id) { sendCommit(at: position) }

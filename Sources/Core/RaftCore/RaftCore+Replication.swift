@@ -29,20 +29,20 @@ extension RaftCore {
         for position in progress.indices where progress[position].id != id {
             if let round {
                 let commit = min(progress[position].match, commitIndex)
-                progress[position].told(commit: commit)
+                progress[position].reported(commit: commit)
                 sendNow(
                     .heartbeat(commit: commit, round: round),
                     to: progress[position].id, term: term)
             }
             sendAppends(at: position, shared: &shared)
-            tellCommit(at: position)
+            announceCommit(at: position)
         }
     }
 
     /// Sends the commit index to the member at `position`, if the member does not know it yet.
-    mutating func tellCommit(at position: Int) {
+    mutating func announceCommit(at position: Int) {
         guard let commit = progress[position].commitNews(commitIndex) else { return }
-        progress[position].told(commit: commit)
+        progress[position].reported(commit: commit)
         sendNow(.heartbeat(commit: commit, round: 0), to: progress[position].id, term: term)
     }
 
@@ -135,7 +135,7 @@ extension RaftCore {
         guard let position = position(of: peer) else { throw .unknownPeer(peer) }
         guard round <= reads.round else { throw .malformed }
         progress[position].heard()
-        progress[position].heartbeatAnswered(lastIndex: log.lastIndex)
+        progress[position].heartbeatAcknowledged(lastIndex: log.lastIndex)
         outbox.isReplicationDue = true
         if round > progress[position].acknowledgedRound {
             progress[position].acknowledgedRound = round
@@ -149,7 +149,7 @@ extension RaftCore {
         if request.previousIndex < commitIndex {
             // This is an old message. Committed entries must match those of every leader.
             try checkAgreesWithCommitted(request)
-            return answer(.accepted(match: commitIndex), to: leader)
+            return respond(.accepted(match: commitIndex), to: leader)
         }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
             // Committed entries match every leader's log, so there is no need to look below the commit index.
@@ -158,7 +158,7 @@ extension RaftCore {
                 log.lastIndex(
                     upTo: min(request.previousIndex, log.lastIndex),
                     termAtMost: request.previousTerm))
-            return answer(
+            return respond(
                 .rejected(
                     previous: request.previousIndex, hintIndex: hint,
                     hintTerm: log.term(at: hint) ?? 0),
@@ -168,7 +168,7 @@ extension RaftCore {
         let lastNew = request.previousIndex + UInt64(request.entries.count)
         // After `lastNew` this log may still differ from the leader's.
         raiseCommit(to: min(request.commit, lastNew))
-        answer(.accepted(match: lastNew), to: leader)
+        respond(.accepted(match: lastNew), to: leader)
     }
 
     /// Responds to the leader's heartbeat. The response promises nothing about the log, so it need not wait for a slow
@@ -215,7 +215,7 @@ extension RaftCore {
     }
 
     /// Responds to an append or a snapshot from `leader` once the state that the response reports is durable.
-    mutating func answer(_ response: Message.AppendResponse, to leader: NodeID) {
+    mutating func respond(_ response: Message.AppendResponse, to leader: NodeID) {
         sendWhenDurable(.appendResponse(response), to: leader, term: term)
     }
 }

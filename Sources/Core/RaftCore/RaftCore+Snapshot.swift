@@ -31,12 +31,12 @@ extension RaftCore {
     mutating func acceptSnapshot(_ snapshot: SnapshotMetadata) throws(StepError) {
         guard let leader else { return }
         guard snapshot.index > commitIndex else {
-            return answer(.accepted(match: commitIndex), to: leader)
+            return respond(.accepted(match: commitIndex), to: leader)
         }
         if log.term(at: snapshot.index) == snapshot.term {
             // The log has all of these entries. The message only says that they are committed.
             raiseCommit(to: snapshot.index)
-            return answer(.accepted(match: snapshot.index), to: leader)
+            return respond(.accepted(match: snapshot.index), to: leader)
         }
         guard snapshot.confState.contains(id) else { throw .notInSnapshot }
         // Only one at a time. Drop this one; the leader continues with the response to the first.
@@ -49,6 +49,6 @@ extension RaftCore {
         confState = snapshot.confState
         unappliedConfigChanges = []
         rebuildProgress()
-        answer(.accepted(match: snapshot.index), to: leader)
+        respond(.accepted(match: snapshot.index), to: leader)
     }
 }

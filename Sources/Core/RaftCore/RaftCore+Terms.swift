@@ -69,14 +69,14 @@ extension RaftCore {
     /// A leader of an old term must learn it. Otherwise a member that returned with a higher term would ignore that
     /// leader forever, while all others follow it. A candidate of an old term must learn it, or it would keep asking in
     /// vain.
-    mutating func answerLowerTerm(_ message: Message) {
+    mutating func respondToLowerTerm(_ message: Message) {
         switch message.body {
         case .append, .heartbeat, .snapshot:
             sendWhenDurable(.newerTerm, to: message.from, term: term)
         case .voteRequest(let request):
-            let refusal = Message.VoteResponse(
+            let rejection = Message.VoteResponse(
                 isPreVote: request.isPreVote, isGranted: false, known: commitPoint)
-            sendWhenDurable(.voteResponse(refusal), to: message.from, term: term)
+            sendWhenDurable(.voteResponse(rejection), to: message.from, term: term)
         case .voteResponse, .appendResponse, .heartbeatResponse, .newerTerm, .timeoutNow,
             .readRequest, .readResponse:
             break

@@ -18,7 +18,7 @@
 //     requests that depend on durability until `persisted(through:)`; they come with a later `Ready`. The network may
 //     lose, repeat and reorder messages.
 //  4. Apply `Ready.committed` in order. Pass each `configChange` entry to `applyConfigChange(_:at:)` when its
-//     turn comes; pass nil if the host refuses it or cannot decode it, by a rule that every member shares.
+//     turn comes; pass nil if the host rejects it or cannot decode it, by a rule that every member shares.
 //     Then report progress with `applied(to:)`. The effects of an entry may become durable before or after
 //     that report, but never before the entry was handed out here.
 //  5. Sending snapshots. A `snapshot` message carries metadata for the applied index that was reported last.
@@ -167,12 +167,12 @@ package struct RaftCore: Sendable {
         if message.term > term {
             guard acceptHigherTerm(message) else { return }
         } else if message.term < term {
-            return answerLowerTerm(message)
+            return respondToLowerTerm(message)
         }
         let from = message.from
         switch message.body {
         case .voteRequest(let request):
-            answerVote(request, from: from, term: message.term)
+            respondToVote(request, from: from, term: message.term)
         case .voteResponse(let response):
             countVote(response, from: from, term: message.term)
         case .append(let request):

@@ -61,13 +61,13 @@ package struct RaftLog: Sendable {
     /// The initial membership is at index 1 in term 1, as if it came from a snapshot. A member that joins later starts
     /// with an empty log at index 0. Entries alone cannot bring it up to date, so it gets a snapshot, and with it the
     /// initial membership.
-    package static let founding = RaftLog(foundingIndex: 1, term: 1)
+    package static let bootstrap = RaftLog(bootstrapIndex: 1, term: 1)
 
-    private init(foundingIndex: LogIndex, term: Term) {
-        snapshotIndex = foundingIndex
+    private init(bootstrapIndex: LogIndex, term: Term) {
+        snapshotIndex = bootstrapIndex
         snapshotTerm = term
-        stableIndex = foundingIndex
-        handedOutIndex = foundingIndex
+        stableIndex = bootstrapIndex
+        handedOutIndex = bootstrapIndex
         payloadBytes = 0
     }
 

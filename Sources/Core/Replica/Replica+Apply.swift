@@ -10,7 +10,7 @@ extension Replica {
         let time = leaseClock.read(now)
         let revokedBefore = statistics.leasesRevoked
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
-        effects.answers.reserveCapacity(effects.answers.count + entries.count)
+        effects.responses.reserveCapacity(effects.responses.count + entries.count)
         var position = 0
         while position < entries.count {
             let end = min(position + configuration.maxEntriesPerApplyBatch, entries.count)
@@ -50,7 +50,7 @@ extension Replica {
             let queued = takeProposal(entry)
             if entry.data.isEmpty { return }
             note(result)
-            answer(queued, entry, result, now)
+            respond(queued, entry, result, now)
             effects.applied.append(
                 AppliedEntry(
                     index: entry.index, term: entry.term, kind: Command.kind(of: entry.data), result: result))
@@ -69,18 +69,18 @@ extension Replica {
         return own
     }
 
-    private func answer(_ queued: QueuedProposal?, _ entry: Entry, _ result: ApplyResult, _ now: UInt64) {
+    private func respond(_ queued: QueuedProposal?, _ entry: Entry, _ result: ApplyResult, _ now: UInt64) {
         if case .none = result.effect {
         } else {
-            tell(result.effect, of: entry, by: queued?.proposal.waiter, now)
+            report(result.effect, of: entry, by: queued?.proposal.waiter, now)
         }
         guard let queued, let waiter = queued.proposal.waiter else { return }
-        if now &- queued.since >= configuration.lateNanoseconds { tellSlow(queued, until: now) }
-        let outcome = ReplicaAnswer.applied(result, index: entry.index, term: entry.term)
+        if now &- queued.since >= configuration.lateNanoseconds { reportSlow(queued, until: now) }
+        let outcome = ReplicaResponse.applied(result, index: entry.index, term: entry.term)
         if case .compactionStarted(_, physical: true) = result.effect, result.error == nil {
-            backend.compactionWaiters.append(PendingAnswer(waiter: waiter, answer: outcome))
+            backend.compactionWaiters.append(PendingResponse(waiter: waiter, response: outcome))
         } else {
-            answer(waiter, outcome)
+            respond(waiter, outcome)
         }
     }
 
@@ -137,26 +137,26 @@ extension Replica {
             effects.applied.append(
                 AppliedEntry(index: entry.index, term: entry.term, result: result))
         }
-        var requester: (any ReplyWaiter)?
+        var requester: (any ResponseWaiter)?
         if let tag, tag.run == run, case .changes(_, let waiter)? = waiting.take(tag.number)?.kind {
             requester = waiter
         }
-        if isInForce, let list { tell(list.changes, by: requester) }
+        if isInForce, let list { report(list.changes, by: requester) }
         guard let waiter = requester else { return }
         if let error = result.error {
-            answer(waiter, .refused(NodeError(error)))
+            respond(waiter, .rejected(NodeError(error)))
         } else if isInForce {
-            answer(waiter, .membershipChanged(machine.members))
+            respond(waiter, .membershipChanged(machine.members))
         } else {
-            answer(waiter, .refused(.unhealthyCluster))
+            respond(waiter, .rejected(.unhealthyCluster))
         }
     }
 
     func membershipChanged() {
         effects.peers = machine.members
         effects.removedPeers = departedMembers
-        handshakes.standing.membershipIndex = machine.appliedIndex
-        effects.handshakes.append(.greetAs(handshakes.standing))
+        handshakes.peerInfo.membershipIndex = machine.appliedIndex
+        effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
         let ids = machine.members.map(\.id)
         snapshotRetries.keep(ids)
         hurriedSnapshots.removeAll { !ids.contains($0) }

@@ -40,11 +40,11 @@ extension Replica {
 
     /// Responds once everything applied so far is committed. Makes the next commit due at once, because the commit in
     /// progress may not hold all of it.
-    func commitToBackend(_ waiter: any ReplyWaiter) {
+    func commitToBackend(_ waiter: any ResponseWaiter) {
         guard backend.commitWaiters.count < configuration.maxCommitWaiters else {
-            return answer(waiter, .refused(.tooManyRequests))
+            return respond(waiter, .rejected(.tooManyRequests))
         }
-        backend.commitWaiters.append(PendingAnswer(waiter: waiter, answer: .committedToBackend))
+        backend.commitWaiters.append(PendingResponse(waiter: waiter, response: .committedToBackend))
         backend.nextCommit = 0
     }
 
@@ -75,11 +75,11 @@ extension Replica {
         guard let pending = machine.freeze() else {
             // No deletions are left either.
             if !backend.isCompacting {
-                tellCompacted(now)
-                effects.answers += backend.compactionWaiters
+                reportCompacted(now)
+                effects.responses += backend.compactionWaiters
                 backend.compactionWaiters.removeAll()
             }
-            effects.answers += backend.commitWaiters
+            effects.responses += backend.commitWaiters
             backend.commitWaiters.removeAll()
             return false
         }
@@ -99,8 +99,8 @@ extension Replica {
     func backendCommitted(_ pending: PendingCommit, now: UInt64) {
         if let records = pending.records { machine.store.release(records) }
         backend.committed()
-        if backend.compaction?.isCommitting == true { tellCompacted(now) }
-        effects.answers += backend.committingWaiters
+        if backend.compaction?.isCommitting == true { reportCompacted(now) }
+        effects.responses += backend.committingWaiters
         backend.committingWaiters.removeAll()
         let applied = pending.appliedIndex
         guard applied >= backend.releasedIndex &+ configuration.snapshotCount else { return }

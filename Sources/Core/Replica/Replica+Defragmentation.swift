@@ -5,9 +5,9 @@
 // snapshot has priority, because this member needs it.
 
 extension Replica {
-    func defragment(_ waiter: any ReplyWaiter) {
+    func defragment(_ waiter: any ResponseWaiter) {
         guard defragmentation.waiting.count < configuration.maxCommitWaiters else {
-            return answer(waiter, .refused(.tooManyRequests))
+            return respond(waiter, .rejected(.tooManyRequests))
         }
         defragmentation.waiting.append(waiter)
     }
@@ -30,11 +30,11 @@ extension Replica {
         let waiters = defragmentation.underWay ?? []
         defragmentation.underWay = nil
         switch outcome {
-        case .done: for waiter in waiters { answer(waiter, .defragmented(failure: nil)) }
+        case .done: for waiter in waiters { respond(waiter, .defragmented(failure: nil)) }
         case .failed(let reason):
             // Report it as well, because the caller may be gone.
-            effects.facts.append(.note(.warning, "defragmentation failed: \(reason)"))
-            for waiter in waiters { answer(waiter, .defragmented(failure: reason)) }
+            effects.logEvents.append(.note(.warning, "defragmentation failed: \(reason)"))
+            for waiter in waiters { respond(waiter, .defragmented(failure: reason)) }
         case .interrupted: defragmentation.waiting = waiters + defragmentation.waiting
         }
     }

@@ -6,7 +6,7 @@ import MoonraftStateMachine
 extension Replica {
     /// Handles a follower's request. The leader accepts each request number of a run at most once.
     func take(_ request: PeerRequest, now: UInt64) {
-        // Do not respond to requests of forgotten terms. The sender would propose a refused request again, and if this
+        // Do not respond to requests of forgotten terms. The sender would propose a rejected request again, and if this
         // member had accepted it, there would be two entries. The sender learns the outcome from the first entry of a
         // later term.
         guard request.term <= raft.term, request.term > uncertainTerm else { return }
@@ -16,14 +16,14 @@ extension Replica {
             noteTaken(request.run, through: request.number + count - 1, first: request.number)
         else { return }
         guard request.term == raft.term, raft.role == .leader else {
-            return reply(to: request, count: count, .refused(.leaderChanged))
+            return respond(to: request, count: count, .rejected(.leaderChanged))
         }
-        let requester = Requester.peer(request.from, run: request.run, number: request.number)
+        let requester = RequestOrigin.peer(request.from, run: request.run, number: request.number)
         switch request.body {
         case .propose(let entries): take(entries, of: request, count: count)
         case .changeMembership(let bytes):
             guard let changes = ChangeList(decoding: bytes) else {
-                return reply(to: request, count: 1, .refused(.unhealthyCluster))
+                return respond(to: request, count: 1, .rejected(.unhealthyCluster))
             }
             changeMembership(changes.changes, requester, since: now)
         case .renewLease(let id): ask(.renew(id), requester, since: now)
@@ -38,30 +38,30 @@ extension Replica {
             guard EntryTag(command: entry) == tag else {
                 effects.complaint =
                     "member \(String(request.from, radix: 16)) forwarded a command with a wrong tag"
-                return reply(to: request, count: count, .refused(.requestTooLarge))
+                return respond(to: request, count: count, .rejected(.requestTooLarge))
             }
         }
         guard backend.pendingBytes <= configuration.maxPendingBytes else {
-            return reply(to: request, count: count, .refused(.tooManyRequests))
+            return respond(to: request, count: count, .rejected(.tooManyRequests))
         }
         do throws(ProposalError) {
             _ = try raft.propose(entries)
         } catch {
             switch error {
             case .notLeader, .transferring:
-                reply(to: request, count: count, .refused(.leaderChanged))
+                respond(to: request, count: count, .rejected(.leaderChanged))
             case .payloadTooLarge, .emptyPayload:
-                reply(to: request, count: count, .refused(.requestTooLarge))
-            case .uncommittedFull, .configChangePending, .notCommittedInTerm, .configChangeRefused:
-                reply(to: request, count: count, .refused(.tooManyRequests))
+                respond(to: request, count: count, .rejected(.requestTooLarge))
+            case .uncommittedFull, .configChangePending, .notCommittedInTerm, .configChangeRejected:
+                respond(to: request, count: count, .rejected(.tooManyRequests))
             }
         }
     }
 
-    private func reply(to request: PeerRequest, count: UInt64, _ body: PeerReply.Body) {
+    private func respond(to request: PeerRequest, count: UInt64, _ body: PeerResponse.Body) {
         effects.messages.append(
-            .reply(
-                PeerReply(
+            .response(
+                PeerResponse(
                     from: raft.id, to: request.from, run: request.run, number: request.number,
                     count: count, body: body)))
     }
@@ -74,7 +74,7 @@ extension Replica {
         if let known = takenRequests[run] {
             guard first > known.number else { return false }
         } else if takenRequests.count >= configuration.maxKnownRuns {
-            // Requests of earlier terms are refused anyway, so their runs may be forgotten.
+            // Requests of earlier terms are rejected anyway, so their runs may be forgotten.
             let term = raft.term
             takenRequests = takenRequests.filter { $0.value.term == term }
             // This also forgets whether their requests were accepted.

@@ -3,7 +3,7 @@
 //
 // At the very first start, a majority cannot tell whether a member is new or has lost its disk, because the members
 // that know may be down. An initial member with an empty log therefore neither votes nor campaigns until all initial
-// members have sent it their Hello, or until `foundingWaitMilliseconds` have passed. The same applies to a member that
+// members have sent it their Hello, or until `bootstrapWaitMilliseconds` have passed. The same applies to a member that
 // was added as a voter. A member that was added as a learner need not wait, because commits do not depend on its
 // acknowledgements.
 
@@ -12,14 +12,14 @@ import MoonraftStateMachine
 
 extension Replica {
     /// What this member sends to its peers in its Hello.
-    package var standing: Standing { handshakes.standing }
+    package var peerInfo: PeerInfo { handshakes.peerInfo }
 
     /// Whether the log holds nothing but the initial membership.
-    private var holdsNothing: Bool { raft.lastIndex <= RaftLog.founding.snapshotIndex }
+    private var holdsNothing: Bool { raft.lastIndex <= RaftLog.bootstrap.snapshotIndex }
 
     /// Makes an initial member that has never voted wait for the others.
-    func beginFoundingWait() {
-        guard holdsNothing, raft.term <= RaftLog.founding.snapshotTerm, raft.vote == 0,
+    func beginBootstrapWait() {
+        guard holdsNothing, raft.term <= RaftLog.bootstrap.snapshotTerm, raft.vote == 0,
             raft.confState.isVoter(raft.id)
         else { return }
         wait(for: machine.members)
@@ -33,52 +33,52 @@ extension Replica {
 
     private func wait(for members: [Member]) {
         handshakes.awaited = members.filter { $0.id != raft.id && !$0.isLearner }.map(\.id)
-        handshakes.standing.isWaiting = !handshakes.awaited.isEmpty
+        handshakes.peerInfo.isWaiting = !handshakes.awaited.isEmpty
     }
 
-    func greeted(_ greeting: PeerGreeting, now: UInt64) {
-        let refusal = mismatch(with: greeting) ?? meet(greeting, now)
-        guard let handshake = greeting.handshake else { return }
-        effects.handshakes.append(.answer(handshake: handshake, refusal))
+    func receivedHello(_ hello: PeerHello, now: UInt64) {
+        let rejection = mismatch(with: hello) ?? meet(hello, now)
+        guard let handshake = hello.handshake else { return }
+        effects.handshakes.append(.response(handshake: handshake, rejection))
     }
 
     // MARK: The check
 
     /// Why this member and the peer must not communicate; nil when there is no reason.
-    private func mismatch(with greeting: PeerGreeting) -> HandshakeRefusal? {
-        let (peer, own, theirs) = (greeting.peer, handshakes.standing, greeting.standing)
-        if let known = theirs.roster[raft.id], known != own.instance {
-            if holdsNothing { effects.handshakes.append(.leave(farewell(toldBy: peer))) }
-            return HandshakeRefusal(
-                reason: .otherFolder,
-                text: """
-                    \(describe(peer)) knows another data folder for \(describe(raft.id)) than its current one; \
+    private func mismatch(with hello: PeerHello) -> HandshakeRejection? {
+        let (peer, own, theirs) = (hello.peer, handshakes.peerInfo, hello.peerInfo)
+        if let known = theirs.incarnations[raft.id], known != own.incarnation {
+            if holdsNothing { effects.handshakes.append(.leave(farewell(reportedBy: peer))) }
+            return HandshakeRejection(
+                reason: .otherDirectory,
+                message: """
+                    \(describe(peer)) knows another data directory for \(describe(raft.id)) than its current one; \
                     \(Self.advice)
                     """)
         }
-        if let known = own.roster[peer], theirs.instance != 0, theirs.instance != known {
-            return HandshakeRefusal(
-                reason: .otherFolder,
-                text: """
-                    \(describe(peer)) has another data folder than the one that belongs to its id. Either it has \
+        if let known = own.incarnations[peer], theirs.incarnation != 0, theirs.incarnation != known {
+            return HandshakeRejection(
+                reason: .otherDirectory,
+                message: """
+                    \(describe(peer)) has another data directory than the one that belongs to its id. Either it has \
                     lost its data, or two processes run with its name. Its messages are ignored; \
                     \(Self.advice). To replace it: \(replacement(of: peer))
                     """)
         }
         if theirs.newestCommand < newestCommandInUse {
-            return HandshakeRefusal(
+            return HandshakeRejection(
                 reason: .oldRelease,
-                text: """
+                message: """
                     the log of the cluster has commands that the release of \(describe(peer)) does not know; \
                     upgrade it
                     """)
         }
-        guard let third = own.roster.conflict(with: theirs.roster) else { return nil }
-        return HandshakeRefusal(
+        guard let third = own.incarnations.conflict(with: theirs.incarnations) else { return nil }
+        return HandshakeRejection(
             reason: .otherHistory,
-            text: """
+            message: """
                 the cluster has two histories: \(describe(raft.id)) and \(describe(peer)) know different data \
-                folders for \(describe(third)). That member was started with an empty folder while the members \
+                directories for \(describe(third)). That member was started with an empty directory while the members \
                 that knew its data were down. The two sides ignore each other; \(Self.advice)
                 """)
     }
@@ -87,24 +87,24 @@ extension Replica {
 
     /// Explains a violation of Raft's guarantees and what the operator can do about it.
     func explanation(of error: StepError, from peer: NodeID) -> String {
-        let kept = "Nothing was overwritten. Keep this data folder, and \(Self.advice)"
+        let kept = "Nothing was overwritten. Keep this data directory, and \(Self.advice)"
         switch error {
         case .conflictBelowCommit(let index, let commit):
             return """
                 the leader, \(describe(peer)), has another entry at index \(index) than this member, where all entries \
                 up to \(commit) are committed. The cluster has two histories: a member voted after it had lost its \
-                data, or a data folder was restored from a copy. \(kept)
+                data, or a data directory was restored from a copy. \(kept)
                 """
         case .commitBeyondLog(let commit, let lastIndex):
             return """
                 \(describe(peer)) knows that this member had all entries up to \(commit) on its disk, but its log ends \
-                at \(lastIndex). Either an older copy of the data folder was restored, or the disk lost data that it \
+                at \(lastIndex). Either an older copy of the data directory was restored, or the disk lost data that it \
                 had confirmed. To replace this member: \(replacement(of: raft.id))
                 """
         case .secondLeader(let term, let known, let claims):
             return """
                 \(describe(known)) and \(describe(claims)) are both the leader of term \(term), so a member has voted \
-                twice. Either two processes run with copies of one data folder, or an older copy was restored. \(kept)
+                twice. Either two processes run with copies of one data directory, or an older copy was restored. \(kept)
                 """
         default: return "message of \(describe(peer)): \(error)"
         }
@@ -123,12 +123,12 @@ extension Replica {
     }
 
     /// The final message of a member whose data directory does not belong to its id.
-    private func farewell(toldBy peer: NodeID) -> String {
+    private func farewell(reportedBy peer: NodeID) -> String {
         """
-        \(describe(peer)) knows another data folder for \(describe(raft.id)), and this one is empty. The writes that \
-        this member had acknowledged are lost with the other folder, so it must not vote again with this id. If its \
-        disk was lost, run `\(replacement(of: raft.id))`, empty this data folder and start with \
-        --initial-cluster-state=existing. To start a new cluster instead, empty the data folders of all members
+        \(describe(peer)) knows another data directory for \(describe(raft.id)), and this one is empty. The writes that \
+        this member had acknowledged are lost with the other directory, so it must not vote again with this id. If its \
+        disk was lost, run `\(replacement(of: raft.id))`, empty this data directory and start with \
+        --initial-cluster-state=existing. To start a new cluster instead, empty the data directories of all members
         """
     }
 
@@ -150,7 +150,7 @@ extension Replica {
         return machine.members.allSatisfy { member in
             // A member that is down counts with what it reported in its last handshake. With an older release it can no
             // longer rejoin.
-            let met = standing.roster.entries.first { $0.id == member.id }?.newestCommand
+            let met = peerInfo.incarnations.entries.first { $0.id == member.id }?.newestCommand
             return member.id == raft.id || handshakes.newestCommands[member.id] ?? met ?? 0 >= needed
         }
     }
@@ -158,25 +158,25 @@ extension Replica {
     // MARK: Meeting
 
     /// Accepts a peer whose data directory matches. Records it if both members participate.
-    private func meet(_ greeting: PeerGreeting, _ now: UInt64) -> HandshakeRefusal? {
-        let theirs = greeting.standing
+    private func meet(_ hello: PeerHello, _ now: UInt64) -> HandshakeRejection? {
+        let theirs = hello.peerInfo
         // A joining member hears from the others before it knows that they are members.
-        if handshakes.newestCommands.count >= Roster.maxEntries {
+        if handshakes.newestCommands.count >= IncarnationTable.maxEntries {
             handshakes.newestCommands = handshakes.newestCommands.filter { machine.member($0.key) != nil }
         }
-        handshakes.newestCommands[greeting.peer] = theirs.newestCommand
+        handshakes.newestCommands[hello.peer] = theirs.newestCommand
         if !handshakes.awaited.isEmpty {
-            handshakes.awaited.removeAll { $0 == greeting.peer }
+            handshakes.awaited.removeAll { $0 == hello.peer }
             if handshakes.awaited.isEmpty { takePart(now) }
         }
-        if handshakes.standing.isWaiting || theirs.isWaiting {
-            let who = handshakes.standing.isWaiting ? raft.id : greeting.peer
-            return HandshakeRefusal(
-                reason: .waiting, text: "\(describe(who)) is new and waits until it has heard from all members")
+        if handshakes.peerInfo.isWaiting || theirs.isWaiting {
+            let who = handshakes.peerInfo.isWaiting ? raft.id : hello.peer
+            return HandshakeRejection(
+                reason: .waiting, message: "\(describe(who)) is new and waits until it has heard from all members")
         }
         // The host asks for a response only for peers that it would admit. Any other Hello may come from an unknown
         // sender.
-        if greeting.handshake != nil || machine.member(greeting.peer) != nil { record(greeting) }
+        if hello.handshake != nil || machine.member(hello.peer) != nil { record(hello) }
         return nil
     }
 
@@ -185,26 +185,28 @@ extension Replica {
     ///
     /// A member that was offline does not know yet who was added. It records these members too, so that it can check
     /// their data directories as soon as the log says that they are members.
-    private func record(_ greeting: PeerGreeting) {
-        let mayBeNew = greeting.standing.knowsLaterMembership(than: handshakes.standing)
-        var roster = handshakes.standing.roster
-        roster.remove(where: hasDeparted)
-        if greeting.standing.instance != 0, roster[greeting.peer] == nil {
-            roster.add(greeting.peer, greeting.standing.instance)
+    private func record(_ hello: PeerHello) {
+        let mayBeNew = hello.peerInfo.knowsLaterMembership(than: handshakes.peerInfo)
+        var incarnations = handshakes.peerInfo.incarnations
+        incarnations.remove(where: hasDeparted)
+        if hello.peerInfo.incarnation != 0, incarnations[hello.peer] == nil {
+            incarnations.add(hello.peer, hello.peerInfo.incarnation)
         }
-        roster.note(greeting.peer, newestCommand: greeting.standing.newestCommand)
-        for entry in greeting.standing.roster.entries
-        where entry.id != raft.id && roster[entry.id] == nil && !hasDeparted(entry.id)
+        incarnations.note(hello.peer, newestCommand: hello.peerInfo.newestCommand)
+        for entry in hello.peerInfo.incarnations.entries
+        where entry.id != raft.id && incarnations[entry.id] == nil && !hasDeparted(entry.id)
             && (mayBeNew || machine.member(entry.id) != nil || raft.confState.contains(entry.id))
         {
-            roster.add(entry.id, entry.instance)
+            incarnations.add(entry.id, entry.incarnation)
         }
         // Only a faulty or malicious peer can fill the table.
-        if roster.entries.count > Roster.maxEntries { roster.remove { machine.member($0) == nil } }
-        guard roster != handshakes.standing.roster else { return }
-        handshakes.standing.roster = roster
-        effects.handshakes.append(.record(roster))
-        effects.handshakes.append(.greetAs(handshakes.standing))
+        if incarnations.entries.count > IncarnationTable.maxEntries {
+            incarnations.remove { machine.member($0) == nil }
+        }
+        guard incarnations != handshakes.peerInfo.incarnations else { return }
+        handshakes.peerInfo.incarnations = incarnations
+        effects.handshakes.append(.record(incarnations))
+        effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
     }
 
     // MARK: The wait
@@ -213,15 +215,15 @@ extension Replica {
     func wait(_ now: UInt64) {
         let waited = now &- min(now, handshakes.waitingSince)
         let names = handshakes.awaited.map(describe).joined(separator: ", ")
-        let limit = configuration.foundingWaitMilliseconds &* 1_000_000
+        let limit = configuration.bootstrapWaitMilliseconds &* 1_000_000
         if limit > 0, waited >= limit {
             effects.complaint = """
                 this member continues without \(names), which did not answer for \(limit / 1_000_000) ms \
                 (cluster.founding-wait)
                 """
             takePart(now)
-        } else if !handshakes.toldOfWait, waited >= configuration.electionNanoseconds {
-            handshakes.toldOfWait = true
+        } else if !handshakes.hasReportedWait, waited >= configuration.electionNanoseconds {
+            handshakes.hasReportedWait = true
             effects.complaint = """
                 this member is new: it neither votes nor stands for election until it has heard from \(names)\
                 \(limit == 0 ? "" : ", or until \(limit / 1_000_000) ms have passed") (cluster.founding-wait)
@@ -237,8 +239,8 @@ extension Replica {
             handshakes.firstElectionAt = now &+ 2 &* configuration.tickNanoseconds
         }
         handshakes.awaited = []
-        handshakes.standing.isWaiting = false
-        effects.handshakes.append(.greetAs(handshakes.standing))
+        handshakes.peerInfo.isWaiting = false
+        effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
     }
 
     /// Starts the first election of a new cluster when it is due.

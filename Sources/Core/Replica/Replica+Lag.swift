@@ -8,12 +8,12 @@ extension Replica {
     func noteLag(_ now: UInt64) {
         guard raft.role == .leader, raft.progress.count > 1 else {
             logAges = LogAges()
-            return tell([])
+            return report([])
         }
         let others = raft.progress.filter { $0.id != raft.id }
         logAges.forget(through: others.map(\.reported).min() ?? 0)
         logAges.note(raft.lastIndex, at: now)
-        tell(
+        report(
             others.map { member in
                 let missing = raft.lastIndex - min(raft.lastIndex, member.reported)
                 return FollowerLag(
@@ -22,9 +22,9 @@ extension Replica {
             })
     }
 
-    private func tell(_ lag: [FollowerLag]) {
-        guard lag != toldLag else { return }
-        toldLag = lag
+    private func report(_ lag: [FollowerLag]) {
+        guard lag != reportedLag else { return }
+        reportedLag = lag
         effects.followerLag = lag
     }
 

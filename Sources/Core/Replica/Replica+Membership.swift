@@ -7,23 +7,23 @@ import MoonraftStateMachine
 
 extension Replica {
     /// Queues a change if this member is the leader. Otherwise forwards it to the leader.
-    func changeMembership(_ changes: [MembershipChange], _ requester: Requester, since: UInt64) {
+    func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: UInt64) {
         let list = ChangeList(changes)
         guard let encoded = list.encoded else {
-            return answer(requester, .refused(.unhealthyCluster))
+            return respond(requester, .rejected(.unhealthyCluster))
         }
         if raft.role == .leader {
             guard self.changes.count < configuration.maxQueuedChanges else {
-                return answer(requester, .refused(.tooManyRequests))
+                return respond(requester, .rejected(.tooManyRequests))
             }
             self.changes.append(ChangeQueue.Queued(list: list, requester: requester, since: since))
             return
         }
         guard case .local(let waiter) = requester else {
-            return answer(requester, .refused(.leaderChanged))
+            return respond(requester, .rejected(.leaderChanged))
         }
         guard pendingRequests < configuration.maxPendingProposals else {
-            return answer(waiter, .refused(.tooManyRequests))
+            return respond(waiter, .rejected(.tooManyRequests))
         }
         guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
             waiting.parked.append(.changes(changes, waiter, since: since))
@@ -43,9 +43,9 @@ extension Replica {
         changes.isDue = false
         guard raft.role == .leader, hasAppliedInTerm else { return }
         while let next = changes.first {
-            if let error = refusal(of: next.list) {
+            if let error = rejection(of: next.list) {
                 changes.removeFirst()
-                answer(next.requester, .refused(error))
+                respond(next.requester, .rejected(error))
                 continue
             }
             guard propose(next) else { return }
@@ -74,37 +74,37 @@ extension Replica {
         } catch {
             switch error {
             case .configChangePending, .notCommittedInTerm, .transferring, .notLeader: return false
-            case .configChangeRefused(.learnerBehind):
-                answer(next.requester, .refused(.learnerNotReady))
-            case .uncommittedFull: answer(next.requester, .refused(.tooManyRequests))
-            case .configChangeRefused, .payloadTooLarge, .emptyPayload:
-                answer(next.requester, .refused(.unhealthyCluster))
+            case .configChangeRejected(.learnerBehind):
+                respond(next.requester, .rejected(.learnerNotReady))
+            case .uncommittedFull: respond(next.requester, .rejected(.tooManyRequests))
+            case .configChangeRejected, .payloadTooLarge, .emptyPayload:
+                respond(next.requester, .rejected(.unhealthyCluster))
             }
             return true
         }
     }
 
     /// Empties the queue after this member has lost leadership. Local changes wait for the next leader; changes of
-    /// other members are refused, and those members try again.
-    func refuseQueuedChanges() {
+    /// other members are rejected, and those members try again.
+    func rejectQueuedChanges() {
         for queued in changes.removeAll() {
             switch queued.requester {
             case .local(let waiter):
                 waiting.parked.append(.changes(queued.list.changes, waiter, since: queued.since))
-            case .peer: answer(queued.requester, .refused(.leaderChanged))
+            case .peer: respond(queued.requester, .rejected(.leaderChanged))
             }
         }
     }
 
     // MARK: Checks of the leader
 
-    /// Why the leader refuses these changes; nil when it proposes them.
-    private func refusal(of list: ChangeList) -> NodeError? {
+    /// Why the leader rejects these changes; nil when it proposes them.
+    private func rejection(of list: ChangeList) -> NodeError? {
         if let error = machine.checkMembership(list.changes) { return NodeError(error) }
         if hasTooManyLearners(list.changes) { return .tooManyLearners }
         guard configuration.strictReconfiguration else { return nil }
         for change in list.changes {
-            if let error = strictRefusal(of: change) { return error }
+            if let error = strictRejection(of: change) { return error }
         }
         return nil
     }
@@ -126,7 +126,7 @@ extension Replica {
 
     /// etcd's rules for keeping a quorum of members that have started and are reachable (server/etcdserver/server.go:
     /// mayAddMember, mayRemoveMember, mayPromoteMember; server/etcdserver/api/membership/cluster.go: IsReadyTo…).
-    private func strictRefusal(of change: MembershipChange) -> NodeError? {
+    private func strictRejection(of change: MembershipChange) -> NodeError? {
         let voters = machine.members.filter { !$0.isLearner }
         let started = voters.count { !$0.name.isEmpty }
         switch change {
@@ -163,17 +163,17 @@ extension Replica {
 
     // MARK: Leadership transfer
 
-    func transferLeadership(to target: NodeID, _ waiter: any ReplyWaiter, now: UInt64) {
-        if target == raft.id, raft.role == .leader { return answer(waiter, .leadershipTransferred) }
+    func transferLeadership(to target: NodeID, _ waiter: any ResponseWaiter, now: UInt64) {
+        if target == raft.id, raft.role == .leader { return respond(waiter, .leadershipTransferred) }
         do throws(TransferError) {
             try raft.transferLeadership(to: target)
-            if let transfer { answer(transfer.waiter, .refused(.transferTimedOut)) }
+            if let transfer { respond(transfer.waiter, .rejected(.transferTimedOut)) }
             transfer = PendingTransfer(target: target, waiter: waiter, since: now)
         } catch {
             switch error {
-            case .notLeader: answer(waiter, .refused(.notLeader))
-            case .alreadyLeader: answer(waiter, .leadershipTransferred)
-            case .unknownMember, .notVoter: answer(waiter, .refused(.badTransferTarget))
+            case .notLeader: respond(waiter, .rejected(.notLeader))
+            case .alreadyLeader: respond(waiter, .leadershipTransferred)
+            case .unknownMember, .notVoter: respond(waiter, .rejected(.badTransferTarget))
             }
         }
     }
@@ -183,7 +183,7 @@ extension Replica {
         guard let transfer, raft.transferTarget == nil, raft.leader != transfer.target,
             raft.leader != nil || now &- transfer.since > configuration.requestTimeoutMilliseconds &* 1_000_000
         else { return }
-        answer(transfer.waiter, .refused(.transferTimedOut))
+        respond(transfer.waiter, .rejected(.transferTimedOut))
         self.transfer = nil
     }
 

@@ -32,7 +32,7 @@ extension Replica {
             let limit = configuration.activationTimeoutMilliseconds / 1000
             proposeOwn(
                 Command.pluginConclude(
-                    pending.id, absent: [], member: late, refusal: "no response within \(limit) seconds"),
+                    pending.id, absent: [], member: late, rejection: "no response within \(limit) seconds"),
                 now: now)
         } else {
             return

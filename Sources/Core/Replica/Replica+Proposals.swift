@@ -20,13 +20,13 @@ extension Replica {
         var batch = proposals
         proposals.removeAll(keepingCapacity: true)
         if batch.contains(where: { !isKnownToAll($0.proposal.entry) }) {
-            refuse(batch.filter { !isKnownToAll($0.proposal.entry) }, .notCapable)
+            reject(batch.filter { !isKnownToAll($0.proposal.entry) }, .notCapable)
             batch.removeAll { !isKnownToAll($0.proposal.entry) }
         }
         guard pendingRequests < configuration.maxPendingProposals,
             backend.pendingBytes <= configuration.maxPendingBytes
         else {
-            return refuse(batch, .tooManyRequests)
+            return reject(batch, .tooManyRequests)
         }
         if raft.role == .leader {
             proposeHere(batch)
@@ -39,10 +39,10 @@ extension Replica {
 
     /// Appends a command of the core. Without leadership the command is dropped, because only the leader issues such
     /// commands.
-    func proposeOwn(_ entry: [UInt8], waiter: (any ReplyWaiter)? = nil, now: UInt64) {
+    func proposeOwn(_ entry: [UInt8], waiter: (any ResponseWaiter)? = nil, now: UInt64) {
         let proposal = Proposal(entry: entry, waiter: waiter)
         guard raft.role == .leader else {
-            if let waiter { answer(waiter, .refused(.leaderChanged)) }
+            if let waiter { respond(waiter, .rejected(.leaderChanged)) }
             return
         }
         proposeHere([QueuedProposal(proposal: proposal, since: now)])
@@ -79,26 +79,26 @@ extension Replica {
         } catch {
             switch error {
             case .notLeader, .transferring: for queued in batch { proposeAgain(queued) }
-            case .uncommittedFull: refuse(batch, .tooManyRequests)
+            case .uncommittedFull: reject(batch, .tooManyRequests)
             case .payloadTooLarge:
                 // One command of the batch is too large for the log. Propose them one by one to find it.
                 if batch.count > 1 {
                     return batch.reduce(true) { areAppended, queued in proposeHere([queued]) && areAppended }
                 }
-                refuse(batch, .requestTooLarge)
-            case .emptyPayload: refuse(batch, .requestTooLarge)
-            case .configChangePending, .notCommittedInTerm, .configChangeRefused:
-                preconditionFailure("proposal of commands refused: \(error)")
+                reject(batch, .requestTooLarge)
+            case .emptyPayload: reject(batch, .requestTooLarge)
+            case .configChangePending, .notCommittedInTerm, .configChangeRejected:
+                preconditionFailure("proposal of commands rejected: \(error)")
             }
             return false
         }
     }
 
-    func refuse(_ batch: [QueuedProposal], _ error: NodeError) {
+    func reject(_ batch: [QueuedProposal], _ error: NodeError) {
         let isLate = error == .timedOut || error == .timedOutByLeaderFailure
         for queued in batch {
-            if isLate { tellSlow(queued, until: lastTick) }
-            if let waiter = queued.proposal.waiter { answer(waiter, .refused(error)) }
+            if isLate { reportSlow(queued, until: lastTick) }
+            if let waiter = queued.proposal.waiter { respond(waiter, .rejected(error)) }
         }
         // As in etcd, a request that never reached Raft does not count as a failed proposal.
         switch error {
@@ -127,7 +127,7 @@ extension Replica {
         for queued in batch {
             let entry = queued.proposal.entry
             if entry.count + EntryTag.size > raft.configuration.maxEntryBytes {
-                refuse([queued], .requestTooLarge)
+                reject([queued], .requestTooLarge)
                 continue
             }
             if bytes > 0, bytes + entry.count > configuration.maxForwardBytes { send() }
@@ -142,44 +142,44 @@ extension Replica {
     }
 
     /// Handles the response of the leader to forwarded requests.
-    func take(_ reply: PeerReply, now: UInt64) {
-        guard reply.run == run, reply.number < requestNumber,
-            reply.count <= requestNumber - reply.number
+    func take(_ response: PeerResponse, now: UInt64) {
+        guard response.run == run, response.number < requestNumber,
+            response.count <= requestNumber - response.number
         else { return }
         // Older requests have completed already.
-        let first = max(reply.number, waiting.taggedOrder.first ?? requestNumber)
-        let end = reply.number + reply.count
+        let first = max(response.number, waiting.taggedOrder.first ?? requestNumber)
+        let end = response.number + response.count
         guard first < end else { return }
         for number in first..<end {
             guard let tagged = waiting.take(number) else { continue }
-            if case .refused(.leaderChanged) = reply.body, tagged.term == raft.term {
+            if case .rejected(.leaderChanged) = response.body, tagged.term == raft.term {
                 // The receiver is no longer the leader or is transferring leadership, and its successor is not known
                 // yet.
-                waiting.refusal = (term: raft.term, until: nextTick)
+                waiting.rejection = (term: raft.term, until: nextTick)
             }
-            switch (tagged.kind, reply.body) {
-            case (.proposal(let queued), .refused(let error)):
+            switch (tagged.kind, response.body) {
+            case (.proposal(let queued), .rejected(let error)):
                 // It was not appended and never will be, so it can go to the next leader.
                 if error == .leaderChanged {
                     waiting.parked.append(.proposal(queued))
                 } else {
-                    refuse([queued], error)
+                    reject([queued], error)
                 }
-            case (.question(let question, let waiter), .refused(let error)):
+            case (.question(let question, let waiter), .rejected(let error)):
                 if error == .leaderChanged {
                     waiting.parked.append(.question(question, waiter, since: tagged.since))
                 } else {
-                    answer(waiter, .refused(error))
+                    respond(waiter, .rejected(error))
                 }
             case (.question(.renew, let waiter), .leaseRenewed(let seconds)):
-                answer(waiter, .leaseRenewed(timeToLiveSeconds: seconds))
+                respond(waiter, .leaseRenewed(timeToLiveSeconds: seconds))
             case (.question(.timeToLive, let waiter), .leaseTimeToLive(let status)):
-                answer(waiter, .leaseTimeToLive(status))
-            case (.changes(let changes, let waiter), .refused(let error)):
+                respond(waiter, .leaseTimeToLive(status))
+            case (.changes(let changes, let waiter), .rejected(let error)):
                 if error == .leaderChanged {
                     waiting.parked.append(.changes(changes, waiter, since: tagged.since))
                 } else {
-                    answer(waiter, .refused(error))
+                    respond(waiter, .rejected(error))
                 }
             default:
                 // The response does not match the request. No correct leader sends this. Keep waiting.
@@ -194,7 +194,7 @@ extension Replica {
         if waiting.questionsTerm < raft.term { takeBackQuestions() }
         if waiting.parked.isEmpty || raft.transferTarget != nil { return }
         if let leader = raft.leader, unreachable.contains(leader) { return }
-        if waiting.refusal.term == raft.term, now < waiting.refusal.until { return }
+        if waiting.rejection.term == raft.term, now < waiting.rejection.until { return }
         let parked = waiting.parked
         waiting.parked.removeAll()
         for item in parked {

@@ -15,11 +15,11 @@ extension Replica {
     /// Whether requests wait for a confirmation and none is in flight.
     var hasReadsToConfirm: Bool { !readBatch.isEmpty && waiting.confirming.isEmpty }
 
-    func read(_ waiter: any ReplyWaiter, now: UInt64) {
+    func read(_ waiter: any ResponseWaiter, now: UInt64) {
         guard readBatch.count < configuration.maxPendingReads else {
-            return answer(waiter, .refused(.tooManyRequests))
+            return respond(waiter, .rejected(.tooManyRequests))
         }
-        readBatch.append(Confirmable(.read(waiter), since: now))
+        readBatch.append(ConfirmableRequest(.read(waiter), since: now))
     }
 
     /// Starts one confirmation for all collected requests.
@@ -27,7 +27,7 @@ extension Replica {
         let batch = readBatch
         readBatch.removeAll(keepingCapacity: true)
         guard waiting.confirming.count < configuration.maxPendingProposals else {
-            return refuse(batch, .tooManyRequests)
+            return reject(batch, .tooManyRequests)
         }
         let context = readNumber
         readNumber &+= 1
@@ -38,21 +38,21 @@ extension Replica {
             switch error {
             case .noLeader:
                 if pendingRequests + batch.count > configuration.maxPendingProposals {
-                    return refuse(batch, .tooManyRequests)
+                    return reject(batch, .tooManyRequests)
                 }
                 for item in batch { park(item) }
-            case .tooManyPending: refuse(batch, .tooManyRequests)
+            case .tooManyPending: reject(batch, .tooManyRequests)
             case .duplicateContext: preconditionFailure("read context \(context) used twice")
             }
         }
     }
 
-    private func park(_ item: Confirmable) {
+    private func park(_ item: ConfirmableRequest) {
         switch item.kind {
         case .read: waiting.parked.append(.read(item))
         case .question(let question, .local(let waiter)):
             waiting.parked.append(.question(question, waiter, since: item.since))
-        case .question(_, let requester): answer(requester, .refused(.leaderChanged))
+        case .question(_, let requester): respond(requester, .rejected(.leaderChanged))
         }
     }
 
@@ -64,12 +64,12 @@ extension Replica {
         for item in batch { park(item) }
     }
 
-    private func refuse(_ batch: [Confirmable], _ error: NodeError) {
+    private func reject(_ batch: [ConfirmableRequest], _ error: NodeError) {
         statistics.failedReads &+= 1
         for item in batch {
             switch item.kind {
-            case .read(let waiter): answer(waiter, .refused(error))
-            case .question(_, let requester): answer(requester, .refused(error))
+            case .read(let waiter): respond(waiter, .rejected(error))
+            case .question(_, let requester): respond(requester, .rejected(error))
             }
         }
     }
@@ -84,7 +84,7 @@ extension Replica {
             guard let batch = waiting.takeConfirming(state.context) else { continue }
             for item in batch {
                 switch item.kind {
-                case .read(let waiter): answer(waiter, .readReady(term: raft.term))
+                case .read(let waiter): respond(waiter, .readReady(term: raft.term))
                 case .question(let question, let requester):
                     confirmed(question, requester, since: item.since, now: now)
                 }
@@ -95,16 +95,16 @@ extension Replica {
     // MARK: Leases
 
     /// Sends the request to the leader. If this member is the leader, it responds after a confirmation.
-    func ask(_ question: LeaderQuestion, _ requester: Requester, since: UInt64) {
+    func ask(_ question: LeaderQuery, _ requester: RequestOrigin, since: UInt64) {
         if raft.role == .leader {
-            readBatch.append(Confirmable(.question(question, requester), since: since))
+            readBatch.append(ConfirmableRequest(.question(question, requester), since: since))
             return
         }
         guard case .local(let waiter) = requester else {
-            return answer(requester, .refused(.leaderChanged))
+            return respond(requester, .rejected(.leaderChanged))
         }
         guard pendingRequests < configuration.maxPendingProposals else {
-            return answer(waiter, .refused(.tooManyRequests))
+            return respond(waiter, .rejected(.tooManyRequests))
         }
         guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
             waiting.parked.append(.question(question, waiter, since: since))
@@ -125,7 +125,7 @@ extension Replica {
     }
 
     private func confirmed(
-        _ question: LeaderQuestion, _ requester: Requester, since: UInt64, now: UInt64
+        _ question: LeaderQuery, _ requester: RequestOrigin, since: UInt64, now: UInt64
     ) {
         guard raft.role == .leader, hasAppliedInTerm else {
             // This member lost leadership while the request waited. Nothing has been done for it yet, so ask the next
@@ -137,53 +137,53 @@ extension Replica {
             // A new leader starts to count leases one election timeout late (`promote`). That covers a confirmation
             // that took less than half an election timeout.
             if now &- since > configuration.electionNanoseconds / 2, !canReadWithoutRound {
-                readBatch.append(Confirmable(.question(question, requester), since: now))
+                readBatch.append(ConfirmableRequest(.question(question, requester), since: now))
                 return
             }
             renew(id, requester, since: since, now: now)
         case .timeToLive(let id, let withKeys):
             let status = machine.leaseTimeToLive(
                 id, now: leaseClock.read(now), withKeys: withKeys)
-            answer(requester, .leaseTimeToLive(status))
+            respond(requester, .leaseTimeToLive(status))
         }
     }
 
-    private func renew(_ id: Int64, _ requester: Requester, since: UInt64, now: UInt64) {
+    private func renew(_ id: Int64, _ requester: RequestOrigin, since: UInt64, now: UInt64) {
         switch machine.leaseRenew(id, now: leaseClock.read(now)) {
         case .renewed(let seconds):
             statistics.leasesRenewed &+= 1
-            answer(requester, .leaseRenewed(timeToLiveSeconds: seconds))
+            respond(requester, .leaseRenewed(timeToLiveSeconds: seconds))
         case .checkpointFirst(let command):
             proposeOwn(command, waiter: RenewalAfterCheckpoint(id, requester, since: now), now: now)
         case .notFound, .expired:
-            answer(requester, .leaseRenewed(timeToLiveSeconds: nil))
+            respond(requester, .leaseRenewed(timeToLiveSeconds: nil))
         case .notLeader:
-            answer(requester, .refused(.leaderChanged))
+            respond(requester, .rejected(.leaderChanged))
         }
     }
 
     /// Handles the result of the checkpoint that must precede a renewal.
-    func renewalCheckpointed(_ renewal: RenewalAfterCheckpoint, _ outcome: ReplicaAnswer) {
-        if case .refused(let error) = outcome {
-            return answer(renewal.requester.value, .refused(error))
+    func renewalCheckpointed(_ renewal: RenewalAfterCheckpoint, _ outcome: ReplicaResponse) {
+        if case .rejected(let error) = outcome {
+            return respond(renewal.requester.value, .rejected(error))
         }
         ask(.renew(renewal.id), renewal.requester.value, since: renewal.since)
     }
 
     /// Responds to a local client, or to the member that forwarded the request.
-    func answer(_ requester: Requester, _ body: PeerReply.Body) {
+    func respond(_ requester: RequestOrigin, _ body: PeerResponse.Body) {
         switch requester {
         case .local(let waiter):
             switch body {
-            case .refused(let error): answer(waiter, .refused(error))
+            case .rejected(let error): respond(waiter, .rejected(error))
             case .leaseRenewed(let seconds):
-                answer(waiter, .leaseRenewed(timeToLiveSeconds: seconds))
-            case .leaseTimeToLive(let status): answer(waiter, .leaseTimeToLive(status))
+                respond(waiter, .leaseRenewed(timeToLiveSeconds: seconds))
+            case .leaseTimeToLive(let status): respond(waiter, .leaseTimeToLive(status))
             }
         case .peer(let peer, let run, let number):
             effects.messages.append(
-                .reply(
-                    PeerReply(
+                .response(
+                    PeerResponse(
                         from: raft.id, to: peer, run: run, number: number, count: 1, body: body)))
         }
     }

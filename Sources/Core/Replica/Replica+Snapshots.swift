@@ -135,16 +135,16 @@ extension Replica {
             switch tagged.kind {
             case .proposal(let queued): unseen.append(queued)
             // Proposing it again would fail, for example because the member exists already.
-            case .changes(_, let waiter): answer(waiter, .refused(.timedOutByLeaderFailure))
+            case .changes(_, let waiter): respond(waiter, .rejected(.timedOutByLeaderFailure))
             case .question: break
             }
         }
-        refuse(unseen, .timedOutByLeaderFailure)
+        reject(unseen, .timedOutByLeaderFailure)
         waiting.appliedTerm = max(waiting.appliedTerm, installing.metadata.term)
-        for pending in backend.compactionWaiters { effects.answers.append(pending) }
+        for pending in backend.compactionWaiters { effects.responses.append(pending) }
         backend.compactionWaiters.removeAll()
         membershipChanged()
-        toldMembers = machine.members
+        reportedMembers = machine.members
         serveReads(now: now)
     }
 }

@@ -6,9 +6,9 @@
 //
 // Files: +Apply (log to state), +Proposals (commands into the log), +Forwarded (requests of followers), +Reads (read
 // index and lease renewals), +Leases (expiry), +Handshakes (who may participate), +Membership, +Snapshots, +Backend
-// (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Duties (everything triggered by time),
-// +Divergence, +Lag and +Facts (reports for the operator). Interface holds the inputs, responses and effects, State the
-// parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.
+// (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Timers (everything triggered by time),
+// +Divergence, +Lag and +LogEvents (reports for the operator). Interface holds the inputs, responses and effects, State
+// the parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.
 
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -29,11 +29,11 @@ package final class Replica {
     package internal(set) var statistics = ReplicaStatistics()
 
     // Requests.
-    var waiting = Waiting()
+    var waiting = PendingRequests()
     /// Commands of this turn, proposed or forwarded as one batch.
     var proposals: [QueuedProposal] = []
     /// Reads and renewals that will share the next read index request.
-    var readBatch: [Confirmable] = []
+    var readBatch: [ConfirmableRequest] = []
     var requestNumber: UInt64 = 1
     var readNumber: UInt64 = 1
     /// For each run of another member: the last request number that was accepted, and its term.
@@ -54,7 +54,7 @@ package final class Replica {
     /// The ages of log entries, to report how far followers are behind.
     var logAges = LogAges()
     /// The last reported lag of the followers.
-    var toldLag: [FollowerLag] = []
+    var reportedLag: [FollowerLag] = []
 
     // Time, in nanoseconds of the host's clock.
     var nextTick: UInt64
@@ -70,12 +70,12 @@ package final class Replica {
     package internal(set) var hasAppliedInTerm = false
     /// Batches that the host has not reported as durable, with the time when each was handed out.
     var persistStarted: [(sequence: UInt64, at: UInt64)] = []
-    private var pace = CommitPace()
+    private var pace = CommitPacer()
     var publishAt: UInt64 = 0
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
     /// The members as last reported to the operator.
-    var toldMembers: [Member]
+    var reportedMembers: [Member]
     var autoCompactor: AutoCompactor
     var quotaCompactor: QuotaCompactor
     /// Confirmed reads whose index is not applied yet, ascending by index.
@@ -101,7 +101,7 @@ package final class Replica {
     var stopDeadline: UInt64?
 
     package init(
-        raft: RaftCore, machine: StateMachine, member: Member, run: UInt64, standing: Standing,
+        raft: RaftCore, machine: StateMachine, member: Member, run: UInt64, peerInfo: PeerInfo,
         configuration: ReplicaConfiguration, now: UInt64
     ) {
         self.raft = raft
@@ -111,11 +111,11 @@ package final class Replica {
         self.configuration = configuration
         uncertainTerm = raft.term
         leadership = Leadership(now: now)
-        toldMembers = machine.members
-        var standing = standing
-        standing.newestCommand = Command.Kind.newest
-        standing.membershipIndex = machine.appliedIndex
-        handshakes = Handshakes(standing: standing, waitingSince: now)
+        reportedMembers = machine.members
+        var peerInfo = peerInfo
+        peerInfo.newestCommand = Command.Kind.newest
+        peerInfo.membershipIndex = machine.appliedIndex
+        handshakes = Handshakes(peerInfo: peerInfo, waitingSince: now)
         nextTick = now &+ configuration.tickNanoseconds
         lastTick = now
         leaseClock = LeaseClock(tickNanoseconds: configuration.tickNanoseconds, now: now)
@@ -129,7 +129,7 @@ package final class Replica {
         effects.removedPeers = departedMembers
         waiting.appliedTerm = machine.appliedTerm
         if hasLeft { removedAt = now }
-        beginFoundingWait()
+        beginBootstrapWait()
     }
 
     // MARK: Inputs
@@ -149,14 +149,14 @@ package final class Replica {
         case .leaseTimeToLive(let id, let withKeys, let waiter):
             ask(.timeToLive(id, withKeys: withKeys), .local(waiter), since: now)
         case .leaseKeys(let id, let limit, let waiter):
-            answer(waiter, .leaseKeys(machine.leaseKeys(id, atMost: limit)))
+            respond(waiter, .leaseKeys(machine.leaseKeys(id, atMost: limit)))
         case .leaseAccess(let id, let user, let waiter):
-            answer(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
-        case .leases(let user, let waiter): answer(waiter, .leases(machine.leaseIDs(for: user)))
+            respond(waiter, .leaseAccess(isAllowed: machine.mayUse(lease: id, by: user)))
+        case .leases(let user, let waiter): respond(waiter, .leases(machine.leaseIDs(for: user)))
         case .nextLeases(let limit, let waiter):
-            answer(waiter, .nextLeases(machine.nextLeases(limit, now: leaseClock.read(now))))
-        case .members(let waiter): answer(waiter, .members(machine.members))
-        case .alarms(let waiter): answer(waiter, .alarms(machine.alarms))
+            respond(waiter, .nextLeases(machine.nextLeases(limit, now: leaseClock.read(now))))
+        case .members(let waiter): respond(waiter, .members(machine.members))
+        case .alarms(let waiter): respond(waiter, .alarms(machine.alarms))
         case .changeMembership(let changes, let waiter):
             changeMembership(changes, .local(waiter), since: now)
         case .transferLeadership(let target, let waiter):
@@ -164,7 +164,7 @@ package final class Replica {
         case .commitToBackend(let waiter): commitToBackend(waiter)
         case .defragment(let waiter): defragment(waiter)
         case .received(let message): receive(message, now: now)
-        case .greeted(let greeting): greeted(greeting, now: now)
+        case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
             unreachable.removeAll { $0 == peer }
             if peer == raft.leader { leaderFound(now: now) }
@@ -194,13 +194,13 @@ package final class Replica {
             // A snapshot must arrive with its data (`snapshotArrived`). Raft would otherwise wait for the
             // installation of a file that does not exist.
             if case .snapshot = message.body {
-                statistics.refusedMessages &+= 1
+                statistics.rejectedMessages &+= 1
                 effects.complaint = "member \(String(message.from, radix: 16)) sent a snapshot message without its data"
                 return
             }
             step(message)
         case .request(let request): take(request, now: now)
-        case .reply(let reply): take(reply, now: now)
+        case .response(let response): take(response, now: now)
         case .report(let report):
             compare(report.from, report.compactRevision, report.hash)
         }
@@ -222,7 +222,7 @@ package final class Replica {
             try raft.step(message)
             if raft.term != term { leadership.termRaised(by: message.from, handingOverTo: target) }
         } catch {
-            statistics.refusedMessages &+= 1
+            statistics.rejectedMessages &+= 1
             // Messages that a removed member had already sent are normal.
             if case .unknownPeer(let peer) = error, machine.isRemoved(peer) { return }
             if error.isFatal {
@@ -297,7 +297,7 @@ package final class Replica {
 
     private func roleChanged(_ soft: SoftState, now: UInt64) {
         effects.softState = soft
-        effects.facts += leadership.changed(
+        effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
             electionNanoseconds: configuration.electionNanoseconds, heard: heard, name: name)
         snapshotRetries.removeAll()
@@ -308,25 +308,25 @@ package final class Replica {
         // Counted on every member, also when the same leader returns after a time without one.
         if let leader = soft.leader, leader != seenLeader { statistics.leaderChanges &+= 1 }
         seenLeader = soft.leader
-        pace = CommitPace()
+        pace = CommitPacer()
         if soft.role == .leader {
             divergence.restart()
         } else {
-            refuseQueuedChanges()
+            rejectQueuedChanges()
         }
         if let transfer, soft.leader == transfer.target {
-            answer(transfer.waiter, .leadershipTransferred)
+            respond(transfer.waiter, .leadershipTransferred)
             self.transfer = nil
         }
         if soft.leader == nil { waiting.leaderLostAt = now } else { leaderFound(now: now) }
         if stopDeadline != nil, soft.role != .leader { effects.isStopped = true }
     }
 
-    func answer(_ waiter: any ReplyWaiter, _ answer: ReplicaAnswer) {
+    func respond(_ waiter: any ResponseWaiter, _ response: ReplicaResponse) {
         if let follower = waiter as? RenewalAfterCheckpoint {
-            return renewalCheckpointed(follower, answer)
+            return renewalCheckpointed(follower, response)
         }
-        effects.answers.append(PendingAnswer(waiter: waiter, answer: answer))
+        effects.responses.append(PendingResponse(waiter: waiter, response: response))
     }
 }
 

@@ -32,28 +32,28 @@ package struct ReplicaConfiguration: Sendable {
     package var snapshotCount: UInt64 = 10_000
     /// Entries kept in the log before the released index (`snapshot-catchup-entries`).
     package var catchUpEntries: UInt64 = 5_000
-    /// Requests waiting for their entry, for a leader or for the leader's response; further ones are refused
+    /// Requests waiting for their entry, for a leader or for the leader's response; further ones are rejected
     /// (`limits.pending-proposals`).
     package var maxPendingProposals = 50_000
-    /// Reads and renewals that wait for the next confirmation; further ones are refused.
+    /// Reads and renewals that wait for the next confirmation; further ones are rejected.
     package var maxPendingReads = 65_536
-    /// Applied bytes that are not in the backend yet. Above this limit proposals are refused.
+    /// Applied bytes that are not in the backend yet. Above this limit proposals are rejected.
     package var maxPendingBytes = 512 << 20
     /// Entries applied per hold of the store's write lock. It limits how long readers wait.
     package var maxEntriesPerApplyBatch = 256
-    /// A leader batches new entries if a recent commit took less than this (``CommitPace``); 0: never.
+    /// A leader batches new entries if a recent commit took less than this (``CommitPacer``); 0: never.
     package var quickCommitNanoseconds: UInt64 = 2_000_000
     /// Bytes of forwarded commands in one message to the leader. A single larger command is still sent.
     package var maxForwardBytes = 1 << 20
-    /// Membership changes that wait for the one in progress; further ones are refused.
+    /// Membership changes that wait for the one in progress; further ones are rejected.
     package var maxQueuedChanges = 16
     /// Runs of other members whose request numbers are remembered, to detect repeated requests.
     package var maxKnownRuns = 1024
     /// Compactions whose hashes the leader remembers for comparison.
     package var maxComparedCompactions = 10
-    /// Refuse membership changes that would risk the quorum (`strict-reconfig-check`).
+    /// Reject membership changes that would risk the quorum (`strict-reconfig-check`).
     package var strictReconfiguration = true
-    /// Requests that wait for a commit to the backend (Hash, Snapshot); further ones are refused.
+    /// Requests that wait for a commit to the backend (Hash, Snapshot); further ones are rejected.
     package var maxCommitWaiters = 1024
     /// The maximum number of learners at one time (etcd `max-learners`). Each one costs the leader a full log stream,
     /// although no write waits for it. The leader's setting applies.
@@ -63,7 +63,7 @@ package struct ReplicaConfiguration: Sendable {
     package var lateNanoseconds = UInt64.max
     /// How long a new initial member waits for the other members' Hello messages, in milliseconds; 0: until all have
     /// arrived (`cluster.founding-wait`).
-    package var foundingWaitMilliseconds: UInt64 = 10_000
+    package var bootstrapWaitMilliseconds: UInt64 = 10_000
     /// An activation of plugins fails when a member that can be reached has not responded after this time.
     package var activationTimeoutMilliseconds: UInt64 = 60_000
     /// The cluster version that a leader proposes.

@@ -4,7 +4,7 @@ package struct ReplicaStatistics: Sendable {
     package var failedProposals: UInt64 = 0
     /// Bytes of all commands that requests have proposed.
     package var proposedBytes: UInt64 = 0
-    /// Read index rounds that were refused or ended by a change of leader.
+    /// Read index rounds that were rejected or ended by a change of leader.
     package var failedReads: UInt64 = 0
     /// Read index rounds that were not confirmed in time.
     package var slowReads: UInt64 = 0
@@ -14,8 +14,8 @@ package struct ReplicaStatistics: Sendable {
     package var leasesRevoked: UInt64 = 0
     package var leasesExpired: UInt64 = 0
     package var leasesRenewed: UInt64 = 0
-    /// Peer messages that Raft refused.
-    package var refusedMessages: UInt64 = 0
+    /// Peer messages that Raft rejected.
+    package var rejectedMessages: UInt64 = 0
     package var snapshotsInstalled: UInt64 = 0
     /// How often this member resigned as leader because its disk stalled.
     package var stallResignations: UInt64 = 0

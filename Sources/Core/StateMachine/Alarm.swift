@@ -4,9 +4,9 @@ import MoonraftKVCodec
 
 /// etcdserverpb.AlarmType without NONE.
 package enum AlarmType: Int32, CaseIterable, Sendable {
-    /// The backend is over its quota. Writes that add data are refused.
+    /// The backend is over its quota. Writes that add data are rejected.
     case noSpace = 1
-    /// The data of members differ. All writes are refused.
+    /// The data of members differ. All writes are rejected.
     case corrupt = 2
 
     /// The name of the enum value on the wire. Status errors contain it.

@@ -47,11 +47,11 @@ extension StateMachine {
                 listed = [alarm]
             }
         }
-        var reply = ByteWriter(capacity: 0)
+        var response = ByteWriter(capacity: 0)
         for alarm in listed {
-            reply.nested(2) { alarm.encode(into: &$0) }
+            response.nested(2) { alarm.encode(into: &$0) }
         }
-        return ApplyResult(revision: store.currentRevision, body: reply.bytes, effect: effect)
+        return ApplyResult(revision: store.currentRevision, body: response.bytes, effect: effect)
     }
 
     func applyClusterVersion(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {

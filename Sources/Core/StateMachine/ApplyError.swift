@@ -1,4 +1,4 @@
-/// Why a request is refused, either before it is proposed or when it is applied.
+/// Why a request is rejected, either before it is proposed or when it is applied.
 package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     // The request is invalid in itself.
     case keyEmpty
@@ -55,7 +55,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case tooManyAlarms
     case tooManyMembers
     /// The transaction was applied, but its response exceeds the size limit.
-    case replyTooLarge
+    case responseTooLarge
     // The request conflicts with the cluster's plugins.
     /// The request was evaluated by plugins that are no longer active. The member that proposed it evaluates it again.
     case pluginsChanged
@@ -70,7 +70,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
 
     /// The message that clients see. It is etcd's message where etcd has the same error (api/v3rpc/rpctypes/error.go).
     /// Clients match on it, so it is part of the protocol.
-    package var text: String {
+    package var message: String {
         switch self {
         case .keyEmpty: "etcdserver: key is not provided"
         case .valueProvided: "etcdserver: value is provided"
@@ -117,7 +117,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .nameTooLong: "moonraft: the name is longer than \(AuthState.maximumNameBytes) bytes"
         case .tooManyAlarms: "moonraft: too many alarms"
         case .tooManyMembers: "moonraft: too many members"
-        case .replyTooLarge:
+        case .responseTooLarge:
             "moonraft: the transaction was applied, but its response is too large"
         case .pluginsChanged: "moonraft: the plugins of the cluster have changed; send the request again"
         case .pluginsTooLarge:

@@ -5,18 +5,18 @@ import MoonraftMVCC
 
 extension StateMachine {
     func applyPut(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Requester?
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: AuthorizedUser?
     ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body, as: PutRequestView.init)
         try RequestCheck.put(request)
         try checkLease(of: request, requester)
         let cost = QuotaCost.put(request)
-        try refuseGrowth(cost: cost)
+        try rejectGrowth(cost: cost)
         let fits = fitsQuota(cost: cost)
         if request.lease != 0 && !lessor.contains(request.lease) { throw .leaseNotFound }
 
         store.begin(reader: reader)
-        var reply: [UInt8] = []
+        var response: [UInt8] = []
         if request.needsPrevious {
             guard let previous = store.metadata(inTransaction: request.key) else {
                 if request.ignoreValue || request.ignoreLease {
@@ -24,24 +24,24 @@ extension StateMachine {
                     throw .keyNotFound
                 }
                 put(request.key, request.value, lease: request.lease)
-                return finishPut(reply, origin, fits)
+                return finishPut(response, origin, fits)
             }
-            var writer = ByteWriter(reusing: reply)
+            var writer = ByteWriter(reusing: response)
             put(request, over: previous, into: &writer)
-            reply = writer.bytes
+            response = writer.bytes
         } else {
             put(request.key, request.value, lease: request.lease)
         }
-        return finishPut(reply, origin, fits)
+        return finishPut(response, origin, fits)
     }
 
-    private func finishPut(_ reply: [UInt8], _ origin: Command.Origin, _ fits: Bool)
+    private func finishPut(_ response: [UInt8], _ origin: Command.Origin, _ fits: Bool)
         -> ApplyResult
     {
         let events = store.commit(reason: reason(for: origin, otherwise: .client))
         return ApplyResult(
             error: fits ? nil : .noSpace, revision: store.currentRevision,
-            body: fits ? reply : [], events: events)
+            body: fits ? response : [], events: events)
     }
 
     func applyDeleteRange(_ body: UnsafeRawBufferPointer, _ origin: Command.Origin)
@@ -49,7 +49,7 @@ extension StateMachine {
     {
         let request = try decode(body, as: DeleteRangeRequestView.init)
         try RequestCheck.deleteRange(request)
-        try refuseWhenCorrupt()
+        try rejectWhenCorrupt()
         store.begin(reader: reader)
         var writer = ByteWriter(capacity: 0)
         deleteRange(request, into: &writer)
@@ -59,7 +59,7 @@ extension StateMachine {
 
     func applyCompact(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let request = try decode(body, as: CompactionRequestView.init)
-        try refuseWhenCorrupt()
+        try rejectWhenCorrupt()
         do throws(MVCCError) {
             try store.compact(to: request.revision)
         } catch {

@@ -9,27 +9,27 @@ extension StateMachine {
         -> ApplyResult
     {
         let fields = try NumberFields(body)
-        try refuseGrowth(cost: QuotaCost.lease)
+        try rejectGrowth(cost: QuotaCost.lease)
         let fits = fitsQuota(cost: QuotaCost.lease)
         let id = fields[2]
         let ttl = try lessor.grant(id: id, ttlSeconds: fields[1], owner: owner, now: now)
-        var reply = ByteWriter(capacity: 0)
+        var response = ByteWriter(capacity: 0)
         if fits {
-            reply.int64(2, id)
-            reply.int64(3, ttl)
+            response.int64(2, id)
+            response.int64(3, ttl)
         }
         return ApplyResult(
-            error: fits ? nil : .noSpace, revision: store.currentRevision, body: reply.bytes,
+            error: fits ? nil : .noSpace, revision: store.currentRevision, body: response.bytes,
             effect: .leaseGranted(id: id, ttlSeconds: ttl))
     }
 
     /// Deletes a lease and its keys. The keys are deleted in key order and in one revision.
     func applyLeaseRevoke(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Requester?
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: AuthorizedUser?
     ) throws(ApplyError) -> ApplyResult {
         let id = try NumberFields(body)[1]
         try checkLease(id, requester)
-        try refuseWhenCorrupt()
+        try rejectWhenCorrupt()
         guard let lease = lessor.lease(id) else { throw .leaseNotFound }
         let expired = origin == .core
         let keys = lease.sortedKeys
@@ -119,11 +119,11 @@ extension StateMachine {
     /// - Returns: nil without that permission.
     package func leaseIDs(for user: AuthName?) -> [Int64]? {
         guard auth.isEnabled, let user else { return leaseIDs() }
-        guard let rights = auth.rights(of: user) else { return nil }
+        guard let permissions = auth.permissions(of: user) else { return nil }
         let mayRead =
-            rights.isRoot
+            permissions.isRoot
             || lessor.leases.values.allSatisfy { lease in
-                lease.keys.allSatisfy { key in key.bytes.withUnsafeBytes { rights.allows(.read, key: $0) } }
+                lease.keys.allSatisfy { key in key.bytes.withUnsafeBytes { permissions.allows(.read, key: $0) } }
             }
         return mayRead ? leaseIDs() : nil
     }

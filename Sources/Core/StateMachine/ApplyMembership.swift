@@ -120,12 +120,12 @@ extension StateMachine {
         member.peerURLs = asked.peerURLs
         memberByID[asked.id] = member
         persistence.members.insert(asked.id)
-        var reply = ByteWriter(capacity: 256)
+        var response = ByteWriter(capacity: 256)
         for member in members {
-            reply.nested(2) { member.encode(into: &$0) }
+            response.nested(2) { member.encode(into: &$0) }
         }
         return ApplyResult(
-            revision: store.currentRevision, body: reply.bytes, effect: .memberUpdated(id: asked.id))
+            revision: store.currentRevision, body: response.bytes, effect: .memberUpdated(id: asked.id))
     }
 
     /// Whether a member other than `id` has one of these URLs.

@@ -2,7 +2,7 @@ import MoonraftMVCC
 
 /// The effect of one log entry, and the response to its request.
 package struct ApplyResult: Sendable {
-    /// Set when the command was refused. With `noSpace` and `replyTooLarge` the change may still have happened
+    /// Set when the command was rejected. With `noSpace` and `responseTooLarge` the change may still have happened
     /// (etcd server/etcdserver/apply/quota.go); `events` and `effect` are then set as well.
     package var error: ApplyError?
     /// The positions of the requirements that were not met. With the error `requirementNotMet` at least one of them was

@@ -12,7 +12,7 @@ import MoonraftMVCC
 
 extension StateMachine {
     func applyTxn(
-        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: Requester?
+        _ body: UnsafeRawBufferPointer, _ origin: Command.Origin, _ requester: AuthorizedUser?
     ) throws(ApplyError) -> ApplyResult {
         let request = try decode(body) { (bytes) throws(DecodeError) in
             try TxnRequestView(bytes)
@@ -21,12 +21,12 @@ extension StateMachine {
         try RequestCheck.txn(request, maxOps: .max)
         try checkLeases(request, requester)
         let cost = QuotaCost.txn(request)
-        try refuseGrowth(cost: cost)
+        try rejectGrowth(cost: cost)
         let fits = fitsQuota(cost: cost)
 
         store.begin(reader: reader)
         var path: [Bool] = []
-        judge(request, &path)
+        evaluate(request, &path)
         do throws(ApplyError) {
             var check = PathCheck(path: path[...])
             try checkTaken(request, &check)
@@ -38,10 +38,10 @@ extension StateMachine {
         var rest = path[...]
         carryOut(request, &rest, into: &writer)
         let events = store.commit(reason: reason(for: origin, otherwise: .transaction))
-        if writer.count > configuration.maximumReplyBytes {
+        if writer.count > configuration.maximumResponseBytes {
             // The writes have happened; only the response is dropped.
             return ApplyResult(
-                error: .replyTooLarge, revision: store.currentRevision, events: events)
+                error: .responseTooLarge, revision: store.currentRevision, events: events)
         }
         return ApplyResult(
             error: fits ? nil : .noSpace, revision: store.currentRevision,
@@ -51,11 +51,11 @@ extension StateMachine {
     // MARK: First pass
 
     /// Finds the branches that will run.
-    func judge(_ request: TxnRequestView, _ path: inout [Bool]) {
+    func evaluate(_ request: TxnRequestView, _ path: inout [Bool]) {
         let succeeded = request.compare.allSatisfy(holds)
         path.append(succeeded)
         for operation in succeeded ? request.success : request.failure {
-            if case .txn(let nested) = operation { judge(nested, &path) }
+            if case .txn(let nested) = operation { evaluate(nested, &path) }
         }
     }
 
@@ -137,17 +137,17 @@ extension StateMachine {
             case .range(let range):
                 // Stop reading once the response is too large. Otherwise a transaction with many wide ranges would
                 // exhaust memory, and do so again at every replay of the log.
-                if writer.count > configuration.maximumReplyBytes { continue }
+                if writer.count > configuration.maximumResponseBytes { continue }
                 carryOut(range, into: &writer)
                 writer.closeResponse(from: start, field: ResponseField.range)
             case .put(let put):
                 carryOut(put, into: &writer)
                 writer.closeResponse(from: start, field: ResponseField.put)
             case .deleteRange(let delete):
-                var reply = ByteWriter(capacity: 0)
-                deleteRange(delete, into: &reply)
+                var response = ByteWriter(capacity: 0)
+                deleteRange(delete, into: &response)
                 writer.innerHeader(revision: store.transactionRevision)
-                writer.raw(reply.bytes)
+                writer.raw(response.bytes)
                 writer.closeResponse(from: start, field: ResponseField.deleteRange)
             case .txn(let nested):
                 writer.emptyHeader()

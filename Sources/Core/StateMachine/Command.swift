@@ -44,8 +44,8 @@
 //   25    moonraftpb.PluginPutPieceRequest {1 digest, 2 index, 3 count, 4 data}: a chunk of a package
 //   26    moonraftpb.PluginPutSetRequest {1 set, 2 base, 3 anyBase}
 //   27    moonraftpb.PluginActivateRequest {1 set, 2 target}
-//   28    {1 activation, 2 member, 3 refusal}: a member has checked a set of plugins
-//   29    {1 activation, 2 absent*, 3 member, 4 refusal}: the leader ends an activation
+//   28    {1 activation, 2 member, 3 rejection}: a member has checked a set of plugins
+//   29    {1 activation, 2 absent*, 3 member, 4 rejection}: the leader ends an activation
 //   30    data imported from etcd (Import/ImportStep.swift)
 //
 // The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have changed
@@ -94,7 +94,7 @@ package enum Command {
         case roleGrantPermission = 21
         case roleRevokePermission = 22
         case authenticate = 23
-        case pluginPiece = 25
+        case pluginChunk = 25
         case pluginSet = 26
         case pluginActivate = 27
         case pluginVote = 28
@@ -244,7 +244,7 @@ package enum Command {
     }
 
     /// Adds the id of an activation to an entry that has neither tag nor activation.
-    package static func judged(_ entry: [UInt8], under activation: UInt64) -> [UInt8] {
+    package static func evaluated(_ entry: [UInt8], under activation: UInt64) -> [UInt8] {
         if activation == 0 { return entry }
         precondition(
             entry.count >= headerSize && entry[3] & (tagFlag | activationFlag) == 0, "an activation for a marked entry")

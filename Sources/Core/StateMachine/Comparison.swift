@@ -7,7 +7,7 @@ import MoonraftMVCC
 enum Comparison {
     /// Compares the metadata in the index. Not for target VALUE.
     static func holds(_ compare: CompareView, _ metadata: KeyMetadata) -> Bool {
-        judge(
+        evaluate(
             compare, create: metadata.createRevision, mod: metadata.modRevision,
             version: metadata.version, lease: metadata.lease)
     }
@@ -18,7 +18,7 @@ enum Comparison {
             // If the request sets another field of the oneof, its value is empty.
             return holds(compare.result, order: KeyRange.compare(record.value, compare.value))
         }
-        return judge(
+        return evaluate(
             compare, create: record.createRevision, mod: record.modRevision,
             version: record.version, lease: record.lease)
     }
@@ -26,10 +26,10 @@ enum Comparison {
     /// The result when no key exists. All numbers count as 0. A comparison of values is always false.
     static func holdsForNothing(_ compare: CompareView) -> Bool {
         if compare.target == CompareTarget.value { return false }
-        return judge(compare, create: 0, mod: 0, version: 0, lease: 0)
+        return evaluate(compare, create: 0, mod: 0, version: 0, lease: 0)
     }
 
-    private static func judge(
+    private static func evaluate(
         _ compare: CompareView, create: Int64, mod: Int64, version: Int64, lease: Int64
     ) -> Bool {
         let order: Int =

@@ -38,7 +38,7 @@ package enum RequestCheck {
     /// Checks a transaction with all its branches.
     ///
     /// Each level has three lists: comparisons, success and failure operations. None may be longer than `maxOps`,
-    /// and nested transactions get what the longest list leaves of it. An empty operation is refused with
+    /// and nested transactions get what the longest list leaves of it. An empty operation is rejected with
     /// `keyNotFound`. Overlapping writes are checked last, when the number of operations is known to be limited.
     ///
     /// - Throws: `tooManyOperations`, `keyEmpty`, `invalidSortOption`, `valueProvided`, `leaseProvided`,

@@ -104,7 +104,7 @@ package final class StateMachine {
         let requester = try admit(command)
         if command.requirements.isEmpty { return try carryOut(command, requester, now) }
         newestCommand = max(newestCommand, Command.Kind.requirements)
-        let (unmet, forbids) = try judge(command.requirements, of: command.kind, command.body)
+        let (unmet, forbids) = try evaluate(command.requirements, of: command.kind, command.body)
         if forbids {
             return ApplyResult(error: .requirementNotMet, unmet: unmet, revision: store.currentRevision)
         }
@@ -113,7 +113,7 @@ package final class StateMachine {
         return result
     }
 
-    private func carryOut(_ command: Command.Parts, _ requester: Requester?, _ now: LeaseTime) throws(ApplyError)
+    private func carryOut(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
         switch command.kind {
@@ -133,7 +133,7 @@ package final class StateMachine {
         case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
             .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
             try applyAuth(command.kind, command.body)
-        case .pluginPiece, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude:
+        case .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude:
             try applyPlugins(command.kind, command.body)
         }
     }
@@ -141,16 +141,16 @@ package final class StateMachine {
     // MARK: Alarms and quota
 
     /// - Throws: `corrupt` while a CORRUPT alarm is active.
-    func refuseWhenCorrupt() throws(ApplyError) {
+    func rejectWhenCorrupt() throws(ApplyError) {
         if alarmSet.corrupt { throw .corrupt }
     }
 
-    /// Refuses a write that needs space while an alarm is active. A write with cost 0 is only refused by a CORRUPT
+    /// Rejects a write that needs space while an alarm is active. A write with cost 0 is only rejected by a CORRUPT
     /// alarm.
     ///
     /// - Throws: `corrupt` or `noSpace`, checked in this order as in etcd
     ///   (server/etcdserver/apply/uber_applier.go).
-    func refuseGrowth(cost: Int64) throws(ApplyError) {
+    func rejectGrowth(cost: Int64) throws(ApplyError) {
         if alarmSet.corrupt { throw .corrupt }
         if alarmSet.noSpace && cost > 0 { throw .noSpace }
     }

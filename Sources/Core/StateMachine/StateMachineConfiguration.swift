@@ -11,10 +11,10 @@ package struct StateMachineConfiguration: Sendable {
     /// Shorter TTLs are raised to this value. Replicated. The proposer of a grant raises the TTL further according
     /// to the election timeout.
     package var minimumLeaseTTLSeconds: Int64 = 1
-    /// Longer TTLs are refused. Replicated.
+    /// Longer TTLs are rejected. Replicated.
     package var maximumLeaseTTLSeconds: Int64 = 9_000_000_000
     /// Largest response of a transaction in bytes. Above it, further ranges are not read and the response is an error.
-    package var maximumReplyBytes = TxnReader.maximumReplyBytes
+    package var maximumResponseBytes = TxnReader.maximumResponseBytes
     /// The maximum number of active alarms. Needed because a client can name any member id. Replicated.
     package var maximumAlarms = 1024
     /// The maximum number of members, including learners. Replicated.

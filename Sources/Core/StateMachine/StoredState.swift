@@ -19,7 +19,7 @@ package struct StoredMeta: Equatable, Sendable {
 
     package init() {}
 
-    /// Reads below this revision are refused.
+    /// Reads below this revision are rejected.
     package var compactRevision: Int64 { max(scheduledCompactRevision, finishedCompactRevision) }
 
     /// Reads one pair of bucket `meta`. Ignores unknown keys.

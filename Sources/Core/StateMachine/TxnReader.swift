@@ -10,7 +10,7 @@ package enum TxnReader {
     /// Another attempt is only needed when a compaction overtakes the pinned revision.
     static let chunkedAttempts = 2
     /// Largest response in bytes. Transactions that go through the log have the same limit.
-    static let maximumReplyBytes = 256 << 20
+    static let maximumResponseBytes = 256 << 20
     /// Keys per chunk of a comparison over a range.
     static let compareChunkKeys: Int64 = 1000
 
@@ -18,7 +18,7 @@ package enum TxnReader {
         RangeResult
 
     /// The pinned revision, and whether the comparisons of single keys hold there.
-    private struct Look {
+    private struct PinnedRead {
         var revision: Int64
         var holds: Bool
     }
@@ -27,7 +27,8 @@ package enum TxnReader {
     ///
     /// `request` must have passed `RequestCheck.txn` and be read-only (`isReadOnly`).
     /// - Returns: the revision for the header of the response.
-    /// - Throws: `importing`, `compacted`, `futureRevision`, `replyTooLarge`, `corrupt`. The writer is then unchanged.
+    /// - Throws: `importing`, `compacted`, `futureRevision`, `responseTooLarge`, `corrupt`. The writer is then
+    ///   unchanged.
     package static func execute(
         _ request: TxnRequestView, store: MVCCStore, reader: RecordReader,
         into writer: inout ByteWriter
@@ -40,7 +41,7 @@ package enum TxnReader {
                 return Self.look(request, &snapshot)
             }
             do throws(ApplyError) {
-                try answer(
+                try respond(
                     request, look, compactRevision: store.compactRevision, into: &writer
                 ) { (query, writer) throws(MVCCError) in
                     try store.range(query, reader: reader, into: &writer)
@@ -55,7 +56,7 @@ package enum TxnReader {
         do throws(ApplyError) {
             return try store.withSnapshot(reader: reader) { (snapshot) throws(ApplyError) in
                 let look = Self.look(request, &snapshot)
-                try answer(
+                try respond(
                     request, look, compactRevision: snapshot.compactRevision, into: &writer
                 ) { (query, writer) throws(MVCCError) in
                     try snapshot.range(query, into: &writer)
@@ -69,12 +70,12 @@ package enum TxnReader {
     }
 
     /// Evaluates the comparisons of single keys under one short hold of the lock.
-    private static func look(_ request: TxnRequestView, _ snapshot: inout StoreSnapshot) -> Look {
+    private static func look(_ request: TxnRequestView, _ snapshot: inout StoreSnapshot) -> PinnedRead {
         var holds = true
         for compare in request.compare where holds && compare.rangeEnd.isEmpty {
             holds = Self.holds(compare, in: &snapshot)
         }
-        return Look(revision: snapshot.revision, holds: holds)
+        return PinnedRead(revision: snapshot.revision, holds: holds)
     }
 
     private static func holds(_ compare: CompareView, in snapshot: inout StoreSnapshot) -> Bool {
@@ -91,8 +92,8 @@ package enum TxnReader {
     }
 
     /// Evaluates comparisons over ranges and reads the ranges, all at the pinned revision.
-    private static func answer(
-        _ request: TxnRequestView, _ look: Look, compactRevision: Int64,
+    private static func respond(
+        _ request: TxnRequestView, _ look: PinnedRead, compactRevision: Int64,
         into writer: inout ByteWriter, reading: RangeReading
     ) throws(ApplyError) {
         var succeeded = look.holds
@@ -104,10 +105,10 @@ package enum TxnReader {
             if range.revision > look.revision { throw .futureRevision }
             if range.revision < compactRevision { throw .compacted }
         }
-        let replyStart = writer.count
+        let responseStart = writer.count
         writer.bool(2, succeeded)
         for case .range(var range) in operations {
-            if writer.count - replyStart > maximumReplyBytes { throw .replyTooLarge }
+            if writer.count - responseStart > maximumResponseBytes { throw .responseTooLarge }
             if range.revision <= 0 { range.revision = look.revision }
             let start = writer.count
             writer.innerHeader(revision: look.revision)
@@ -144,7 +145,7 @@ package enum TxnReader {
                 }
             }
             if let failure { throw failure }
-            guard let (holds, last) = judge(compare, chunk.bytes) else { throw .corrupt }
+            guard let (holds, last) = evaluate(compare, chunk.bytes) else { throw .corrupt }
             if !holds { return false }
             if let last {
                 found = true
@@ -157,7 +158,7 @@ package enum TxnReader {
 
     /// Compares records that are each encoded as field 2, and also returns the last key. Nil when a record does not
     /// decode.
-    private static func judge(
+    private static func evaluate(
         _ compare: CompareView, _ records: [UInt8]
     ) -> (holds: Bool, last: [UInt8]?)? {
         records.withUnsafeBytes { bytes -> (holds: Bool, last: [UInt8]?)? in

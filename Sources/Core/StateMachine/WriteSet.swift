@@ -1,4 +1,4 @@
-// Collects the keys that a branch of a transaction puts and deletes. A branch is refused if it puts a key twice, or
+// Collects the keys that a branch of a transaction puts and deletes. A branch is rejected if it puts a key twice, or
 // puts a key that it also deletes.
 //
 // The rules are etcd's (server/etcdserver/api/v3rpc/key.go, checkIntervals), including their consequences:

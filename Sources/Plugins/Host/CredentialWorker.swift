@@ -11,11 +11,11 @@ package final class CredentialWorker: Sendable {
         /// A login has entered `logins`.
         case login
         case replace(PluginSet)
-        case retire(Handover<HookChain>)
+        case retire(UnsafeTransfer<HookChain>)
         case stop
     }
 
-    /// Waiting logins. Further ones are refused, so a flood of logins can queue only a limited amount of work.
+    /// Waiting logins. Further ones are rejected, so a flood of logins can queue only a limited amount of work.
     private let logins = LoginQueue<(AuthnRequest, @Sendable (AuthnOutcome) -> Void)>(limit: 256, limitForEach: 256)
     private let jobs = Mailbox<Job>(capacity: 256)
     private let thread = Mutex<OwnedThread?>(nil)
@@ -24,7 +24,8 @@ package final class CredentialWorker: Sendable {
     /// for a read index first.
     package func start(_ set: PluginSet, _ node: Node, _ times: WriteTimes) throws {
         // The thread is the only user from here on.
-        let box = Handover(PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
+        let box = UnsafeTransfer(
+            PolicyStoreView(store: node.store, reader: try node.makeReader(), written: times.written))
         let handle = OwnedThread(name: "credentials") { [self] in run(set, box.value) }
         thread.withLock { $0 = handle }
     }
@@ -40,7 +41,7 @@ package final class CredentialWorker: Sendable {
     func replace(_ set: PluginSet) { jobs.post(.replace(set)) }
 
     /// Runs the `shutdown` hooks of an event loop's old VMs, because they may be slow, too.
-    func retire(_ chain: HookChain) { jobs.post(.retire(Handover(chain))) }
+    func retire(_ chain: HookChain) { jobs.post(.retire(UnsafeTransfer(chain))) }
 
     package func stop() {
         jobs.post(.stop)

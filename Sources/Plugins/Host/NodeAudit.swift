@@ -20,7 +20,7 @@ package final class NodeAudit: Sendable {
     private let node: Node
     private let startID: String
     private let number = Atomic<UInt64>(0)
-    private let strangers = Mutex(StrangerTally())
+    private let strangers = Mutex(UnauthenticatedTally())
     /// The latest activations that clients of this member asked for. The replicated state does not name the client.
     private let requested = Mutex<[(activation: UInt64, by: PluginIdentity)]>([])
     /// The plugin thread may be several activations behind.
@@ -52,7 +52,7 @@ package final class NodeAudit: Sendable {
     // MARK: Summaries
 
     /// Whether an unauthenticated request gets its own records.
-    package func admitsStranger() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
+    package func admitsUnauthenticated() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
 
     /// Counts a request that gets no records.
     package func sum(_ record: AuditRecord) { strangers.withLock { $0.add(record, now: Self.now) } }

@@ -14,8 +14,8 @@ import Synchronization
 package struct PluginThreadStatistics: Sendable {
     var auditDropped: UInt64 = 0
     var auditGaps: UInt64 = 0
-    var auditRefusals: UInt64 = 0
-    var droppedFacts: UInt64 = 0
+    var auditRejections: UInt64 = 0
+    var droppedEvents: UInt64 = 0
     package var feeds: [FeedStatistics] = []
     var isAuditFailing = false
     var stallSeconds = 0.0
@@ -36,12 +36,12 @@ package final class PluginThread: Sendable {
         case collect(@Sendable () -> Void)
         /// The callback gets nil, or the reason why the old set continues. It returns false if the new set is no longer
         /// wanted.
-        case replace(Handover<EventHooks>, PolicyChange, @Sendable (String?) -> Bool)
+        case replace(UnsafeTransfer<EventHooks>, PolicyChange, @Sendable (String?) -> Bool)
         case stop
     }
 
     /// Waiting jobs. ``maxQueuedBytes`` limits their size, too. At a limit, best-effort audit records are dropped and
-    /// counted, and requests that need a required record are refused.
+    /// counted, and requests that need a required record are rejected.
     private let jobs = Mailbox<Job>(capacity: 65_536)
     package let nodeAudit: NodeAudit
     package let watchdog: PluginWatchdog
@@ -56,7 +56,7 @@ package final class PluginThread: Sendable {
     private let thread = Mutex<OwnedThread?>(nil)
     private let problem = Mutex<String?>(nil)
     private let counters = Mutex(PluginThreadStatistics())
-    private let refusalLines = Mutex(LogRateLimit())
+    private let rejectionLines = Mutex(LogRateLimit())
     private let cluster = Mutex(PluginState())
     private let subscriber: EventSubscriber
 
@@ -106,7 +106,7 @@ package final class PluginThread: Sendable {
             node: node, shared: sharedFeeds, sinkDirectory: sinkDirectory, isFirstRun: times.isEmpty, logger: logger,
             fatal: fatal)
         watch(plugins, deliveries)
-        let box = Handover((plugins: plugins, deliveries: deliveries, view: view))
+        let box = UnsafeTransfer((plugins: plugins, deliveries: deliveries, view: view))
         let handle = OwnedThread(name: "plugins") { [self] in
             run(box.value.plugins, box.value.deliveries, box.value.view)
         }
@@ -114,9 +114,9 @@ package final class PluginThread: Sendable {
     }
 
     /// Builds the VMs of a set on the calling thread, so that no request waits for their `init`.
-    func prepare(_ set: PluginSet) throws(PluginError) -> Handover<EventHooks> {
+    func prepare(_ set: PluginSet) throws(PluginError) -> UnsafeTransfer<EventHooks> {
         let jobs = jobs
-        return Handover(try EventHooks(preparing: set, onSinkRoom: { _ = jobs.offer(.events, urgent: false) }))
+        return UnsafeTransfer(try EventHooks(preparing: set, onSinkRoom: { _ = jobs.offer(.events, urgent: false) }))
     }
 
     /// Returns false if the thread is stalled. The records that wait for it are then lost.
@@ -152,11 +152,11 @@ package final class PluginThread: Sendable {
         offer(.record(record, done), bytes: record.byteCount, urgent: true)
     }
 
-    /// Counts and logs a request that is refused because its audit record could not be written.
-    package func noteRefusal(_ record: AuditRecord, _ reason: String) {
-        counters.withLock { $0.auditRefusals += 1 }
+    /// Counts and logs a request that is rejected because its audit record could not be written.
+    package func noteRejection(_ record: AuditRecord, _ reason: String) {
+        counters.withLock { $0.auditRejections += 1 }
         let now = Double(monotonicNanoseconds()) / 1e9
-        guard let dropped = refusalLines.withLock({ $0.take(now: now) }) else { return }
+        guard let dropped = rejectionLines.withLock({ $0.take(now: now) }) else { return }
         var metadata: Logger.Metadata = [
             "hook": "audit", "rpc": "\(record.request.rpc.name)", "user": "\(record.identity.user)",
             "peer": "\(record.identity.peer)", "reason": "\(reason)", "id": "\(idPrefix)\(record.id)",
@@ -186,8 +186,9 @@ package final class PluginThread: Sendable {
     func follow(_ cluster: PluginState) { self.cluster.withLock { $0 = cluster } }
 
     /// Replaces the plugin set. If that fails, the old one continues. `failed` then gets the error, on the plugin thread.
-    func replace(_ plugins: Handover<EventHooks>, _ change: PolicyChange, failed: @escaping @Sendable (String) -> Void)
-    {
+    func replace(
+        _ plugins: UnsafeTransfer<EventHooks>, _ change: PolicyChange, failed: @escaping @Sendable (String) -> Void
+    ) {
         jobs.post(
             .replace(plugins, change) { problem in
                 problem.map(failed)
@@ -196,7 +197,7 @@ package final class PluginThread: Sendable {
     }
 
     /// Replaces the plugin set and waits. If that fails or the thread stalls, the old one continues, and this throws.
-    func replace(_ plugins: Handover<EventHooks>, _ change: PolicyChange) throws {
+    func replace(_ plugins: UnsafeTransfer<EventHooks>, _ change: PolicyChange) throws {
         let replacement = Replacement()
         jobs.post(.replace(plugins, change, replacement.finish))
         while replacement.isPending {
@@ -334,7 +335,7 @@ package final class PluginThread: Sendable {
         let feeds = deliveries.statistics()
         counters.withLock { statistics in
             statistics.feeds = feeds
-            statistics.droppedFacts = deliveries.droppedFacts
+            statistics.droppedEvents = deliveries.droppedEvents
         }
     }
 

@@ -27,31 +27,31 @@ package final class PolicyEngine: Sendable {
     package let decisions = RecentDecisions()
     /// The activation whose plugins evaluate requests on this member. If it is not loaded yet, requests wait.
     package let required = Atomic<UInt64>(0)
-    /// Whether the required plugins cannot be loaded. Requests are then refused at once.
+    /// Whether the required plugins cannot be loaded. Requests are then rejected at once.
     package let loadFailure = Atomic(LoadFailure.none)
     /// Requests that were evaluated again because the cluster changed its plugins.
-    package let judgedAgain = Atomic<UInt64>(0)
+    package let evaluatedAgain = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.
     package let gateCount = Atomic(0)
     /// VMs of the current set that their event loops have not taken yet.
-    private let spareChains = Mutex([Handover<HookChain>]())
+    private let spareChains = Mutex([UnsafeTransfer<HookChain>]())
     /// When revisions were written.
     package let times: WriteTimes
     /// Identifies this run of the process in audit records.
     package let startID: String
     private let environment: PluginEnvironment
-    private let folder: String
+    private let directory: String
     private let logger: Logger
     private let node: Node
 
     /// Wraps a loaded set. Nothing runs before `start`.
     package init(
-        set: PluginSet, folder: String, environment: PluginEnvironment, node: Node,
+        set: PluginSet, directory: String, environment: PluginEnvironment, node: Node,
         sharedFeeds: SharedFeeds = SharedFeeds(), logger: Logger, fatal: @escaping FatalHandler
     ) {
         holder = PluginSetHolder(set)
         self.environment = environment
-        self.folder = folder
+        self.directory = directory
         self.logger = logger
         self.node = node
         times = WriteTimes(directory: environment.sinkDirectory, clusterID: node.clusterID)
@@ -65,7 +65,7 @@ package final class PolicyEngine: Sendable {
         worker = CredentialWorker()
     }
 
-    /// The folder with the files that plugins write.
+    /// The directory with the files that plugins write.
     package var sinkDirectory: String { environment.sinkDirectory }
 
     /// Starts the threads; throws when a plugin's sink or a reader of the store cannot be opened.
@@ -131,8 +131,8 @@ package final class PolicyEngine: Sendable {
         /// The generation of the set that it can replace.
         package let generation: UInt64
         /// The VMs for the plugin thread, and for each event loop.
-        package let events: Handover<EventHooks>
-        let chains: [Handover<HookChain>]
+        package let events: UnsafeTransfer<EventHooks>
+        let chains: [UnsafeTransfer<HookChain>]
     }
 
     /// Loads and checks a set without replacing the current one.
@@ -142,11 +142,11 @@ package final class PolicyEngine: Sendable {
         var newest = old.shared
         if let shared, shared.activation >= newest?.activation ?? 0 { newest = shared }
         let set = try PluginSet(
-            bindings: own ?? old.own.map(\.binding), folder: folder, environment: environment, shared: newest,
+            bindings: own ?? old.own.map(\.binding), directory: directory, environment: environment, shared: newest,
             previous: old)
         return Loaded(
             set: set, generation: generation, events: try thread.prepare(set),
-            chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in Handover(HookChain(set)) })
+            chains: (0..<gateCount.load(ordering: .relaxed)).map { _ in UnsafeTransfer(HookChain(set)) })
     }
 
     /// Starts the plugins of a new shared set as a dry run.
@@ -154,7 +154,7 @@ package final class PolicyEngine: Sendable {
     /// - Throws: the error that would prevent their start.
     func tryOut(_ shared: SharedBindings) throws {
         try PluginTrial.run(
-            own: holder.current.own.map(\.binding), folder: folder, environment: environment, shared: shared)
+            own: holder.current.own.map(\.binding), directory: directory, environment: environment, shared: shared)
     }
 
     /// Uses a loaded set at once, without waiting for the plugin thread. Requests that see it queue their records
@@ -194,8 +194,8 @@ package final class PolicyEngine: Sendable {
             let statistics = plugin.shared.hookStatistics
             let calls = statistics.reduce(UInt64(0)) { $0 &+ $1.calls }
             let denies = statistics.reduce(UInt64(0)) { $0 &+ $1.denies }
-            let errors = statistics.reduce(UInt64(0)) { sum, figure in
-                figure.errors.reduce(sum, &+)
+            let errors = statistics.reduce(UInt64(0)) { sum, statistic in
+                statistic.errors.reduce(sum, &+)
             }
             let hooks = PluginHook.allCases.filter { plugin.hooks.contains($0) }
                 .map { "\"\($0.name)\"" }.joined(separator: ",")
@@ -235,7 +235,7 @@ package final class PolicyEngine: Sendable {
             statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : Double(thread.watchdog.busyNanoseconds) / 1e9
             return PolicyMetrics.text(
                 holder.current, statistics, required: required.load(ordering: .relaxed),
-                judgedAgain: judgedAgain.load(ordering: .relaxed))
+                evaluatedAgain: evaluatedAgain.load(ordering: .relaxed))
         }
     }
 }

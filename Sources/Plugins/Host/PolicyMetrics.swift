@@ -7,7 +7,7 @@ import MoonraftPluginRuntime
 enum PolicyMetrics {
     /// - Parameter required: the activation of the cluster's plugins that this member needs.
     static func text(
-        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, judgedAgain: UInt64
+        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64
     ) -> String {
         var out = Exposition()
         if set.isEmpty && required == 0 { return "" }
@@ -16,11 +16,11 @@ enum PolicyMetrics {
             Double(set.shared?.set ?? 0))
         out.single(
             "moonraft_plugin_set_loaded", .gauge,
-            "1 if this member has loaded the plugins of the cluster; otherwise it refuses requests.",
+            "1 if this member has loaded the plugins of the cluster; otherwise it rejects requests.",
             (set.shared?.activation ?? 0) >= required ? 1 : 0)
         out.single(
             "moonraft_plugin_judged_again_total", .counter,
-            "Requests that were evaluated again because the cluster changed its plugins.", Double(judgedAgain))
+            "Requests that were evaluated again because the cluster changed its plugins.", Double(evaluatedAgain))
         for family in set.metricFamilies() { append(family, to: &out) }
         for family in set.hostMetricFamilies() { append(family, to: &out) }
         out.single(
@@ -33,7 +33,8 @@ enum PolicyMetrics {
             Double(thread.auditGaps))
         out.single(
             "moonraft_plugin_audit_refusals_total", .counter,
-            "Requests refused because their required audit record could not be written.", Double(thread.auditRefusals))
+            "Requests rejected because their required audit record could not be written.",
+            Double(thread.auditRejections))
         out.single(
             "moonraft_plugin_audit_failing", .gauge,
             "1 while requests are rejected because the sink of their required audit record fails or is stalled.",
@@ -44,7 +45,7 @@ enum PolicyMetrics {
             thread.stallSeconds)
         out.single(
             "moonraft_plugin_events_dropped_total", .counter,
-            "Events without a revision that were dropped because too many waited.", Double(thread.droppedFacts))
+            "Events without a revision that were dropped because too many waited.", Double(thread.droppedEvents))
         func feeds(_ name: String, _ type: MetricType, _ help: String, _ value: (FeedStatistics) -> Double) {
             out.family("moonraft_plugin_event_\(name)", type, help)
             for feed in thread.feeds {

@@ -133,25 +133,25 @@ package final class SharedPlugins: Sendable {
     private final class Work: @unchecked Sendable {
         // Unchecked: the starting thread makes the first round, all others run on the thread of `owner`.
         private unowned let owner: SharedPlugins
-        private var told: UInt64
+        private var reported: UInt64
         private var retry: (activation: UInt64, at: UInt64) = (0, 0)
         /// This member's response to an activation: the reason for a rejection, or an empty string.
-        private var answer: (activation: UInt64, refusal: String)?
+        private var response: (activation: UInt64, rejection: String)?
         /// Digests of packages whose tests have passed here.
         private var tested: Set<String> = []
 
         init(_ owner: SharedPlugins) {
             self.owner = owner
-            told = owner.engine.holder.generation
+            reported = owner.engine.holder.generation
         }
 
         func round() {
             let (cluster, failure, problem) = owner.state.withLock { ($0.cluster, $0.failure, $0.problem) }
             catchUp(cluster, failure, problem)
-            if let pending = cluster.pending { judge(pending, cluster) }
+            if let pending = cluster.pending { evaluate(pending, cluster) }
             let generation = owner.engine.holder.generation
-            if generation != told {
-                told = generation
+            if generation != reported {
+                reported = generation
                 owner.changed(owner.engine.holder.current)
             }
         }
@@ -196,21 +196,21 @@ package final class SharedPlugins: Sendable {
         }
 
         /// Checks the set of an activation and responds. The response is repeated until it is in the log.
-        private func judge(_ pending: PluginActivation, _ cluster: PluginState) {
-            let hasAnswered = pending.agreed.contains(owner.node.memberID)
+        private func evaluate(_ pending: PluginActivation, _ cluster: PluginState) {
+            let hasResponded = pending.agreed.contains(owner.node.memberID)
             // The member's own bindings may have changed after it accepted the activation.
             let isPrepared = owner.state.withLock { state in
                 state.prepared.map {
                     $0.set.shared?.activation == pending.id && $0.generation == owner.engine.holder.generation
                 } ?? false
             }
-            if answer?.activation != pending.id || (answer?.refusal == "" && !isPrepared) {
-                answer = (pending.id, prepare(pending, cluster))
-            } else if hasAnswered {
+            if response?.activation != pending.id || (response?.rejection == "" && !isPrepared) {
+                response = (pending.id, prepare(pending, cluster))
+            } else if hasResponded {
                 return
             }
-            guard let answer, !hasAnswered || !answer.refusal.isEmpty else { return }
-            let command = Command.pluginVote(pending.id, by: owner.node.memberID, refusal: answer.refusal)
+            guard let response, !hasResponded || !response.rejection.isEmpty else { return }
+            let command = Command.pluginVote(pending.id, by: owner.node.memberID, rejection: response.rejection)
             _ = owner.node.propose(command, waiter: nil)
         }
 
@@ -220,10 +220,10 @@ package final class SharedPlugins: Sendable {
                 let shared = try SharedBindings(cluster, activation: pending.id, set: pending.set)
                 let loaded = try owner.engine.load(shared: shared)
                 try owner.engine.tryOut(shared)
-                let folder = owner.node.options.dataDirectory + "/plugin-tests"
+                let directory = owner.node.options.dataDirectory + "/plugin-tests"
                 for package in shared.packages.values.sorted(by: { $0.name < $1.name })
                 where !tested.contains(package.digest) {
-                    let failures = try PluginTestRunner.run(package, in: folder).failures
+                    let failures = try PluginTestRunner.run(package, in: directory).failures
                     if let first = failures.first {
                         return "\(failures.count) tests of \(package.name) fail, first \"\(first.name)\": "
                             + (first.failure ?? "")

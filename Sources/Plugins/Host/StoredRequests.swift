@@ -7,8 +7,8 @@ import MoonraftPluginTools
 
 extension StoredHistory {
     /// The store as plugins read it: its current state. The write times of its revisions are unknown.
-    package func view() throws -> JudgingStore {
-        JudgingStore(
+    package func view() throws -> EvaluatingStore {
+        EvaluatingStore(
             store: store, reader: try makeReader(), written: { _ in (nil, Double(wallClockNanoseconds()) / 1e9) })
     }
 

@@ -28,7 +28,7 @@ package final class TimeZones: Sendable {
         return rules
     }
 
-    /// Whether the name stays inside the folder.
+    /// Whether the name stays inside the directory.
     private static func isName(_ name: String) -> Bool {
         guard name.utf8.count <= 64, !name.isEmpty else { return false }
         return name.split(separator: "/", omittingEmptySubsequences: false).allSatisfy { part in

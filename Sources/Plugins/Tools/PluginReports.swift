@@ -12,9 +12,9 @@ package enum PluginReports {
     package static func check(path: String) throws(PluginError) -> String {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
-        let mistakes = try mistakes(package, manifest)
-        if !mistakes.isEmpty {
-            throw PluginError(message: "\(manifest.name) has errors\n\(mistakes.joined(separator: "\n"))")
+        let errors = try errors(package, manifest)
+        if !errors.isEmpty {
+            throw PluginError(message: "\(manifest.name) has errors\n\(errors.joined(separator: "\n"))")
         }
         let needs = manifest.config.filter { $0.schema.isRequired }.map(\.name)
         let mode = needs.isEmpty ? "enforce" : "off"
@@ -26,17 +26,17 @@ package enum PluginReports {
             """
         var environment = PluginEnvironment(configurationDirectory: package.directory, sinkDirectory: package.directory)
         environment.openSink = { _ throws(SinkError) in throw SinkError("no sinks during a check") }
-        var refusal: String?
+        var rejection: String?
         if needs.isEmpty {
             do {
                 let table = try TOMLDocument.parse(text: toml, file: "plugin check")
                 let bindings = try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table))
-                _ = try PluginSet(bindings: bindings, folder: "", environment: environment)
+                _ = try PluginSet(bindings: bindings, directory: "", environment: environment)
             } catch let error as ConfigurationError {
                 throw PluginError(error)
-            } catch let error as PluginError where error.refusal != nil && !manifest.config.isEmpty {
+            } catch let error as PluginError where error.rejection != nil && !manifest.config.isEmpty {
                 // Some plugins need one of several keys.
-                refusal = error.refusal
+                rejection = error.rejection
             } catch let error as PluginError {
                 // The binding was created here, so its location would only confuse the user.
                 throw PluginError(
@@ -56,7 +56,7 @@ package enum PluginReports {
         ]
         lines += PluginLint.warnings(package, manifest).map { "  warning       \($0), which plugins do not have" }
         if !needs.isEmpty { lines.append("  not run       init: it needs config \(needs.joined(separator: ", "))") }
-        if let refusal { lines.append("  not loaded    init refuses the default configuration: \(refusal)") }
+        if let rejection { lines.append("  not loaded    init rejects the default configuration: \(rejection)") }
         return lines.joined(separator: "\n") + "\n"
     }
 
@@ -64,11 +64,11 @@ package enum PluginReports {
     ///
     /// - Returns: the errors that would only show when the code runs, with file and line.
     /// - Throws: the first syntax error.
-    package static func mistakes(
+    package static func errors(
         _ package: PluginPackage, _ manifest: PluginManifest
     ) throws(PluginError) -> [String] {
         try PluginCheck.syntax(package, tests: true)
-        return PluginLint.mistakes(package, manifest).map { "\(package.directory)/\($0)" }
+        return PluginLint.errors(package, manifest).map { "\(package.directory)/\($0)" }
     }
 
     private static func list(_ names: [String]) -> String { names.isEmpty ? "none" : names.joined(separator: ", ") }

@@ -23,7 +23,7 @@ package enum SetCheck {
         let warnings = Mutex([String]())
         do throws(PluginError) {
             let shared = try SharedBindings(activation: 0, set: 0, text: text, packages: packages)
-            try PluginTrial.run(own: [], folder: "", environment: environment, shared: shared) { entry in
+            try PluginTrial.run(own: [], directory: "", environment: environment, shared: shared) { entry in
                 guard entry.message == PluginCheck.undecided else { return }
                 let error = entry.fields.first?.value ?? ""
                 warnings.withLock { $0.append("\(entry.plugin): \(entry.message); here it fails with: \(error)") }
@@ -43,7 +43,7 @@ package enum SetCheck {
     private static func problem(_ error: PluginError, in bindings: [PluginBinding]) -> Problem {
         guard let place = error.location, place.file == SharedBindings.fileName(set: 0),
             let binding = bindings.last(where: { $0.location.line <= place.line })
-        else { return Problem(message: "\(error)", advice: "Correct the package and push its folder again.") }
+        else { return Problem(message: "\(error)", advice: "Correct the package and push its directory again.") }
         return Problem(
             message: "the binding \"\(binding.id)\": \(error.message)", advice: "Correct it in the file of --bindings.")
     }
@@ -56,7 +56,8 @@ package enum SetCheck {
         throw Problem(
             message: "the shadow \"\(shadow.id)\" has the same package and configuration as \"\(original.id)\"; "
                 + "a new version of \"\(original.name)\" would replace the old one in both",
-            advice: "Give the new version another package name, in plugin.toml and as its folder, and bind that name "
+            advice:
+                "Give the new version another package name, in plugin.toml and as its directory, and bind that name "
                 + "with shadow_of. With --replace, put both bindings into the file.")
     }
 

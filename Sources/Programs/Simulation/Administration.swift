@@ -29,7 +29,7 @@ extension Simulation {
             guard let command = try? Command.parse(bytes) else {
                 preconditionFailure("a client's command is malformed")
             }
-            let isAllowed = (try? auth.rights(of: user)?.check(command.kind, command.body)) != nil
+            let isAllowed = (try? auth.permissions(of: user)?.check(command.kind, command.body)) != nil
             let caller = Caller(user: user, revision: isAllowed ? auth.revision : .max)
             let signed = Command.encode(kind: command.kind, body: command.body, caller: caller)
             if command.requirements.isEmpty { return (signed, caller) }

@@ -37,15 +37,16 @@ enum UserChange {
 
 struct AuthModel {
     /// The expected outcome of a command.
-    enum Verdict {
+    enum Expectation {
         case allowed
         /// A change of users and roles that meets the rules.
         case valid
         /// Denied because there is no user or no permission.
         case denied
-        /// Refused because the user was removed after it had been checked. A new user of that name is a different user.
+        /// Rejected because the user was removed after it had been checked. A new user of that name is a different
+        /// user.
         case ended
-        /// Refused by a rule for users and roles.
+        /// Rejected by a rule for users and roles.
         case invalid
         /// It depends on the keys of a lease, which the model does not follow.
         case unknown
@@ -65,18 +66,18 @@ struct AuthModel {
     private var roles: [AuthName: [AuthPermission]] = [:]
 
     /// Takes the next command of the log.
-    mutating func judge(_ kind: Operation.Kind, by caller: Caller?) -> Verdict {
+    mutating func evaluate(_ kind: Operation.Kind, by caller: Caller?) -> Expectation {
         if isEnabled {
             guard let caller, let user = users[caller.user] else { return .denied }
             if caller.revision < user.since { return .ended }
-            let verdict = user.roles.contains(Self.root) ? .allowed : judge(kind, of: user)
-            if verdict != .allowed { return verdict }
+            let expectation = user.roles.contains(Self.root) ? .allowed : evaluate(kind, of: user)
+            if expectation != .allowed { return expectation }
         }
         if case .users(let change) = kind { return make(change) ? .valid : .invalid }
         return .allowed
     }
 
-    private func judge(_ kind: Operation.Kind, of user: User) -> Verdict {
+    private func evaluate(_ kind: Operation.Kind, of user: User) -> Expectation {
         switch kind {
         case .put(let key, _, let lease):
             if !may(.write, key, user) { return .denied }

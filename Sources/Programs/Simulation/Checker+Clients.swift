@@ -28,7 +28,7 @@ extension Checker {
         {
             checkLimit(operation, key, limit, result)
         }
-        if let error = result.error { return refused(operation, error) }
+        if let error = result.error { return rejected(operation, error) }
         // A write must get a higher revision than everything that was known when it was requested.
         let isChange = result.events != nil
         require(
@@ -70,7 +70,7 @@ extension Checker {
         }
     }
 
-    /// Checks a put with a limit: it is refused exactly when its key is new and there are enough others.
+    /// Checks a put with a limit: it is rejected exactly when its key is new and there are enough others.
     private func checkLimit(_ operation: Operation, _ key: [UInt8], _ limit: Int, _ result: ApplyResult) {
         let before = result.error == nil ? result.revision - 1 : result.revision
         let fits = history.version(of: key, at: before) != nil || history.count(at: before) < limit
@@ -81,7 +81,7 @@ extension Checker {
         if !fits { requirementsFailed += 1 }
     }
 
-    private func refused(_ operation: Operation, _ error: ApplyError) {
+    private func rejected(_ operation: Operation, _ error: ApplyError) {
         let isPossible: Bool
         switch (operation.kind, error) {
         case (.put(_, _, let lease), .leaseNotFound):
@@ -95,7 +95,7 @@ extension Checker {
         case (.compact, .compacted), (.compact, .futureRevision): isPossible = true
         default: isPossible = false
         }
-        require(isPossible, "operation \(operation.number) (\(operation.kind.name)) is refused with \(error)")
+        require(isPossible, "operation \(operation.number) (\(operation.kind.name)) is rejected with \(error)")
     }
 
     private func number(_ body: [UInt8], field: UInt32) -> Int64 {
@@ -126,8 +126,8 @@ extension Checker {
     }
 
     /// Checks the response to a range request at `revision`.
-    func answered(
-        _ operation: Operation, key: [UInt8]?, isSerializable: Bool, asked: Int64, reply: [UInt8],
+    func responded(
+        _ operation: Operation, key: [UInt8]?, isSerializable: Bool, asked: Int64, response: [UInt8],
         revision: Int64
     ) {
         readsChecked += 1
@@ -138,7 +138,7 @@ extension Checker {
                     + "\(operation.floor) was known when it was asked")
             acknowledgedRevision = max(acknowledgedRevision, revision)
         }
-        if let problem = history.check(reply, at: asked > 0 ? asked : revision, key: key) {
+        if let problem = history.check(response, at: asked > 0 ? asked : revision, key: key) {
             fail("read \(operation.number) on member \(operation.member): \(problem)")
         }
     }
@@ -157,7 +157,7 @@ extension Checker {
     func renewed(_ operation: Operation, lease id: Int64, seconds: Int64?) {
         guard let seconds, seconds > 0 else {
             let record = leases[id]
-            // An expired lease may be refused while its revocation is in progress.
+            // An expired lease may be rejected while its revocation is in progress.
             let mayBeGone =
                 record?.endedAt != nil || record?.ttlSeconds ?? 0 == 0
                 || (record?.promisedUntil ?? 0) <= now
@@ -170,7 +170,7 @@ extension Checker {
     }
 
     /// Checks the response to a query about a lease. Everything promised before the query must still hold.
-    func toldTimeToLive(_ operation: Operation, lease id: Int64, _ status: LeaseStatus?) {
+    func reportedTimeToLive(_ operation: Operation, lease id: Int64, _ status: LeaseStatus?) {
         guard operation.promisedUntil > now, leases[id]?.endedAt == nil else { return }
         guard let status, let left = status.remainingSeconds else {
             return fail("lease \(id) is unknown to member \(operation.member) while it is promised")

@@ -24,7 +24,7 @@ final class Checker {
     /// The log index of each committed operation.
     private var placed: [UInt64: LogIndex] = [:]
     /// Operations that were reported to clients as never applied.
-    private var refused: [UInt64: NodeError] = [:]
+    private var rejected: [UInt64: NodeError] = [:]
     private var stateHashes: [LogIndex: StateDigest] = [:]
     private var results: [LogIndex: UInt64] = [:]
 
@@ -32,7 +32,7 @@ final class Checker {
     /// The commands of clients, by operation, with the caller and the activation of plugins in them.
     var asked: [UInt64: (kind: Operation.Kind, caller: Caller?, activation: UInt64)] = [:]
     private var auth = AuthModel()
-    private var verdicts: [LogIndex: AuthModel.Verdict] = [:]
+    private var expectations: [LogIndex: AuthModel.Expectation] = [:]
 
     /// The activation of plugins that is current after the last applied entry.
     private var activation: UInt64 = 0
@@ -51,9 +51,9 @@ final class Checker {
     var stateHashesCompared = 0
     var readsChecked = 0
     var writesAcknowledged = 0
-    /// Commands that members refused because of their users, once for each member.
+    /// Commands that members rejected because of their users, once for each member.
     var writesDenied = 0
-    /// Puts with a limit that were correctly refused.
+    /// Puts with a limit that were correctly rejected.
     var requirementsFailed = 0
     var eventsChecked = 0
     var operationsAnswered = 0
@@ -229,7 +229,7 @@ final class Checker {
                 committed.append(Committed(term: slot.term, digest: slot.digest))
                 let operation = known[Position(index: next, term: slot.term)]?.operation
                 if let command = operation.flatMap({ asked[$0] }) {
-                    verdicts[next] = auth.judge(command.kind, by: command.caller)
+                    expectations[next] = auth.evaluate(command.kind, by: command.caller)
                 }
             }
             next += 1
@@ -271,8 +271,8 @@ final class Checker {
             isCommitted(index: entry.index, term: entry.term),
             "member \(member) applies entry \(entry.index) of term \(entry.term), which is not committed")
         // Plugins are checked before users.
-        if let verdict = verdicts[entry.index], entry.result.error != .pluginsChanged {
-            check(entry, verdict, of: member)
+        if let expectation = expectations[entry.index], entry.result.error != .pluginsChanged {
+            check(entry, expectation, of: member)
         }
         var digest = fold(entry.result.body, UInt64(bitPattern: entry.result.revision))
         if let events = entry.result.events { digest = fold(events.bytes, digest) }
@@ -288,11 +288,11 @@ final class Checker {
     }
 
     /// Checks that a command is applied exactly when its user has permission at this position in the log.
-    private func check(_ entry: AppliedEntry, _ verdict: AuthModel.Verdict, of member: NodeID) {
+    private func check(_ entry: AppliedEntry, _ expectation: AuthModel.Expectation, of member: NodeID) {
         let error = entry.result.error
         let isDenied = error == .permissionDenied || error == .userNameEmpty
         let isAsExpected =
-            switch verdict {
+            switch expectation {
             case .allowed: !isDenied && error != .sessionEnded
             case .valid: error == nil
             case .denied: isDenied
@@ -302,7 +302,7 @@ final class Checker {
             }
         require(
             isAsExpected,
-            "entry \(entry.index) should be \(verdict); member \(member) gives \(String(describing: error))")
+            "entry \(entry.index) should be \(expectation); member \(member) gives \(String(describing: error))")
         if isDenied { writesDenied += 1 }
     }
 
@@ -312,9 +312,9 @@ final class Checker {
                 fail("operation \(operation) was applied at \(other) and at \(entry.index)")
             }
             placed[operation] = entry.index
-            if let command = asked[operation] { checkPlugins(entry, command.kind, judgedUnder: command.activation) }
-            if let error = refused[operation] {
-                fail("operation \(operation) was refused for good with \(error) and is applied at \(entry.index)")
+            if let command = asked[operation] { checkPlugins(entry, command.kind, evaluatedUnder: command.activation) }
+            if let error = rejected[operation] {
+                fail("operation \(operation) was rejected for good with \(error) and is applied at \(entry.index)")
             }
         }
         switch entry.result.effect {
@@ -335,24 +335,24 @@ final class Checker {
     }
 
     /// Checks that a write only passes if it was evaluated by the plugins that are active at its position in the log.
-    private func checkPlugins(_ entry: AppliedEntry, _ kind: Operation.Kind, judgedUnder judged: UInt64) {
-        let isOld = kind.isJudgedByPlugins && judged != activation
+    private func checkPlugins(_ entry: AppliedEntry, _ kind: Operation.Kind, evaluatedUnder evaluated: UInt64) {
+        let isOld = kind.isEvaluatedByPlugins && evaluated != activation
         require(
             (entry.result.error == .pluginsChanged) == isOld,
-            "entry \(entry.index) was evaluated under activation \(judged), \(activation) is active, and it gives "
+            "entry \(entry.index) was evaluated under activation \(evaluated), \(activation) is active, and it gives "
                 + "\(String(describing: entry.result.error))")
     }
 
     /// Records a response that says that the operation was not applied. A timeout does not say that.
-    func refused(_ operation: Operation, _ error: NodeError) {
+    func rejected(_ operation: Operation, _ error: NodeError) {
         switch error {
         case .timedOut, .timedOutByLeaderFailure, .stopped: return
         default: break
         }
         if let index = placed[operation.number] {
-            fail("operation \(operation.number) is refused for good with \(error), and was applied at \(index)")
+            fail("operation \(operation.number) is rejected for good with \(error), and was applied at \(index)")
         }
-        refused[operation.number] = error
+        rejected[operation.number] = error
     }
 
     func place(of operation: UInt64) -> LogIndex? { placed[operation] }

@@ -13,10 +13,10 @@ extension Simulation {
         var ids = (peers.map(\.id) + leaving).filter { $0 != member.id }
         // Peers that were admitted before this member knew them stay until the log lists them.
         ids += process.links.filter { id in
-            !ids.contains(id) && !process.refusedPeers.contains(id) && knowsLaterMembership(id, than: process)
+            !ids.contains(id) && !process.rejectedPeers.contains(id) && knowsLaterMembership(id, than: process)
         }
         for id in ids where !process.links.contains(id) {
-            schedule(.greet(from: member.id, run: member.run, to: id), after: hostRandom.within(knobs.delay))
+            schedule(.sendHello(from: member.id, run: member.run, to: id), after: hostRandom.within(knobs.delay))
         }
         process.links = ids
     }
@@ -24,7 +24,7 @@ extension Simulation {
     /// Lets processes that have lost their connection to a started process try again.
     func connectOthers(to member: SimulatedMember) {
         for other in members where other.process?.links.contains(member.id) == true {
-            schedule(.greet(from: other.id, run: other.run, to: member.id), after: hostRandom.within(knobs.delay))
+            schedule(.sendHello(from: other.id, run: other.run, to: member.id), after: hostRandom.within(knobs.delay))
         }
     }
 
@@ -38,59 +38,60 @@ extension Simulation {
     }
 
     private func knowsLaterMembership(_ id: NodeID, than process: MemberProcess) -> Bool {
-        member(id)?.process?.replica.standing.knowsLaterMembership(than: process.replica.standing) == true
+        member(id)?.process?.replica.peerInfo.knowsLaterMembership(than: process.replica.peerInfo) == true
     }
 
     /// Repeats the Hello until the process is admitted, as long as both run.
-    func greet(from: NodeID, run: Int, to: NodeID) {
+    func sendHello(from: NodeID, run: Int, to: NodeID) {
         guard let (_, sender) = process(from, run), let receiver = member(to), let process = receiver.process
         else { return }
         let peer = PeerRun(id: from, run: run)
         if process.admitted.contains(peer) || !sender.links.contains(to) { return }
-        schedule(.greet(from: from, run: run, to: to), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
+        schedule(.sendHello(from: from, run: run, to: to), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
         if network.isCut(from: from, to: to) || network.isCut(from: to, to: from) { return }
         // The same rule as in the transport (Admission.swift).
         let isAcceptable = process.links.contains(from) || knowsLaterMembership(from, than: process)
-        if process.refusedPeers.contains(from) || !isAcceptable { return }
+        if process.rejectedPeers.contains(from) || !isAcceptable { return }
         process.undecided[nextHandshake] = peer
         post(
-            .greeted(PeerGreeting(peer: from, standing: sender.replica.standing, handshake: nextHandshake)),
+            .receivedHello(PeerHello(peer: from, peerInfo: sender.replica.peerInfo, handshake: nextHandshake)),
             to: receiver)
         nextHandshake += 1
     }
 
     func perform(_ effect: HandshakeEffect, _ member: SimulatedMember, _ process: MemberProcess) {
         switch effect {
-        case .record(let roster):
+        case .record(let incarnations):
             do {
-                try process.roster.save(roster)
+                try process.incarnations.save(incarnations)
             } catch {
                 trace.write(now, "m\(member.id) roster: \(error)")
                 checker.require(member.disk.hasFailed, "member \(member.id): \(error)")
                 stop(member, losesPower: hostRandom.chance(knobs.powerLossPerMille))
             }
-        case .greetAs(let standing):
+        case .sendHelloAs(let peerInfo):
             // New connections get it from the replica. Existing ones are informed here.
             let peer = PeerRun(id: member.id, run: member.run)
             for other in members where other.process?.admitted.contains(peer) == true {
                 if network.isCut(from: member.id, to: other.id) { continue }
-                post(.greeted(PeerGreeting(peer: member.id, standing: standing, handshake: nil)), to: other)
+                post(.receivedHello(PeerHello(peer: member.id, peerInfo: peerInfo, handshake: nil)), to: other)
             }
-        case .answer(let handshake, let refusal):
+        case .response(let handshake, let rejection):
             guard let peer = process.undecided.removeValue(forKey: handshake) else { return }
-            trace.write(now, "m\(member.id) lets m\(peer.id) in: \(refusal.map { "no, \($0.reason)" } ?? "yes")")
-            guard refusal != nil else {
+            trace.write(now, "m\(member.id) lets m\(peer.id) in: \(rejection.map { "no, \($0.reason)" } ?? "yes")")
+            guard rejection != nil else {
                 process.admitted.insert(peer)
                 if !process.links.contains(peer.id) {
                     process.links.append(peer.id)
                     schedule(
-                        .greet(from: member.id, run: member.run, to: peer.id), after: hostRandom.within(knobs.delay))
+                        .sendHello(from: member.id, run: member.run, to: peer.id), after: hostRandom.within(knobs.delay)
+                    )
                 }
                 return
             }
             guard let (sender, _) = self.process(peer.id, peer.run) else { return }
-            let standing = process.replica.standing
-            post(.greeted(PeerGreeting(peer: member.id, standing: standing, handshake: nil)), to: sender)
+            let peerInfo = process.replica.peerInfo
+            post(.receivedHello(PeerHello(peer: member.id, peerInfo: peerInfo, handshake: nil)), to: sender)
         case .leave(let reason):
             trace.write(now, "m\(member.id) leaves: \(reason)")
             member.fate = .lost

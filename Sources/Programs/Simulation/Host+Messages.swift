@@ -42,7 +42,7 @@ extension Simulation {
             return
         }
         trace.note(now, 5, message.from, message.to)
-        guard let process = member.process, !process.refusedPeers.contains(message.from),
+        guard let process = member.process, !process.rejectedPeers.contains(message.from),
             process.admitted.contains(PeerRun(id: message.from, run: run))
         else { return }
         post(.received(message), to: member)
@@ -89,7 +89,7 @@ extension Simulation {
     func snapshotArrives(_ transfer: SnapshotTransfer) {
         guard let member = member(transfer.to), let process = member.process,
             !network.isCut(from: transfer.from, to: transfer.to),
-            !process.refusedPeers.contains(transfer.from),
+            !process.rejectedPeers.contains(transfer.from),
             process.admitted.contains(PeerRun(id: transfer.from, run: transfer.fromRun))
         else { return snapshotEnds(transfer, false) }
         if !member.snapshots.contains(where: { $0.metadata == transfer.file.metadata }) {
@@ -149,7 +149,7 @@ extension Simulation {
             }
             return "t\(raft.term) \(raft.body)"
         case .request(let request): return "t\(request.term) request \(request.number)"
-        case .reply(let reply): return "reply \(reply.number) × \(reply.count) \(reply.body)"
+        case .response(let response): return "reply \(response.number) × \(response.count) \(response.body)"
         case .report(let report): return "hash of compaction \(report.compactRevision)"
         }
     }

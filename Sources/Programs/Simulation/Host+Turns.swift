@@ -67,7 +67,7 @@ extension Simulation {
         for effect in effects.handshakes where member.process === process { perform(effect, member, process) }
         guard member.process === process else { return }
         if let peers = effects.peers {
-            process.refusedPeers = effects.removedPeers
+            process.rejectedPeers = effects.removedPeers
             if !peers.isEmpty { connect(member, process, to: peers) }
         }
         if let batch = effects.persist { handOut(batch, member, process) }
@@ -81,11 +81,11 @@ extension Simulation {
             trace.note(now, 3, member.id, applied.index, applied.term)
             if let batch = applied.result.events { publish(batch, member, process) }
         }
-        for pending in effects.answers {
+        for pending in effects.responses {
             guard let waiter = pending.waiter as? OperationWaiter else { continue }
             checker.require(!waiter.isAnswered, "operation \(waiter.number) gets two responses")
             waiter.isAnswered = true
-            answered(waiter.number, pending.answer, member, process)
+            responded(waiter.number, pending.response, member, process)
         }
         if let pending = effects.commit { enqueue(.commit(pending), member, process) }
         for request in effects.snapshots { enqueue(.copy(request), member, process) }

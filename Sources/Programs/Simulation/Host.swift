@@ -30,7 +30,7 @@ extension Simulation {
                 return
             }
             member.process = process
-            if member.founders.isEmpty {
+            if member.initialMembers.isEmpty {
                 let found = lookup(for: member)
                 process.replica.join(found)
                 connect(member, process, to: found)
@@ -99,9 +99,9 @@ extension Simulation {
         replica.clusterVersion = "3.6.0"
         replica.activationTimeoutMilliseconds = 3_000
         // Longer than any fault, so members that know more are always heard in time.
-        replica.foundingWaitMilliseconds = 40_000
+        replica.bootstrapWaitMilliseconds = 40_000
         var options = RecoveryOptions(
-            beginning: member.founders.isEmpty ? .join : .found(member.founders), clusterID: 1,
+            beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers), clusterID: 1,
             memberID: member.id,
             member: Member(
                 id: member.id, name: "m\(member.id)", peerURLs: ["http://m\(member.id)"],

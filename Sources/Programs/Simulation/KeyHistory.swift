@@ -89,14 +89,14 @@ struct KeyHistory {
     func count(at revision: Int64) -> Int { keys.count { version(of: $0, at: revision) != nil } }
 
     /// Compares the keys in a RangeResponse with the keys that existed at `revision`.
-    func check(_ reply: [UInt8], at revision: Int64, key only: [UInt8]?) -> String? {
+    func check(_ response: [UInt8], at revision: Int64, key only: [UInt8]?) -> String? {
         guard revision <= self.revision else { return "revision \(revision) has not happened yet" }
         var expected: [([UInt8], Version)] = []
         for key in only.map({ [$0] }) ?? keys {
             if let version = version(of: key, at: revision) { expected.append((key, version)) }
         }
         var position = 0
-        let problem = reply.withUnsafeBytes { bytes -> String? in
+        let problem = response.withUnsafeBytes { bytes -> String? in
             var reader = ProtoReader(bytes)
             do throws(DecodeError) {
                 while let tag = try reader.next() {

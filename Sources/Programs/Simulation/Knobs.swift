@@ -4,7 +4,7 @@
 /// The conditions of one run.
 struct Knobs {
     // The cluster.
-    var founders: Int
+    var initialMembers: Int
     var tick: Nanoseconds
     var electionTicks: Int
     var heartbeatTicks: Int
@@ -66,7 +66,7 @@ struct Knobs {
     var emptiesDisks: Bool
 
     init(random: inout SimulationRandom, operations: Int) {
-        founders = random.pick([3, 3, 3, 3, 4, 5, 5, 5, 6, 7])
+        initialMembers = random.pick([3, 3, 3, 3, 4, 5, 5, 5, 6, 7])
         tick = random.pick([10, 20, 50, 100]) * millisecond
         electionTicks = random.within(5...15)
         heartbeatTicks = random.chance(800) ? 1 : 2
@@ -121,7 +121,7 @@ struct Knobs {
 
     /// One line for the trace and for a failing seed.
     var summary: String {
-        "founders=\(founders) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
+        "founders=\(initialMembers) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
             + "preVote=\(preVote) loss=\(lossPerMille) duplicate=\(duplicatePerMille) reorders=\(reorders) "
             + "catchUp=\(catchUpEntries) snapshotCount=\(snapshotCount) segment=\(segmentBytes) "
             + "clients=\(clients) keys=\(keys) membership=\(changesMembership) disks=\(breaksDisks) empties=\(emptiesDisks)"

@@ -72,7 +72,7 @@ extension Operation.Kind {
     }
 
     /// Whether plugins must have evaluated the request when it is applied.
-    var isJudgedByPlugins: Bool {
+    var isEvaluatedByPlugins: Bool {
         switch self {
         case .put, .add, .delete, .swap, .grant, .revoke, .compact: true
         default: false

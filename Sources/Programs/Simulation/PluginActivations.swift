@@ -13,7 +13,7 @@ extension Simulation {
         let digest = "sha256:" + String(repeating: pluginRandom.pick(["a", "b", "c"]), count: 64)
         let request: PluginRequest
         switch pluginRandom.below(10) {
-        case 0, 1: request = .push(piece: [UInt8](repeating: 7, count: pluginRandom.within(1...200)), digest: digest)
+        case 0, 1: request = .push(chunk: [UInt8](repeating: 7, count: pluginRandom.within(1...200)), digest: digest)
         case 2, 3: request = .add(digest: digest)
         case 4: request = .activate(.previous)
         case 5: request = .activate(.none)
@@ -28,8 +28,8 @@ extension Simulation {
         for member in members where member.isRunning {
             guard let pending = member.process?.replica.machine.plugins.pending, !pending.agreed.contains(member.id)
             else { continue }
-            let refusal = pluginRandom.chance(50) ? "refused" : ""
-            let vote = Command.pluginVote(pending.id, by: member.id, refusal: refusal)
+            let rejection = pluginRandom.chance(50) ? "refused" : ""
+            let vote = Command.pluginVote(pending.id, by: member.id, rejection: rejection)
             post(.propose(Proposal(entry: vote, waiter: nil)), to: member)
         }
     }

@@ -2,13 +2,13 @@ import MoonraftStateMachine
 
 /// A request to the cluster's plugins.
 enum PluginRequest {
-    case push(piece: [UInt8], digest: String)
+    case push(chunk: [UInt8], digest: String)
     case add(digest: String)
     case activate(PluginState.Target)
 
     var command: [UInt8] {
         switch self {
-        case .push(let piece, let digest): Command.pluginPiece(piece, 0, of: 1, digest: digest)
+        case .push(let chunk, let digest): Command.pluginChunk(chunk, 0, of: 1, digest: digest)
         case .add(let digest):
             Command.pluginSet(
                 PluginSetRecord(

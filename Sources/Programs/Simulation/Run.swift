@@ -16,7 +16,7 @@ package struct SimulationResult: Sendable {
     package var operations: Int
     package var answered: Int
     package var writes: Int
-    /// Commands that members refused because of the client's user.
+    /// Commands that members rejected because of the client's user.
     package var denied: Int
     package var reads: Int
     package var events: Int

@@ -38,7 +38,7 @@ struct PeerRun: Hashable {
 final class MemberProcess {
     let replica: Replica
     let wal: WAL
-    let roster: RosterStore
+    let incarnations: IncarnationStore
     /// Used for clients' reads. The replica has its own reader.
     let reader: BackendStateRecordReader
     /// The value of this process's monotonic clock at the start of the simulation.
@@ -50,8 +50,8 @@ final class MemberProcess {
     var isPaused = false
     /// Members whose connection broke and has not been restored.
     var unreachablePeers: [NodeID] = []
-    /// Members whose connections the transport refuses.
-    var refusedPeers: [NodeID] = []
+    /// Members whose connections the transport rejects.
+    var rejectedPeers: [NodeID] = []
     /// Members to which it connects and whose connections it accepts.
     var links: [NodeID] = []
     /// Hello messages that this replica has not decided on yet, by number.
@@ -77,7 +77,7 @@ final class MemberProcess {
     init(_ recovered: Recovered, reader: BackendStateRecordReader, clockOffset: Nanoseconds) {
         replica = recovered.replica
         wal = recovered.wal
-        roster = recovered.rosterStore
+        incarnations = recovered.incarnationStore
         self.reader = reader
         self.clockOffset = clockOffset
         commitIndex = replica.commitIndex
@@ -98,7 +98,7 @@ final class SimulatedMember {
 
     let id: NodeID
     /// The members in its configuration at the first start; empty for a joining member.
-    let founders: [Member]
+    let initialMembers: [Member]
     /// Whether it was added as a learner.
     let isLearner: Bool
     private(set) var disk = SimulatedDisk()
@@ -116,9 +116,9 @@ final class SimulatedMember {
     /// The log that it had durably before. Its acknowledgements may still be in flight, and they count.
     private(set) var lostLog: LogMirror?
 
-    init(id: NodeID, founders: [Member], isLearner: Bool = false) {
+    init(id: NodeID, initialMembers: [Member], isLearner: Bool = false) {
         self.id = id
-        self.founders = founders
+        self.initialMembers = initialMembers
         self.isLearner = isLearner
     }
 
@@ -135,7 +135,7 @@ final class SimulatedMember {
 }
 
 /// Receives the response to one operation. Called once, or never if the process ends.
-final class OperationWaiter: ReplyWaiter, @unchecked Sendable {
+final class OperationWaiter: ResponseWaiter, @unchecked Sendable {
     // Unchecked: the simulation runs on one thread.
     let number: UInt64
     var isAnswered = false
@@ -145,5 +145,5 @@ final class OperationWaiter: ReplyWaiter, @unchecked Sendable {
     var loopIndex: Int { 0 }
 
     /// The simulator's host takes the responses directly from the effects.
-    func replicaAnswered(_ answer: ReplicaAnswer) {}
+    func replicaResponded(_ response: ReplicaResponse) {}
 }

@@ -18,7 +18,7 @@ enum SimulationEvent {
     /// `run` identifies the sender's process.
     case deliver(PeerMessage, run: Int)
     /// A process tries to connect to another member.
-    case greet(from: NodeID, run: Int, to: NodeID)
+    case sendHello(from: NodeID, run: Int, to: NodeID)
     /// A process tries to restore a broken connection.
     case connect(from: NodeID, run: Int, to: NodeID)
     case logDone(NodeID, run: Int)
@@ -110,10 +110,10 @@ package final class Simulation {
         usesPlugins = pluginRandom.chance(500)
         trace = Trace(isOn: isTraced)
         trace.write(0, "seed \(seed): \(knobs.summary)")
-        let ids = (1...NodeID(knobs.founders)).map { $0 }
-        let founders = ids.map { Self.describe($0) }
-        members = ids.map { SimulatedMember(id: $0, founders: founders) }
-        nextMember = NodeID(knobs.founders) + 1
+        let ids = (1...NodeID(knobs.initialMembers)).map { $0 }
+        let initialMembers = ids.map { Self.describe($0) }
+        members = ids.map { SimulatedMember(id: $0, initialMembers: initialMembers) }
+        nextMember = NodeID(knobs.initialMembers) + 1
     }
 
     static func describe(_ id: NodeID, isLearner: Bool = false) -> Member {
@@ -149,7 +149,7 @@ package final class Simulation {
         case .turn(let id, let run): turn(id, run)
         case .wake(let id, let run): wake(id, run)
         case .deliver(let message, let run): deliver(message, run)
-        case .greet(let from, let run, let to): greet(from: from, run: run, to: to)
+        case .sendHello(let from, let run, let to): sendHello(from: from, run: run, to: to)
         case .connect(let from, let run, let to): connect(from: from, run: run, to: to)
         case .logDone(let id, let run): logDone(id, run)
         case .backendDone(let id, let run): backendDone(id, run)

@@ -46,8 +46,8 @@ extension Simulation {
             // The plugins that the member has at this moment evaluate the request.
             let activation = member.process?.replica.machine.plugins.activation ?? 0
             checker.asked[number] = (kind, caller, activation)
-            let judged = Command.judged(command, under: activation)
-            return post(.propose(Proposal(entry: judged, waiter: waiter)), to: member)
+            let evaluated = Command.evaluated(command, under: activation)
+            return post(.propose(Proposal(entry: evaluated, waiter: waiter)), to: member)
         }
         switch kind {
         case .keepAlive(let lease): post(.leaseRenew(lease, waiter), to: member)
@@ -128,13 +128,13 @@ extension Simulation {
 
     // MARK: Answers
 
-    func answered(
-        _ number: UInt64, _ answer: ReplicaAnswer, _ member: SimulatedMember, _ process: MemberProcess
+    func responded(
+        _ number: UInt64, _ response: ReplicaResponse, _ member: SimulatedMember, _ process: MemberProcess
     ) {
         guard let operation = active[number] else { return }
         checker.operationsAnswered += 1
         trace.note(now, 9, number)
-        switch answer {
+        switch response {
         case .applied(let result, let index, let term):
             checker.acknowledged(operation, result, index: index, term: term)
             noteLeases(operation, result)
@@ -150,12 +150,12 @@ extension Simulation {
             trace.write(now, "#\(number) renewed for \(String(describing: seconds))")
         case .leaseTimeToLive(let status):
             if case .timeToLive(let lease) = operation.kind {
-                checker.toldTimeToLive(operation, lease: lease, status)
+                checker.reportedTimeToLive(operation, lease: lease, status)
             }
         case .membershipChanged(let list): membershipChanged(operation, list)
-        case .refused(let error):
-            checker.refused(operation, error)
-            trace.write(now, "#\(number) refused: \(error)")
+        case .rejected(let error):
+            checker.rejected(operation, error)
+            trace.write(now, "#\(number) rejected: \(error)")
         case .leaseKeys, .leaseAccess, .leases, .nextLeases, .members, .alarms, .leadershipTransferred,
             .committedToBackend, .defragmented:
             break
@@ -193,14 +193,14 @@ extension Simulation {
         }
         switch outcome {
         case .success(let result):
-            checker.answered(
-                operation, key: key, isSerializable: isSerializable, asked: asked, reply: writer.bytes,
+            checker.responded(
+                operation, key: key, isSerializable: isSerializable, asked: asked, response: writer.bytes,
                 revision: result.revision)
             trace.write(now, "#\(operation.number) read at \(result.revision)")
         case .failure(.compacted(let compacted)):
             checker.require(
                 asked > 0 && asked < compacted && compacted <= checker.compactRevision,
-                "read \(operation.number) at \(asked) is refused as compacted at \(compacted)")
+                "read \(operation.number) at \(asked) is rejected as compacted at \(compacted)")
         case .failure(let error):
             checker.fail("read \(operation.number) at \(asked) on member \(member.id): \(error)")
         }
@@ -250,7 +250,7 @@ extension Simulation {
 
     /// A new member. Its process starts at once and waits until it has been added.
     private func newMember(isLearner: Bool) -> Member {
-        let member = SimulatedMember(id: nextMember, founders: [], isLearner: isLearner)
+        let member = SimulatedMember(id: nextMember, initialMembers: [], isLearner: isLearner)
         nextMember += 1
         members.append(member)
         start(member)

@@ -20,7 +20,7 @@ struct Moonctl: AsyncParsableCommand {
 
             EXIT CODES:
               0    success
-              1    the server refused the request or did not respond in time; or the command or flag is unknown
+              1    the server rejected the request or did not respond in time; or the command or flag is unknown
               2    the user could not be authenticated; or lease timetolive, list or keep-alive failed
               3    the input of txn is invalid
               4    a flag has an unknown value, or the command does not support the output format

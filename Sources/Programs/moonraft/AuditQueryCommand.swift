@@ -136,7 +136,7 @@ struct AuditQueryCommand: ParsableCommand {
             throw ConfigurationError(message: "--rpc: no call is named \(name); the calls are \(names)")
         }
         query.plugin = plugin
-        query.isRefused = refused
+        query.isRejected = refused
         func time(_ text: String?, _ flag: String) throws -> String? {
             try text.map { text in
                 if let time = AuditTime.parse(text, now: Date().timeIntervalSince1970) { return time }

@@ -16,9 +16,9 @@ struct AutomaticCertificate {
     /// Uses the files of an earlier start, or generates new ones.
     init(_ use: TLSUse, _ loaded: LoadedConfiguration) throws(ConfigurationError) {
         let settings = loaded.configuration
-        let folder = "\(settings.member.dataDirectory)/fixtures/\(use.rawValue)"
-        certificate = folder + "/cert.pem"
-        key = folder + "/key.pem"
+        let directory = "\(settings.member.dataDirectory)/fixtures/\(use.rawValue)"
+        certificate = directory + "/cert.pem"
+        key = directory + "/key.pem"
         if Self.isUsable(certificate, key) { return }
         let urls =
             use == .client
@@ -30,16 +30,16 @@ struct AutomaticCertificate {
         }
         do {
             try FileManager.default.createDirectory(
-                atPath: folder, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+                atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
             let made = try SelfSignedCertificate(
                 hosts: hosts, validFor: Int64(settings.tls.selfSignedValidity) * Self.secondsPerYear)
             // Restrict the directory's permissions before the key is written.
-            guard chmod(folder, 0o700) == 0 else { throw CocoaError(.fileWriteNoPermission) }
+            guard chmod(directory, 0o700) == 0 else { throw CocoaError(.fileWriteNoPermission) }
             try Data(made.key).write(to: URL(filePath: key), options: .atomic)
             guard chmod(key, 0o600) == 0 else { throw CocoaError(.fileWriteNoPermission) }
             try Data(made.certificate).write(to: URL(filePath: certificate), options: .atomic)
         } catch {
-            throw loaded.failure("\(use.section).auto", "cannot make a certificate in \(folder): \(error)")
+            throw loaded.failure("\(use.section).auto", "cannot make a certificate in \(directory): \(error)")
         }
     }
 

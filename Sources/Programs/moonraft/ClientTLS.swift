@@ -49,7 +49,9 @@ final class ClientTLS: Sendable {
         let base = TLSTransport(.server, on: threads) { credentials.newest() }
         return { [self] _, client in
             var transport = base
-            transport.refused = { refusal in client.refused(ConnectionRefusal(refusal.reason), refusal.description) }
+            transport.rejected = { rejection in
+                client.refused(ConnectionRefusal(rejection.reason), rejection.description)
+            }
             transport.opened = { [self] peer in
                 if peer.isResumed {
                     resumedHandshakes.add(1, ordering: .relaxed)
@@ -91,7 +93,7 @@ extension HandshakeThreads {
 }
 
 extension ConnectionRefusal {
-    init(_ reason: TLSRefusal.Reason) {
+    init(_ reason: TLSRejection.Reason) {
         switch reason {
         case .handshake: self = .tls
         case .certificate: self = .certificate

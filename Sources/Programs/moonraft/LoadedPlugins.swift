@@ -10,17 +10,17 @@ import MoonraftSettings
     import Glibc
 #endif
 
-/// A checked set of plugins, with its folder and environment.
+/// A checked set of plugins, with its directory and environment.
 struct LoadedPlugins {
     let set: PluginSet
-    let folder: String
+    let directory: String
     let environment: PluginEnvironment
 
     init(
         _ loaded: LoadedConfiguration, log: @escaping @Sendable (PluginLogEntry) -> Void
     ) throws {
         let settings = loaded.configuration
-        let base = loaded.file.map(Self.folder(of:)) ?? "."
+        let base = loaded.file.map(Self.directory(of:)) ?? "."
         var environment = PluginEnvironment(
             configurationDirectory: base,
             sinkDirectory: settings.member.dataDirectory + "/sinks")
@@ -33,7 +33,7 @@ struct LoadedPlugins {
         let sinks = OutboundSinks(directory: environment.sinkDirectory, log: log)
         environment.openSink = { options throws(SinkError) in try sinks.open(options) }
         environment.checkReceiver = { options throws(SinkError) in try sinks.checkReceiver(options) }
-        folder = Self.folder(settings.plugins.folder, base: base)
+        directory = Self.directory(settings.plugins.directory, base: base)
         self.environment = environment
         let bindings = try PluginBinding.parse(settings.plugins.bindings)
         if bindings.isEmpty && environment.auditRule == .any {
@@ -42,22 +42,22 @@ struct LoadedPlugins {
         set =
             bindings.isEmpty
             ? PluginSet(environment: environment)
-            : try PluginSet(bindings: bindings, folder: folder, environment: environment)
+            : try PluginSet(bindings: bindings, directory: directory, environment: environment)
     }
 
-    static func folder(of file: String) -> String {
+    static func directory(of file: String) -> String {
         guard let slash = file.lastIndex(of: "/") else { return "." }
         return slash == file.startIndex ? "/" : String(file[..<slash])
     }
 
-    /// Looks for a relative folder next to the configuration file, then above it, then in the working directory.
-    private static func folder(_ folder: String, base: String) -> String {
-        if folder.hasPrefix("/") { return folder }
-        for candidate in ["\(base)/\(folder)", "\(base)/../\(folder)"]
+    /// Looks for a relative directory next to the configuration file, then above it, then in the working directory.
+    private static func directory(_ directory: String, base: String) -> String {
+        if directory.hasPrefix("/") { return directory }
+        for candidate in ["\(base)/\(directory)", "\(base)/../\(directory)"]
         where FileManager.default.fileExists(atPath: candidate) {
             return candidate
         }
-        return folder
+        return directory
     }
 
     /// Whether a value in a binding's configuration must not be printed.

@@ -22,7 +22,7 @@ extension NodeOptions {
         ownPeerURLs = initialMembers.first { $0.name == name }?.peerURLs ?? []
         replica.strictReconfiguration = settings.cluster.strictReconfigurationCheck
         replica.maximumLearners = settings.cluster.maximumLearners
-        replica.foundingWaitMilliseconds = settings.cluster.foundingWait.milliseconds
+        replica.bootstrapWaitMilliseconds = settings.cluster.bootstrapWait.milliseconds
         joinsExisting = settings.cluster.initialState == .existing
         clusterToken = settings.cluster.initialToken
         let heartbeat = max(1, settings.raft.heartbeatInterval.milliseconds)
@@ -69,7 +69,7 @@ extension NodeOptions {
 extension BackupOptions {
     init(_ settings: NodeConfiguration) {
         self.init()
-        folder = settings.backup.folder
+        directory = settings.backup.directory
         intervalSeconds = Int64(settings.backup.interval.milliseconds / 1000)
         keep = settings.backup.keep
         everyMember = settings.backup.everyMember

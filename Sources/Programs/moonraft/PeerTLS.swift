@@ -45,8 +45,8 @@ final class PeerTLS: Sendable {
         guard let credentials, let threads else { throw NoCertificates() }
         var transport = TLSTransport(side == .accepting ? .server : .client, on: threads) { credentials.newest() }
         if case .dialling(let host) = side { transport.host = host }
-        transport.refused = { refusal in
-            channel.pipeline.fireUserInboundEventTriggered(PeerSecurityRefusal("TLS: \(Self.text(refusal))"))
+        transport.rejected = { rejection in
+            channel.pipeline.fireUserInboundEventTriggered(PeerSecurityRejection("TLS: \(Self.text(rejection))"))
         }
         let handler = transport.makeHandler()
         guard checksHosts, side == .accepting else { return PeerSecurity(handlers: [handler]) }
@@ -57,8 +57,8 @@ final class PeerTLS: Sendable {
     }
 
     /// OpenSSL prefixes the peer's alert with `tlsv1 alert` or similar.
-    private static func text(_ refusal: TLSRefusal) -> String {
-        let text = refusal.description
+    private static func text(_ rejection: TLSRejection) -> String {
+        let text = rejection.description
         guard let alert = text.firstRange(of: " alert ") else { return text }
         return "the other side ended the handshake: \(text[alert.upperBound...])"
     }

@@ -35,7 +35,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
     /// The newest backups of all members.
     let backups = SharedBackups()
     /// The information that this member sends in its Hello message.
-    private let standing: Mutex<Standing>
+    private let peerInfo: Mutex<PeerInfo>
 
     /// - Parameter removed: called when a peer says that this member has been removed from the cluster.
     init(
@@ -45,7 +45,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         let settings = loaded.configuration
         self.node = node
         members = Mutex(node.members)
-        standing = Mutex(node.standing)
+        peerInfo = Mutex(node.peerInfo)
         turns = LoopTurns(group.next(), node: node)
         removedHere = removed
         agreement = PluginAgreement(plugins, logger: logger)
@@ -54,14 +54,14 @@ final class PeerWiring: PeerLinks, PeerInbox {
         var identity = Self.identity(settings, plugins: plugins)
         identity.clusterID = node.clusterID
         identity.memberID = node.memberID
-        identity.standing = node.standing
+        identity.peerInfo = node.peerInfo
         identity.run = .random(in: 1 ... .max)
         let transport = try PeerTransport(
             identity: identity, members: node.members, configuration: PeerConfiguration(settings, tls),
             snapshotDirectory: node.snapshotDirectory, inbox: self, group: group)
         self.transport.withLock { $0 = transport }
         for url in EndpointURL.listeners(settings.peers.listen) {
-            try Listening.start(on: "peers.listen", [url], of: loaded) { host, port in
+            try Listeners.start(on: "peers.listen", [url], of: loaded) { host, port in
                 try transport.listen(on: [(host: host, port: port, isSecure: url.isSecure)])
             }
         }
@@ -100,7 +100,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
             member: node.memberID, leader: node.status.leader.load(ordering: .relaxed),
             voters: members.withLock { $0.filter { !$0.isLearner }.map(\.id) },
             reachable: Set(counters.filter { $0[.isActive] != 0 }.map(\.id)),
-            standing: standing.withLock { $0 }, told: backups.news)
+            peerInfo: peerInfo.withLock { $0 }, reported: backups.news)
     }
 
     private var current: PeerTransport? { transport.withLock { $0 } }
@@ -109,13 +109,13 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     func send(_ messages: [PeerMessage]) { current?.send(messages) }
 
-    func greet(as standing: Standing) {
-        self.standing.withLock { $0 = standing }
-        current?.greet(as: standing)
+    func sendHello(as peerInfo: PeerInfo) {
+        self.peerInfo.withLock { $0 = peerInfo }
+        current?.sendHello(as: peerInfo)
     }
 
-    func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) {
-        current?.answer(handshake: handshake, refusal)
+    func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {
+        current?.respond(handshake: handshake, rejection)
     }
 
     func setMembers(_ members: [Member], removed: [NodeID]) {
@@ -148,7 +148,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     func received(_ messages: [PeerMessage], from: NodeID) { node.received(messages, turns) }
 
-    func introduced(_ greeting: PeerGreeting) { node.greeted(greeting) }
+    func introduced(_ hello: PeerHello) { node.receivedHello(hello) }
 
     // The transport logs connections itself.
     func peerReachable(_ id: NodeID) { node.peerReachable(id) }
@@ -159,13 +159,13 @@ final class PeerWiring: PeerLinks, PeerInbox {
         node.snapshotArrived(message, file: file)
     }
 
-    func greeted(_ peer: PeerIdentity) {
+    func receivedHello(_ peer: PeerIdentity) {
         var plugins = peer.plugins
         if plugins.isEmpty {
             // Members before 0.3.0 only send the packages, as `NAME=DIGEST,…`.
             plugins = peer.pluginDigest.split(separator: ",").map { String($0).replacing("=", with: " files=") }
         }
-        agreement.told(by: peer.memberID, name: peer.shownName, plugins)
+        agreement.reported(by: peer.memberID, name: peer.shownName, plugins)
         feeds.received(peer.feeds, from: peer.memberID)
         rates.received(peer.rates, from: peer.memberID)
         backups.received(peer.backups, from: peer.memberID, at: Int64(time(nil)))
@@ -181,7 +181,7 @@ final class PeerWiring: PeerLinks, PeerInbox {
         }
     }
 
-    func report(_ fact: NodeFact) { node.report(fact) }
+    func report(_ event: NodeLogEvent) { node.report(event) }
 
     func lookup() -> ClusterDescription {
         ClusterDescription(
@@ -199,7 +199,7 @@ extension NodeOptions {
         lookup = {
             let found = try lookupCluster(
                 at: urls, identity: identity, configuration: configuration)
-            return (found.clusterID, found.members, found.roster)
+            return (found.clusterID, found.members, found.incarnations)
         }
     }
 }

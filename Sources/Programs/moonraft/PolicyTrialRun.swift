@@ -58,14 +58,14 @@ struct PolicyTrialRun {
         let flags = try options.file.flags(options.arguments, takesOperands: true)
         let loaded = try LoadedConfiguration(flags)
         guard let package = flags.operands.first else {
-            throw ConfigurationError(message: "plugin \(mode) needs the folder of a plugin")
+            throw ConfigurationError(message: "plugin \(mode) needs the directory of a plugin")
         }
         var sources = Array(flags.operands.dropFirst())
         if sources.isEmpty { sources = [loaded.configuration.member.dataDirectory] }
         let audits = try sources.filter(isAudit)
         let others = sources.filter { !audits.contains($0) }
         guard others.count <= 1 else {
-            throw ConfigurationError(message: "name one data folder or backup, not \(others.count)")
+            throw ConfigurationError(message: "name one data directory or backup, not \(others.count)")
         }
         let history = try others.first.map {
             try StoredHistory(
@@ -78,9 +78,9 @@ struct PolicyTrialRun {
         if mode == .replay && !audits.isEmpty {
             try command.replay(package, audits, history)
         } else if let history, audits.isEmpty {
-            try command.judge(package, history, isScan: mode == .scan)
+            try command.evaluate(package, history, isScan: mode == .scan)
         } else {
-            throw ConfigurationError(message: "plugin scan reads a data folder or a backup, not an audit file")
+            throw ConfigurationError(message: "plugin scan reads a data directory or a backup, not an audit file")
         }
     }
 
@@ -95,10 +95,10 @@ struct PolicyTrialRun {
         return read(descriptor, &first, 1) == 1 && first == UInt8(ascii: "{")
     }
 
-    private func trial(_ package: String, asksAuthz: Bool, _ store: JudgingStore) throws -> PolicyTrial {
+    private func trial(_ package: String, asksAuthz: Bool, _ store: EvaluatingStore) throws -> PolicyTrial {
         let trial = try PolicyTrial(
             path: package, bindings: loaded.configuration.plugins.bindings,
-            folder: loaded.file.map(LoadedPlugins.folder(of:)) ?? ".", asksAuthz: asksAuthz, store: store)
+            directory: loaded.file.map(LoadedPlugins.directory(of:)) ?? ".", asksAuthz: asksAuthz, store: store)
         for binding in trial.usedBindings { warn("note: the policy runs with the binding \(binding)") }
         if trial.usedBindings.isEmpty {
             let lack = loaded.file.map { "\($0) does not bind" } ?? "no file binds"
@@ -118,13 +118,13 @@ struct PolicyTrialRun {
             ask(trial, record)
         }
         if history == nil && trial.usesStore {
-            warn("note: the policy depends on the store, which is empty here; also name a data folder or a backup")
+            warn("note: the policy depends on the store, which is empty here; also name a data directory or a backup")
         }
         try end(trial)
     }
 
     /// Evaluates the writes of the stored history, or the current keys.
-    private func judge(_ package: String, _ history: StoredHistory, isScan: Bool) throws {
+    private func evaluate(_ package: String, _ history: StoredHistory, isScan: Bool) throws {
         let view = try history.view()
         let trial = try trial(package, asksAuthz: options.asUser != nil, view)
         if options.asUser == nil && trial.asksForCallers {

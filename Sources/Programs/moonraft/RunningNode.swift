@@ -22,7 +22,7 @@ final class RunningNode {
     private let node: Node
     private let server: APIServer
     private let logger: Logger
-    private let facts: FactLog
+    private let eventLogger: EventLogger
     private let loaded: LoadedConfiguration
     private let policy: PolicyEngine
     private let plugins: LoadedPlugins
@@ -31,17 +31,17 @@ final class RunningNode {
     private let peers: PeerWiring
     private let tls: ClientTLS?
     private let peerTLS: PeerTLS
-    private let expelled: Expulsion
+    private let evicted: Eviction
     private let backups: ScheduledBackups?
 
     init(
-        _ loaded: LoadedConfiguration, logger: Logger, output: LogOutput, facts: FactLog,
+        _ loaded: LoadedConfiguration, logger: Logger, output: LogOutput, eventLogger: EventLogger,
         fatal: @escaping FatalHandler
     ) throws {
         self.loaded = loaded
-        self.facts = facts
+        self.eventLogger = eventLogger
         self.logger = logger
-        expelled = Expulsion()
+        evicted = Eviction()
         let settings = loaded.configuration
         plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
         let cores = settings.transport.eventLoops
@@ -54,19 +54,19 @@ final class RunningNode {
         var options = NodeOptions(settings)
         options.askOthers(settings, plugins: plugins.set, tls: peerTLS)
         do {
-            node = try Node(options: options, report: facts.report, fatal: fatal)
+            node = try Node(options: options, report: eventLogger.report, fatal: fatal)
         } catch {
-            guard error.foundEtcdData, let directory = EtcdDataFolder(options.dataDirectory) else { throw error }
+            guard error.foundEtcdData, let directory = EtcdDataDirectory(options.dataDirectory) else { throw error }
             throw ConfigurationError(message: directory.advice(options))
         }
         peers = try PeerWiring(
             node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger
-        ) { [expelled] text in
-            expelled.leave("this member has been removed from the cluster: \(text)", logger)
+        ) { [evicted] text in
+            evicted.leave("this member has been removed from the cluster: \(text)", logger)
         }
         let wiring = peers
         policy = PolicyEngine(
-            set: plugins.set, folder: plugins.folder, environment: plugins.environment,
+            set: plugins.set, directory: plugins.directory, environment: plugins.environment,
             node: node, sharedFeeds: wiring.feeds, logger: logger, fatal: fatal)
         try policy.start()
         reloader = Reloader(policy, file: loaded.file, logger: logger, bus: node.bus) { set in
@@ -92,18 +92,18 @@ final class RunningNode {
         node.start(
             sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
             pluginsChanged: sharedPlugins.follow,
-            expelled: { [expelled] reason in expelled.leave(reason, logger) })
+            evicted: { [evicted] reason in evicted.leave(reason, logger) })
         if node.isSoleVoter, !node.waitUntilReady(seconds: 60) {
             logger.warning("still applying the log; requests will wait")
         }
         // As in etcd, the port opens when the member list contains this member's client URLs. A member that cannot
         // publish itself yet opens the port anyway, because it can serve requests that need no quorum.
-        let expelled = expelled
-        if !node.waitUntilPublished(seconds: 5, unless: { expelled.reason != nil }), expelled.reason == nil {
+        let evicted = evicted
+        if !node.waitUntilPublished(seconds: 5, unless: { evicted.reason != nil }), evicted.reason == nil {
             logger.warning("this member is not published yet; without a quorum it only serves serializable reads")
         }
         // A member that was down first learns the cluster's current plugins.
-        if !node.isSoleVoter, !server.waitUntilCaughtUp(seconds: 3), expelled.reason == nil {
+        if !node.isSoleVoter, !server.waitUntilCaughtUp(seconds: 3), evicted.reason == nil {
             logger.warning("no leader yet; serializable reads are judged by the plugins that this member knows")
         }
         if !sharedPlugins.waitUntilLoaded(seconds: 30) {
@@ -111,23 +111,23 @@ final class RunningNode {
         }
         let clients = server.rpc
         tls?.watchFiles(on: clients.loops[0].eventLoop)
-        try Listening.serve(on: "clients.listen", settings.clients.listen, of: loaded, clients, tls)
-        try Listening.serve(on: "clients.listen-http", settings.clients.listenHTTP, of: loaded, clients, tls)
-        try Listening.serveAdminSocket(of: loaded, clients)
+        try Listeners.serve(on: "clients.listen", settings.clients.listen, of: loaded, clients, tls)
+        try Listeners.serve(on: "clients.listen-http", settings.clients.listenHTTP, of: loaded, clients, tls)
+        try Listeners.serveAdminSocket(of: loaded, clients)
         if !settings.metrics.listen.isEmpty {
             let metrics = try server.makeMetricsServer()
-            try Listening.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
+            try Listeners.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
         }
         backups?.start()
     }
 
     /// Why this member no longer belongs to its cluster; nil when it does.
-    var expulsion: String? { expelled.reason }
+    var eviction: String? { evicted.reason }
 
     /// Logs one line that summarizes the start.
     func announce() {
         let settings = loaded.configuration
-        facts.started(as: node.memberID)
+        eventLogger.started(as: node.memberID)
         let leader = node.status.leader.load(ordering: .relaxed)
         logger.info(
             "ready",
@@ -182,7 +182,7 @@ final class RunningNode {
 
 /// Stops the node once, as if it had received SIGTERM. Another thread sets the reason; it is read after the node
 /// has stopped.
-private final class Expulsion: Sendable {
+private final class Eviction: Sendable {
     private let text = Mutex<String?>(nil)
     var reason: String? { text.withLock { $0 } }
 

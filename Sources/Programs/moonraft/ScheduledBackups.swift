@@ -11,7 +11,7 @@ struct ScheduledBackups: Sendable {
 
     init?(_ settings: NodeConfiguration, _ node: Node, _ peers: PeerWiring) {
         let options = BackupOptions(settings)
-        if options.folder.isEmpty { return nil }
+        if options.directory.isEmpty { return nil }
         thread = BackupThread(options, node: node, shared: peers.backups) { peers.backupView }
     }
 
@@ -26,7 +26,7 @@ struct ScheduledBackups: Sendable {
             Double(thread.options.intervalSeconds))
         out.single(
             "moonraft_backup_last_success_timestamp_seconds", .gauge,
-            "When the newest backup in this member's folder was made; 0 if there is none.", Double(now.lastTime))
+            "When the newest backup in this member's directory was made; 0 if there is none.", Double(now.lastTime))
         out.single(
             "moonraft_backup_last_size_bytes", .gauge, "Size of the last backup that this member made.",
             Double(now.lastBytes))

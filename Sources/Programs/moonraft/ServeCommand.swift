@@ -61,7 +61,7 @@ struct ServeCommand: ParsableCommand {
         let manager = ServiceManager(environment: ProcessInfo.processInfo.environment, logger: logger)
         signal(SIGPIPE, SIG_IGN)
         raiseDescriptorLimit()
-        let facts = FactLog { line, member in logger.log(line, member: member) }
+        let eventLogger = EventLogger { line, member in logger.log(line, member: member) }
 
         // End the process at once when there is no safe way to continue. After such an error nothing may be
         // acknowledged, because it may not be durable.
@@ -71,30 +71,30 @@ struct ServeCommand: ParsableCommand {
             let free = freeBytes(settings.member.dataDirectory)
             let cause =
                 free < settings.storage.walSegmentBytes + 1 << 20 ? " (little or no space left on the disk)" : ""
-            facts.finish(atMost: 200)
+            eventLogger.finish(atMost: 200)
             logger.critical(
                 "stopping", metadata: ["reason": "\(message)\(cause)", "free_bytes": "\(free)"])
             _exit(70)
         }
         if flags.forcesNewCluster { try forceNewCluster(settings, logger) }
-        let running = try RunningNode(loaded, logger: logger, output: output, facts: facts, fatal: fatal)
+        let running = try RunningNode(loaded, logger: logger, output: output, eventLogger: eventLogger, fatal: fatal)
         warnOfReaders(settings.member.dataDirectory, logger)
-        // A member that its cluster has refused is about to stop. Start scripts must not treat it as ready.
-        if running.expulsion == nil {
+        // A member that its cluster has rejected is about to stop. Start scripts must not treat it as ready.
+        if running.eviction == nil {
             running.announce()
-            manager.tell(.ready)
+            manager.report(.ready)
         }
         while true {
             switch signals.wait() {
             case SIGHUP: running.reload()
             case let number:
                 // An evicted member sends itself the signal, and has just logged why.
-                logger.info("stopping", metadata: running.expulsion == nil ? ["signal": "\(number)"] : nil)
-                manager.tell(.stopping)
+                logger.info("stopping", metadata: running.eviction == nil ? ["signal": "\(number)"] : nil)
+                manager.report(.stopping)
                 try running.stop()
-                facts.finish(atMost: 1_000)
+                eventLogger.finish(atMost: 1_000)
                 logger.info("stopped")
-                if let reason = running.expulsion { throw Expelled(description: reason) }
+                if let reason = running.eviction { throw Evicted(description: reason) }
                 return
             }
         }
@@ -162,6 +162,6 @@ struct SignalWaiter {
 }
 
 /// This member no longer belongs to its cluster. The process ends with code 1, and so will every later start.
-struct Expelled: Error, CustomStringConvertible {
+struct Evicted: Error, CustomStringConvertible {
     let description: String
 }

@@ -17,7 +17,7 @@ struct ServiceManager {
         self.logger = logger
     }
 
-    func tell(_ state: State) {
+    func report(_ state: State) {
         guard let socket, !socket.isEmpty else { return }
         let code = moonraft_notify(socket, state.rawValue)
         if code != 0 {

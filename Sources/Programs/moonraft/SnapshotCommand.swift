@@ -34,7 +34,7 @@ struct SnapshotStatusCommand: ParsableCommand {
             warn("unsupported output format")
             throw ExitCode(4)
         }
-        let snapshot = try BackupFile(EtcdDataFolder(file)?.database ?? file)
+        let snapshot = try BackupFile(EtcdDataDirectory(file)?.database ?? file)
         try snapshot.checkDigest(isRequired: false)
         print(report.text(try snapshot.inspect()), terminator: "")
     }
@@ -52,7 +52,7 @@ struct SnapshotVerifyCommand: ParsableCommand {
 
     func run() throws {
         let steps = ProgressSteps()
-        let snapshot = try BackupFile(EtcdDataFolder(file)?.database ?? file, progress: steps.move)
+        let snapshot = try BackupFile(EtcdDataDirectory(file)?.database ?? file, progress: steps.move)
         let found = try steps.run {
             if !skipHashCheck { try snapshot.checkDigest() }
             return try snapshot.inspect()
@@ -119,7 +119,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
             """)
         if outcome.laterEntries > 0 {
             print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
-        } else if outcome.isFromEtcd, bump == nil, EtcdDataFolder(path) == nil {
+        } else if outcome.isFromEtcd, bump == nil, EtcdDataDirectory(path) == nil {
             print(
                 """
                 Revisions continue as in etcd. If it accepted writes after the snapshot, clients may know revisions that \

@@ -24,7 +24,7 @@ enum TLSMetrics {
     /// During a CA rotation, a file holds the old and the new certificate with the same name. The later one is
     /// reported.
     private static func latest(
-        _ certificates: [TLSCertificateFacts]
+        _ certificates: [TLSCertificateInfo]
     ) -> [(file: String, name: String, expires: Int64)] {
         var rows: [(file: String, name: String, expires: Int64)] = []
         for certificate in certificates {

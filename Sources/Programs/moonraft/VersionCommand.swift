@@ -23,7 +23,7 @@ struct VersionCommand: ParsableCommand {
         oldest peer       \(ProductVersion.lowestPeer)
         peer protocol     \(PeerTransport.protocolVersion)
         commands          format \(Command.formatVersion), newest \(Command.Kind.newest)
-        data folder       log \(WAL.formatVersion), database \(Backend.formatVersion)
+        data directory    log \(WAL.formatVersion), database \(Backend.formatVersion)
         snapshots         database \(Backend.formatVersion)
         """
     }

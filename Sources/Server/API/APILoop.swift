@@ -8,7 +8,7 @@ final class APILoop {
     let path: RequestPath
     let metrics: MetricsPage
     private let hub: WatchHub
-    private let queues: QueueSupport
+    private let queues: ConcurrencyContext
     private let kv: KVService
     private let lease: LeaseService
     private let maintenance: MaintenanceService
@@ -29,7 +29,7 @@ final class APILoop {
         self.console = console
         path = RequestPath(context, gate)
         hub = WatchHub(context, path.access)
-        queues = QueueSupport(path, rangeThread)
+        queues = ConcurrencyContext(path, rangeThread)
         kv = KVService(path, LongReads(context, rangeThread))
         lease = LeaseService(context)
         maintenance = MaintenanceService(context, gate)

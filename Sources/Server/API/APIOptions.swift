@@ -23,15 +23,15 @@ package struct APIOptions: Sendable {
     /// Events queued for one loop's watchers (`limits.event-bus-queue`).
     package var eventQueueLength = 8_192
     package var eventQueueBytes = 64 << 20
-    /// Longest response in bytes; a longer one is refused (`limits.max-response-bytes`).
+    /// Longest response in bytes; a longer one is rejected (`limits.max-response-bytes`).
     package var maxResponseBytes = Int(Int32.max)
     /// The maximum number of watchers on one stream. Further ones are cancelled at once.
     package var maxWatchersPerStream = 1_000_000
-    /// Requests are refused while more than this many committed entries wait to be applied. The limit is high because a
-    /// new leader commits all waiting entries at once.
+    /// Requests are rejected while more than this many committed entries wait to be applied. The limit is high because
+    /// a new leader commits all waiting entries at once.
     package var maxApplyLag: UInt64 = 50_000
     /// The maximum number of bytes of writes that may wait in one event loop, for a slow disk or a new leader. Further
-    /// writes are refused.
+    /// writes are rejected.
     package var maxWaitingWriteBytes = 256 << 20
     /// Unary requests slower than this are logged; `.max` turns the log off (`log.slow-request`).
     package var slowRequestNanoseconds: UInt64 = 300_000_000

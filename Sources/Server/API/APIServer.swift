@@ -59,9 +59,9 @@ package final class APIServer: Sendable {
             options.http.hasConsole
             ? ConsoleFeed(node: node, options: options, policy: policy, peers: peers) : nil
         self.console = console
-        let refusals = ConnectionRefusals(logger)
+        let rejections = ConnectionRefusals(logger)
         var configuration = configuration
-        configuration.connectionRefused = { refusals.note($0) }
+        configuration.connectionRefused = { rejections.note($0) }
         rpc = try RPCServer(group: group, configuration: configuration) { loop in
             do {
                 let context = LoopContext(
@@ -86,7 +86,7 @@ package final class APIServer: Sendable {
     }
 
     /// Receivers of the replica's responses, one for each event loop.
-    package var sinks: [any AnswerSink] { rpc.loops.map { LoopAnswers($0) } }
+    package var sinks: [any ResponseSink] { rpc.loops.map { LoopResponses($0) } }
 
     /// The event loop, if there is only one.
     package var onlyLoop: (any TurnLoop)? { rpc.loops.count == 1 ? LoopTurns(rpc.loops[0].eventLoop, node: node) : nil }
@@ -96,7 +96,7 @@ package final class APIServer: Sendable {
     package func waitUntilCaughtUp(seconds: Int) -> Bool {
         let deadline = monotonicNanoseconds() &+ UInt64(seconds) &* 1_000_000_000
         while monotonicNanoseconds() < deadline {
-            let read = ReadBeforeStart()
+            let read = StartupRead()
             if node.status.hasLeader, node.confirmRead(read) {
                 while read.isConfirmed == nil, monotonicNanoseconds() < deadline { usleep(500) }
                 if read.isConfirmed == true { return true }
@@ -114,7 +114,7 @@ package final class APIServer: Sendable {
             guard let served = loops.all.first(where: { $0.context.loop.index == loop.index }) else {
                 preconditionFailure("no services on loop \(loop.index)")
             }
-            loop.loginPolicy = NobodyLogsIn()
+            loop.loginPolicy = NoLoginPolicy()
             let http = HTTPEndpoints(served.path, gateway: nil, metrics: served.metrics)
             return LoopServices(routes: RouteTable([])) { request, loop, responder in
                 http.handleMonitoring(request, loop, responder)
@@ -148,19 +148,19 @@ package final class APIServer: Sendable {
 }
 
 /// Treats every client of the metrics port as unauthenticated.
-private final class NobodyLogsIn: LoginPolicy {
+private final class NoLoginPolicy: LoginPolicy {
     var requiresLogin: Bool { true }
 }
 
 /// Requests a read index before the server accepts clients.
-private final class ReadBeforeStart: ReplyWaiter {
+private final class StartupRead: ResponseWaiter {
     let loopIndex = 0
     private let outcome = Mutex<Bool?>(nil)
 
     /// Nil until the replica responds.
     var isConfirmed: Bool? { outcome.withLock { $0 } }
 
-    func replicaAnswered(_ answer: ReplicaAnswer) {
-        if case .readReady = answer { outcome.withLock { $0 = true } } else { outcome.withLock { $0 = false } }
+    func replicaResponded(_ response: ReplicaResponse) {
+        if case .readReady = response { outcome.withLock { $0 = true } } else { outcome.withLock { $0 = false } }
     }
 }

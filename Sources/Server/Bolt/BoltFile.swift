@@ -31,7 +31,7 @@ package final class BoltFile {
     }
 
     /// Reads the meta pages.
-    package init(_ source: any ByteSource) throws(BackendFileFault) {
+    package init(_ source: any ByteSource) throws(BackendFileError) {
         window = FileWindow(source)
         let first = Meta(window, at: 0)
         // If the first meta page is damaged, the page size is unknown. The second one is then the first that is valid.
@@ -39,7 +39,7 @@ package final class BoltFile {
         let second = sizes.lazy.compactMap { [window] in Meta(window, at: $0) }.first
         let found = [first, second].compactMap { $0 }.max { $0.transaction < $1.transaction }
         guard let found else {
-            throw BackendFileFault("file", "has no valid meta page of bbolt, etcd's database")
+            throw BackendFileError("file", "has no valid meta page of bbolt, etcd's database")
         }
         pageBytes = found.pageBytes
         pageCount = found.pageCount
@@ -47,7 +47,7 @@ package final class BoltFile {
         unvisited = 0
         let (end, overflow) = pageCount.multipliedReportingOverflow(by: UInt64(pageBytes))
         guard !overflow, end <= source.byteCount else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "file",
                 "is cut short: it should have \(pageCount) pages of \(pageBytes) bytes, but ends after "
                     + "\(source.byteCount) bytes")
@@ -84,21 +84,21 @@ package final class BoltFile {
     /// - Throws: the first error. Do not use the pairs that were visited before it.
     package func walk(
         _ isWanted: (_ bucket: [UInt8]) -> Bool = { _ in true },
-        begin: (_ bucket: [UInt8]) throws(BackendFileFault) -> Void,
-        pair: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(BackendFileFault) -> Void
-    ) throws(BackendFileFault) {
+        begin: (_ bucket: [UInt8]) throws(BackendFileError) -> Void,
+        pair: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(BackendFileError) -> Void
+    ) throws(BackendFileError) {
         for bucket in try buckets() where isWanted(bucket.name) {
             let name = "bucket \(String(decoding: bucket.name.prefix(64), as: UTF8.self))"
             try begin(bucket.name)
-            try walk(bucket.tree, name) { element throws(BackendFileFault) in
-                guard !element.isBucket else { throw BackendFileFault(name, "contains a bucket") }
+            try walk(bucket.tree, name) { element throws(BackendFileError) in
+                guard !element.isBucket else { throw BackendFileError(name, "contains a bucket") }
                 try pair(element.key, element.value)
             }
         }
     }
 
     /// The last key of a bucket; nil if there is no such bucket or if it is empty.
-    package func lastKey(in name: String) throws(BackendFileFault) -> [UInt8]? {
+    package func lastKey(in name: String) throws(BackendFileError) -> [UInt8]? {
         guard let bucket = try buckets().first(where: { $0.name.elementsEqual(name.utf8) }) else { return nil }
         var tree = bucket.tree
         for _ in 0...Self.maxDepth where tree.root != 0 {
@@ -113,16 +113,16 @@ package final class BoltFile {
         }
         var found: [UInt8]?
         unvisited = pageCount
-        try walk(tree, "bucket \(name)") { element throws(BackendFileFault) in found = [UInt8](element.key) }
+        try walk(tree, "bucket \(name)") { element throws(BackendFileError) in found = [UInt8](element.key) }
         return found
     }
 
-    private func buckets() throws(BackendFileFault) -> [(name: [UInt8], tree: Tree)] {
+    private func buckets() throws(BackendFileError) -> [(name: [UInt8], tree: Tree)] {
         unvisited = pageCount
         var buckets: [(name: [UInt8], tree: Tree)] = []
-        try walk(Tree(root: root), "the list of buckets") { element throws(BackendFileFault) in
+        try walk(Tree(root: root), "the list of buckets") { element throws(BackendFileError) in
             guard element.isBucket, element.value.count >= BoltFormat.bucketBytes, buckets.count < Self.maxBuckets
-            else { throw BackendFileFault("the list of buckets", "is not one of etcd") }
+            else { throw BackendFileError("the list of buckets", "is not one of etcd") }
             let inline = element.offset + UInt64(element.key.count + BoltFormat.bucketBytes)
             buckets.append(
                 (
@@ -161,14 +161,14 @@ package final class BoltFile {
         }
     }
 
-    private typealias Visitor = (Element) throws(BackendFileFault) -> Void
+    private typealias Visitor = (Element) throws(BackendFileError) -> Void
 
-    private func walk(_ tree: Tree, _ name: String, _ body: Visitor) throws(BackendFileFault) {
+    private func walk(_ tree: Tree, _ name: String, _ body: Visitor) throws(BackendFileError) {
         var last: [UInt8] = []
         if tree.root != 0 { return try walkPage(tree.root, depth: 0, name, &last, body) }
         let header = try window.bytes(at: tree.inline.offset, count: BoltFormat.headerBytes, name)
         guard tree.inline.size >= BoltFormat.headerBytes, header.number(8) == BoltFormat.leaf else {
-            throw BackendFileFault(name, "has neither a page nor a leaf in place of one")
+            throw BackendFileError(name, "has neither a page nor a leaf in place of one")
         }
         try walkLeaf(
             at: tree.inline.offset, size: tree.inline.size, count: Int(header.number(10, as: UInt16.self)), name,
@@ -177,47 +177,47 @@ package final class BoltFile {
 
     private func walkPage(
         _ page: UInt64, depth: Int, _ name: String, _ last: inout [UInt8], _ body: Visitor
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         let place = "\(name), page \(page)"
         guard page >= 2, page < pageCount else {
-            throw BackendFileFault(place, "does not exist; the file has \(pageCount) pages")
+            throw BackendFileError(place, "does not exist; the file has \(pageCount) pages")
         }
         let start = page * UInt64(pageBytes)
         let header = try window.bytes(at: start, count: pageBytes, place)
         let overflow = UInt64(header.number(12, as: UInt32.self))
         let (kind, count) = (header.number(8, as: UInt16.self), Int(header.number(10, as: UInt16.self)))
-        guard header.number(0) == page else { throw BackendFileFault(place, "has the number of another page") }
-        guard overflow < pageCount - page else { throw BackendFileFault(place, "is longer than the file") }
+        guard header.number(0) == page else { throw BackendFileError(place, "has the number of another page") }
+        guard overflow < pageCount - page else { throw BackendFileError(place, "is longer than the file") }
         guard overflow < unvisited else {
-            throw BackendFileFault(place, "belongs to several places: the trees have more pages than the file")
+            throw BackendFileError(place, "belongs to several places: the trees have more pages than the file")
         }
         unvisited -= overflow + 1
         let size = Int(overflow + 1) * pageBytes
         switch kind {
         case BoltFormat.leaf:
-            guard count > 0 || depth == 0 else { throw BackendFileFault(place, "is empty") }
+            guard count > 0 || depth == 0 else { throw BackendFileError(place, "is empty") }
             try walkLeaf(at: start, size: size, count: count, place, &last, body)
         case BoltFormat.branch:
-            guard depth < Self.maxDepth else { throw BackendFileFault(place, "lies too deep in its tree") }
+            guard depth < Self.maxDepth else { throw BackendFileError(place, "lies too deep in its tree") }
             guard count > 0, size <= pageBytes + Self.maxBranchBytes,
                 size >= BoltFormat.headerBytes + count * BoltFormat.elementBytes
-            else { throw BackendFileFault(place, "has \(count) branches in \(size) bytes") }
+            else { throw BackendFileError(place, "has \(count) branches in \(size) bytes") }
             let elements = try window.bytes(at: start, count: size, place)
             let children = (0..<count).map { index in
                 elements.number(BoltFormat.headerBytes + index * BoltFormat.elementBytes + 8, as: UInt64.self)
             }
             for child in children { try walkPage(child, depth: depth + 1, name, &last, body) }
-        default: throw BackendFileFault(place, "is neither branch nor leaf: its flags are \(kind)")
+        default: throw BackendFileError(place, "is neither branch nor leaf: its flags are \(kind)")
         }
     }
 
     /// - Parameter last: the last key of the bucket so far.
     private func walkLeaf(
         at start: UInt64, size: Int, count: Int, _ place: String, _ last: inout [UInt8], _ body: Visitor
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         // Keys and values are stored in the order of the elements, without gaps or overlaps.
         var free = BoltFormat.headerBytes + count * BoltFormat.elementBytes
-        guard free <= size else { throw BackendFileFault(place, "has \(count) elements in \(size) bytes") }
+        guard free <= size else { throw BackendFileError(place, "has \(count) elements in \(size) bytes") }
         let list = try window.bytes(
             at: start + UInt64(BoltFormat.headerBytes), count: free - BoltFormat.headerBytes, place)
         // A copy, because the window moves on when a long value is read.
@@ -227,13 +227,13 @@ package final class BoltFile {
             let (keyBytes, valueBytes) = (Int(head.keyBytes), Int(head.valueBytes))
             guard head.flags <= 1, first >= free, keyBytes > 0, keyBytes <= BoltFormat.maxKeyBytes,
                 valueBytes <= BoltFormat.maxValueBytes, first + keyBytes + valueBytes <= size
-            else { throw BackendFileFault(place, "element \(index) does not lie within its page") }
+            else { throw BackendFileError(place, "element \(index) does not lie within its page") }
             free = first + keyBytes + valueBytes
             let offset = start + UInt64(first)
             let both = try window.bytes(at: offset, count: keyBytes + valueBytes, place)
             let key = UnsafeRawBufferPointer(rebasing: both[..<keyBytes])
             guard last.isEmpty || last.lexicographicallyPrecedes(key) else {
-                throw BackendFileFault(place, "the key of element \(index) is not greater than the one before it")
+                throw BackendFileError(place, "the key of element \(index) is not greater than the one before it")
             }
             last.removeAll(keepingCapacity: true)
             last.append(contentsOf: key)

@@ -24,10 +24,10 @@ package final class FileWindow {
     /// - Parameter place: names the part of the file in an error.
     package func bytes(
         at start: UInt64, count wanted: Int, _ place: @autoclosure () -> String
-    ) throws(BackendFileFault) -> UnsafeRawBufferPointer {
+    ) throws(BackendFileError) -> UnsafeRawBufferPointer {
         let size = source.byteCount
         guard wanted >= 0, start <= size, UInt64(wanted) <= size - start else {
-            throw BackendFileFault(place(), "lies beyond the end of the file")
+            throw BackendFileError(place(), "lies beyond the end of the file")
         }
         if start < offset || start - offset > UInt64(count) || wanted > count - Int(start - offset) {
             try load(from: start, wanted, place())
@@ -36,7 +36,7 @@ package final class FileWindow {
         return UnsafeRawBufferPointer(rebasing: memory[first..<(first + wanted)])
     }
 
-    private func load(from start: UInt64, _ wanted: Int, _ place: String) throws(BackendFileFault) {
+    private func load(from start: UInt64, _ wanted: Int, _ place: String) throws(BackendFileError) {
         if memory.count < wanted {
             memory.deallocate()
             memory = .allocate(byteCount: wanted, alignment: 16)
@@ -47,7 +47,7 @@ package final class FileWindow {
         do throws(DiskError) {
             try source.read(at: start, into: UnsafeMutableRawBufferPointer(rebasing: memory[..<length]))
         } catch {
-            throw BackendFileFault(place, "\(error)")
+            throw BackendFileError(place, "\(error)")
         }
         count = length
     }

@@ -10,7 +10,7 @@ import MoonraftReplica
 import MoonraftStorage
 
 /// What the backend thread records during a rebuild.
-struct RebuildNotes {
+struct RebuildState {
     /// Revisions of records deleted since the rebuild began.
     var deleted: [Revision] = []
     var isInterrupted = false
@@ -29,7 +29,7 @@ extension BackendThread {
     ///
     /// - Parameter done: called once, on any thread.
     func defragment(
-        report: @escaping FactHandler, _ done: @escaping @Sendable (DefragmentationOutcome) -> Void
+        report: @escaping LogEventHandler, _ done: @escaping @Sendable (DefragmentationOutcome) -> Void
     ) {
         performSurely { [self] backend in
             do {
@@ -38,7 +38,7 @@ extension BackendThread {
                 let directory = backend.path
                 try DiskSpace.check(directory, for: before.inUseBytes)
                 let rebuild = try BackendRebuild(of: backend)
-                rebuildNotes.withLock { $0 = RebuildNotes() }
+                rebuildNotes.withLock { $0 = RebuildState() }
                 let start = monotonicNanoseconds()
                 status.defragmentedBytes.store(0, ordering: .relaxed)
                 status.isDefragmenting.store(true, ordering: .relaxed)
@@ -106,7 +106,7 @@ extension BackendThread {
     private func finish(_ rebuild: BackendRebuild, _ failure: DefragmentationOutcome?) -> DefragmentationOutcome {
         let notes = rebuildNotes.withLock { notes in
             defer { notes = nil }
-            return notes ?? RebuildNotes(isInterrupted: true)
+            return notes ?? RebuildState(isInterrupted: true)
         }
         if let failure = failure ?? (notes.isInterrupted ? .interrupted : nil) {
             rebuild.abandon()

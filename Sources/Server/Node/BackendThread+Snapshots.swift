@@ -13,7 +13,7 @@ extension BackendThread {
     ///
     /// - Parameter ended: called for each transfer with its result, on any thread.
     func send(
-        _ requests: [SnapshotRequest], to peers: any PeerLinks, report: @escaping FactHandler,
+        _ requests: [SnapshotRequest], to peers: any PeerLinks, report: @escaping LogEventHandler,
         ended: @escaping @Sendable (NodeID, Bool) -> Void
     ) {
         let isTaken = perform { backend in

@@ -33,7 +33,7 @@ final class BackendThread: Sendable {
     let commitDurations: DurationHistogram
     private let thread = Mutex<OwnedThread?>(nil)
     /// Not nil while a rebuild runs.
-    let rebuildNotes = Mutex<RebuildNotes?>(nil)
+    let rebuildNotes = Mutex<RebuildState?>(nil)
     let rebuildThread = Mutex<OwnedThread?>(nil)
 
     init(

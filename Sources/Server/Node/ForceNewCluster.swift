@@ -17,7 +17,7 @@
 //
 // A member that joins later never sees these entries. It starts from a snapshot that contains its own addition,
 // which has a higher index. Other entries may update the names and client URLs of old members; the state machine
-// refuses those, because these ids are no longer members.
+// rejects those, because these ids are no longer members.
 
 import MoonraftRaftCore
 import MoonraftReplica
@@ -56,8 +56,8 @@ package enum ForceNewCluster {
         to backend: Backend, disk: PosixDisk, _ directory: DataDirectory, _ options: NodeOptions
     ) throws -> Outcome {
         var (meta, members) = try stored(in: backend)
-        let founding = RaftLog.founding
-        let applied = max(meta.appliedIndex, founding.snapshotIndex)
+        let bootstrap = RaftLog.bootstrap
+        let applied = max(meta.appliedIndex, bootstrap.snapshotIndex)
         let (log, replay) = try WAL.open(
             disk: disk, directory: directory.wal, configuration: options.wal,
             replayFrom: applied + 1
@@ -86,8 +86,8 @@ package enum ForceNewCluster {
         let known = ConfState(stored: meta.confState)?.members ?? []
         let dropped = Set(members.map(\.id) + known).subtracting([id]).sorted()
         if meta.appliedIndex == 0 {
-            meta.appliedIndex = founding.snapshotIndex
-            meta.appliedTerm = founding.snapshotTerm
+            meta.appliedIndex = bootstrap.snapshotIndex
+            meta.appliedTerm = bootstrap.snapshotTerm
         }
         meta.confState = ConfState(voters: [id]).encoded()
         meta.forcedMembershipIndex = replay.lastIndex

@@ -21,7 +21,7 @@ package final class Node: Sendable {
     package let options: NodeOptions
     package let log: LogStatistics
     /// Reports a log event to the operator; never blocks.
-    package let report: FactHandler
+    package let report: LogEventHandler
     /// Log entries that were replayed at start.
     package let replayedEntries: Int
     /// Whether the start took the key index from the last stop, instead of reading all records.
@@ -30,9 +30,9 @@ package final class Node: Sendable {
     /// Whether this member is the only voter, according to its data at start.
     package let isSoleVoter: Bool
     /// What this member sends in its Hello until the replica updates it.
-    package let standing: Standing
+    package let peerInfo: PeerInfo
 
-    /// The members at start. The transport needs them before it listens, or it would refuse them.
+    /// The members at start. The transport needs them before it listens, or it would reject them.
     package let members: [Member]
 
     private let turns: ReplicaTurns
@@ -51,7 +51,7 @@ package final class Node: Sendable {
     private struct OpenedReplica: @unchecked Sendable {
         // Unchecked: the opening thread hands it to the replica thread, so only one of them uses it at a time.
         let replica: Replica
-        let roster: RosterStore
+        let incarnations: IncarnationStore
         let knownPeers: [Member]
     }
 
@@ -72,7 +72,7 @@ package final class Node: Sendable {
     ///   - fatal: ends the process with a message. Used after opening for errors that leave no safe way to
     ///     continue (a failed sync, a damaged backend).
     package init(
-        options: NodeOptions, report: @escaping FactHandler = { _ in }, fatal: @escaping FatalHandler
+        options: NodeOptions, report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler
     ) throws(NodeStartError) {
         self.options = options
         self.report = report
@@ -95,7 +95,7 @@ package final class Node: Sendable {
             memberID = opened.memberID
             replayedEntries = opened.recovered.replayedEntries
             isSoleVoter = opened.recovered.replica.isSoleVoter
-            standing = opened.recovered.replica.standing
+            peerInfo = opened.recovered.replica.peerInfo
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             usesSavedIndex = opened.usesSavedIndex
             recordCheck =
@@ -132,7 +132,7 @@ package final class Node: Sendable {
                 commitDurations: backend.commitDurations)
             self.opened = Mutex(
                 OpenedReplica(
-                    replica: opened.recovered.replica, roster: opened.recovered.rosterStore,
+                    replica: opened.recovered.replica, incarnations: opened.recovered.incarnationStore,
                     knownPeers: opened.knownPeers))
             if let cut = opened.recovered.tornTail { report(.unfinishedWriteCut(at: "\(cut)")) }
             let took = monotonicNanoseconds() &- begun
@@ -153,11 +153,11 @@ package final class Node: Sendable {
     ///   - peers: sends messages to the other members.
     ///   - loops: run the turns that follow a sync.
     ///   - pluginsChanged: gets the cluster's plugins whenever they change.
-    ///   - expelled: called once with the reason when this member no longer belongs to the cluster.
+    ///   - evicted: called once with the reason when this member no longer belongs to the cluster.
     package func start(
-        sinks: [any AnswerSink], peers: any PeerLinks = NoPeers(), loops: TurnLoops = TurnLoops(),
+        sinks: [any ResponseSink], peers: any PeerLinks = NoPeers(), loops: TurnLoops = TurnLoops(),
         pluginsChanged: @escaping PluginsHandler = { _ in },
-        expelled: @escaping @Sendable (String) -> Void = { _ in }
+        evicted: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         guard
             let opened = opened.withLock({ opened in
@@ -178,7 +178,7 @@ package final class Node: Sendable {
                 mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes,
                 files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
                 slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
-                roster: opened.roster, expelled: expelled, pluginsChanged: pluginsChanged)
+                incarnations: opened.incarnations, evicted: evicted, pluginsChanged: pluginsChanged)
             turns.run(ReplicaDriver(replica: opened.replica, parts: parts))
         }
         self.thread.withLock { $0 = thread }
@@ -209,7 +209,7 @@ package final class Node: Sendable {
         return true
     }
 
-    /// Transfers leadership, refuses the requests that still wait, makes everything applied durable and closes the
+    /// Transfers leadership, rejects the requests that still wait, makes everything applied durable and closes the
     /// files.
     package func stop() {
         turns.postReserved(.stop)
@@ -234,7 +234,7 @@ package final class Node: Sendable {
     }
 
     /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.answer`.
-    package func greeted(_ greeting: PeerGreeting) { mailbox.post(.greeted(greeting)) }
+    package func receivedHello(_ hello: PeerHello) { mailbox.post(.receivedHello(hello)) }
 
     /// A peer can be reached again.
     package func peerReachable(_ id: NodeID) { mailbox.post(.reachable(id)) }
@@ -266,7 +266,7 @@ package final class Node: Sendable {
 
     /// Proposes a command. Returns false when the mailbox is full; the waiter then gets no response.
     package func propose(
-        _ entry: [UInt8], waiter: (any ReplyWaiter)?, _ scheduler: (any TurnScheduler)? = nil
+        _ entry: [UInt8], waiter: (any ResponseWaiter)?, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         // Count the bytes before queueing them: the replica subtracts them as soon as it takes the entry.
         let size = UInt64(entry.count)
@@ -282,26 +282,26 @@ package final class Node: Sendable {
 
     /// Asks when a linearizable read may be served. Not needed while `status.readsNeedNoRound` is true.
     package func confirmRead(
-        _ waiter: any ReplyWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.read(waiter), scheduler)
     }
 
     package func leaseRenew(
-        _ id: Int64, _ waiter: any ReplyWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseRenew(id, waiter), scheduler)
     }
 
     package func leaseTimeToLive(
-        _ id: Int64, withKeys: Bool, _ waiter: any ReplyWaiter
+        _ id: Int64, withKeys: Bool, _ waiter: any ResponseWaiter
     ) -> Bool {
         mailbox.offer(.leaseTimeToLive(id, withKeys: withKeys, waiter))
     }
 
     /// The keys of a lease, according to the entries applied on this member.
     package func leaseKeys(
-        _ id: Int64, atMost limit: Int, _ waiter: any ReplyWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, atMost limit: Int, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseKeys(id, atMost: limit, waiter), scheduler)
     }
@@ -309,7 +309,7 @@ package final class Node: Sendable {
     /// Whether a user may renew, revoke or extend a lease and list its keys, according to the entries applied on this
     /// member.
     package func leaseAccess(
-        _ id: Int64, user: AuthName, _ waiter: any ReplyWaiter, _ scheduler: (any TurnScheduler)? = nil
+        _ id: Int64, user: AuthName, _ waiter: any ResponseWaiter, _ scheduler: (any TurnScheduler)? = nil
     ) -> Bool {
         turns.offer(.leaseAccess(id, user: user, waiter), scheduler)
     }
@@ -317,37 +317,37 @@ package final class Node: Sendable {
     /// Users and roles. `status.authRevision` shows without a lock whether they have changed.
     package var auth: AuthState { status.auth }
 
-    package func leases(for user: AuthName?, _ waiter: any ReplyWaiter) -> Bool {
+    package func leases(for user: AuthName?, _ waiter: any ResponseWaiter) -> Bool {
         mailbox.offer(.leases(for: user, waiter))
     }
 
     /// The leases that expire next unless they are renewed. Only the leader knows them.
-    package func nextLeases(_ limit: Int, _ waiter: any ReplyWaiter) -> Bool {
+    package func nextLeases(_ limit: Int, _ waiter: any ResponseWaiter) -> Bool {
         mailbox.offer(.nextLeases(limit, waiter))
     }
 
-    package func members(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.members(waiter)) }
-    package func alarms(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.alarms(waiter)) }
+    package func members(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.members(waiter)) }
+    package func alarms(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.alarms(waiter)) }
 
     /// Adds, removes or promotes a member. The response holds the members after the change.
     package func changeMembership(
-        _ change: MembershipChange, _ waiter: any ReplyWaiter
+        _ change: MembershipChange, _ waiter: any ResponseWaiter
     ) -> Bool {
         mailbox.offer(.changeMembership([change], waiter))
     }
 
     /// Transfers leadership to another voter. Only the leader can do this.
-    package func transferLeadership(to target: UInt64, _ waiter: any ReplyWaiter) -> Bool {
+    package func transferLeadership(to target: UInt64, _ waiter: any ResponseWaiter) -> Bool {
         mailbox.offer(.transferLeadership(to: target, waiter))
     }
 
     /// Completes once everything applied is in the backend.
-    package func commitToBackend(_ waiter: any ReplyWaiter) -> Bool {
+    package func commitToBackend(_ waiter: any ResponseWaiter) -> Bool {
         mailbox.offer(.commitToBackend(waiter))
     }
 
     /// Returns the free pages of the backend's file to the file system.
-    package func defragment(_ waiter: any ReplyWaiter) -> Bool { mailbox.offer(.defragment(waiter)) }
+    package func defragment(_ waiter: any ResponseWaiter) -> Bool { mailbox.offer(.defragment(waiter)) }
 
     /// A reader of committed records for one thread.
     package func makeReader() throws(BackendError) -> LMDBRecordReader {

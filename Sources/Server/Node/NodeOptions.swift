@@ -15,7 +15,7 @@ package struct NodeOptions: Sendable {
     /// `initial-cluster-state existing`: a member without data joins a running cluster.
     package var joinsExisting = false
     /// Asks a running member about its cluster. A joining member uses this.
-    package var lookup: (@Sendable () throws -> (clusterID: UInt64, members: [Member], roster: Roster))?
+    package var lookup: (@Sendable () throws -> (clusterID: UInt64, members: [Member], incarnations: IncarnationTable))?
     package var clusterToken = "etcd-cluster"
     package var preVote = true
     package var replica = ReplicaConfiguration()

@@ -19,7 +19,7 @@ import Synchronization
     /// Bit 1: a NOSPACE alarm is active. Bit 2: a CORRUPT alarm is active. For any member.
     package let alarms = Atomic<UInt8>(0)
     /// The active alarms with their members, for `/metrics`.
-    package let standingAlarms = Mutex<[Alarm]>([])
+    package let activeAlarms = Mutex<[Alarm]>([])
     /// `AuthState.activeRevision` of the users and roles in `auth`; 0 while authentication is off.
     package let authRevision = Atomic<UInt64>(0)
     private let authState = Mutex<AuthState>(AuthState())
@@ -52,15 +52,15 @@ import Synchronization
     package let bytesPut = Atomic<UInt64>(0)
     /// Records deleted by compaction.
     package let compactedRecords = Atomic<UInt64>(0)
-    /// Read index rounds that were refused or ended by a change of leader.
+    /// Read index rounds that were rejected or ended by a change of leader.
     package let failedReadRounds = Atomic<UInt64>(0)
     package let slowReadRounds = Atomic<UInt64>(0)
     /// Heartbeats that were sent late.
     package let lateHeartbeats = Atomic<UInt64>(0)
     package let walBytesWritten = Atomic<UInt64>(0)
 
-    /// Peer messages that Raft refused.
-    package let refusedMessages = Atomic<UInt64>(0)
+    /// Peer messages that Raft rejected.
+    package let rejectedMessages = Atomic<UInt64>(0)
     /// Peer messages that were dropped because the mailbox was full.
     package let droppedMessages = Atomic<UInt64>(0)
     package let snapshotsInstalled = Atomic<UInt64>(0)
@@ -109,7 +109,7 @@ import Synchronization
         rangesInTransactions.store(operations.ranges, ordering: .relaxed)
         transactions.store(operations.transactions, ordering: .relaxed)
         bytesPut.store(operations.putBytes, ordering: .relaxed)
-        refusedMessages.store(statistics.refusedMessages, ordering: .relaxed)
+        rejectedMessages.store(statistics.rejectedMessages, ordering: .relaxed)
         snapshotsInstalled.store(statistics.snapshotsInstalled, ordering: .relaxed)
         stallResignations.store(statistics.stallResignations, ordering: .relaxed)
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)

@@ -65,16 +65,16 @@ struct OpenedData {
         if !machine.members.isEmpty || recovered.replica.isSoleVoter { return [] }
         if let found { return found }
         guard let lookup = options.lookup else { return [] }
-        let answer = try lookup()
+        let response = try lookup()
         let clusterID = recovered.wal.metadata.clusterID
-        guard answer.clusterID == clusterID else {
+        guard response.clusterID == clusterID else {
             throw NodeStartError(
                 description: """
-                    the initial cluster is cluster \(String(answer.clusterID, radix: 16)), but \
+                    the initial cluster is cluster \(String(response.clusterID, radix: 16)), but \
                     "\(options.dataDirectory)" belongs to cluster \(String(clusterID, radix: 16))
                     """)
         }
-        return answer.members
+        return response.members
     }
 
     private static func recovery(
@@ -102,7 +102,7 @@ struct OpenedData {
 
 /// The cluster and id of a member that has no log yet.
 private struct Place {
-    var beginning: RecoveryOptions.Beginning
+    var beginning: RecoveryOptions.StartMode
     var clusterID: UInt64
     var memberID: UInt64
     /// The members of the cluster that this member joins.
@@ -111,7 +111,7 @@ private struct Place {
     /// For a member that already has a log: the ids in its log are used.
     static let known = Place(beginning: .found([]), clusterID: 0, memberID: 0)
 
-    private init(beginning: RecoveryOptions.Beginning, clusterID: UInt64, memberID: UInt64) {
+    private init(beginning: RecoveryOptions.StartMode, clusterID: UInt64, memberID: UInt64) {
         self.beginning = beginning
         self.clusterID = clusterID
         self.memberID = memberID
@@ -153,12 +153,12 @@ private struct Place {
                     \(own.joined(separator: ",")); add it first (member add)
                     """)
         }
-        if found.roster[member.id] != nil {
+        if found.incarnations[member.id] != nil {
             let id = String(member.id, radix: 16)
             throw NodeStartError(
                 description: """
-                    member \(id) has run with another data folder before, and "\(options.dataDirectory)" is empty. \
-                    The writes that it had acknowledged are lost with the other folder, so it must not vote again with \
+                    member \(id) has run with another data directory before, and "\(options.dataDirectory)" is empty. \
+                    The writes that it had acknowledged are lost with the other directory, so it must not vote again with \
                     this id. Run `moonctl member replace \(id) \(options.name) \
                     --peer-urls=\(own.joined(separator: ",")) --yes` and start this member again
                     """)

@@ -11,9 +11,9 @@ package protocol PeerLinks: AnyObject, Sendable {
     /// Queues messages for their receivers. Drops messages when a receiver's queue is full.
     func send(_ messages: [PeerMessage])
     /// Sets the peer information that this member sends in its Hello from now on.
-    func greet(as standing: Standing)
-    /// Responds to a peer's Hello. If `refusal` is nil, the peer may send messages.
-    func answer(handshake: UInt64, _ refusal: HandshakeRefusal?)
+    func sendHello(as peerInfo: PeerInfo)
+    /// Responds to a peer's Hello. If `rejection` is nil, the peer may send messages.
+    func respond(handshake: UInt64, _ rejection: HandshakeRejection?)
     /// Sets the list of peers. Connections to members that are no longer listed are closed.
     func setMembers(_ members: [Member], removed: [NodeID])
     /// Streams a data file. `completion` gets true once the file is durable on the receiver.
@@ -28,8 +28,8 @@ package protocol PeerLinks: AnyObject, Sendable {
 package final class NoPeers: PeerLinks {
     package init() {}
     package func send(_ messages: [PeerMessage]) {}
-    package func greet(as standing: Standing) {}
-    package func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) {}
+    package func sendHello(as peerInfo: PeerInfo) {}
+    package func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {}
     package func setMembers(_ members: [Member], removed: [NodeID]) {}
     package func sendSnapshot(
         _ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void

@@ -24,13 +24,13 @@ struct ReplicaParts {
     let status: NodeStatus
     let bus: EventBus
     let tokens: SessionTokens
-    let sinks: [any AnswerSink]
+    let sinks: [any ResponseSink]
     let slowApplyNanoseconds: UInt64
-    let report: FactHandler
+    let report: LogEventHandler
     let fatal: FatalHandler
-    let roster: RosterStore
+    let incarnations: IncarnationStore
     /// Called once with the reason when this member no longer belongs to the cluster.
-    let expelled: @Sendable (String) -> Void
+    let evicted: @Sendable (String) -> Void
     let pluginsChanged: PluginsHandler
 }
 
@@ -41,12 +41,12 @@ final class ReplicaDriver {
     /// Kept between turns to reuse its memory.
     private var inputs: [ReplicaInput] = []
     /// Responses of this turn, by event loop.
-    private var answers: [[PendingAnswer]]
+    private var responses: [[PendingResponse]]
     private var events: [NodeEvent] = []
     /// True after the last turn. Only `finish` may follow.
     private(set) var isStopping = false
     private var hasPeers = false
-    private var isExpulsionTold = false
+    private var isEvictionReported = false
     /// Whether users and roles have changed since they were published.
     private var isAuthOutdated = false
     /// The same for the cluster's plugins.
@@ -55,7 +55,7 @@ final class ReplicaDriver {
     init(replica: Replica, parts: ReplicaParts) {
         self.replica = replica
         self.parts = parts
-        answers = Array(repeating: [], count: parts.sinks.count)
+        responses = Array(repeating: [], count: parts.sinks.count)
     }
 
     /// When the next turn is due if nothing arrives, in monotonic nanoseconds.
@@ -120,7 +120,7 @@ final class ReplicaDriver {
         if let reason = effects.fatal { parts.fatal(reason) }
         for effect in effects.handshakes { perform(effect) }
         if let complaint = effects.complaint { parts.report(.note(.warning, complaint)) }
-        for fact in effects.facts { parts.report(fact) }
+        for event in effects.logEvents { parts.report(event) }
         if !effects.messages.isEmpty { parts.peers.send(effects.messages) }
         let writesHere = effects.persist != nil && mayWaitForDisk
         if !writesHere, let batch = effects.persist {
@@ -140,7 +140,7 @@ final class ReplicaDriver {
             parts.peers.setMembers(members, removed: effects.removedPeers)
             hasPeers = members.count > 1
         }
-        queue(effects.answers)
+        queue(effects.responses)
         // This must precede a release of the log, whose commit index may depend on the batch.
         if writesHere, let batch = effects.persist { persistNow(batch, now) }
         if let commit = effects.commit { parts.backend.commit(commit) }
@@ -158,29 +158,29 @@ final class ReplicaDriver {
         }
         if effects.isStopped { isStopping = true }
         if effects.isRemoved {
-            expel("this member has been removed from the cluster: its removal was applied")
+            evict("this member has been removed from the cluster: its removal was applied")
         }
     }
 
     private func perform(_ effect: HandshakeEffect) {
         switch effect {
-        case .record(let roster):
+        case .record(let incarnations):
             // Rare: a member records each peer's data directory once.
             do throws(DiskError) {
-                try parts.roster.save(roster)
+                try parts.incarnations.save(incarnations)
             } catch {
                 parts.fatal("\(error)")
             }
-        case .greetAs(let standing): parts.peers.greet(as: standing)
-        case .answer(let handshake, let refusal): parts.peers.answer(handshake: handshake, refusal)
-        case .leave(let reason): expel(reason)
+        case .sendHelloAs(let peerInfo): parts.peers.sendHello(as: peerInfo)
+        case .response(let handshake, let rejection): parts.peers.respond(handshake: handshake, rejection)
+        case .leave(let reason): evict(reason)
         }
     }
 
-    private func expel(_ reason: String) {
-        guard !isExpulsionTold else { return }
-        isExpulsionTold = true
-        parts.expelled(reason)
+    private func evict(_ reason: String) {
+        guard !isEvictionReported else { return }
+        isEvictionReported = true
+        parts.evicted(reason)
     }
 
     private var mayWaitForDisk: Bool {
@@ -302,19 +302,19 @@ final class ReplicaDriver {
             }
         }
         parts.status.alarms.store(bits, ordering: .relaxed)
-        let standing = replica.machine.alarms
-        parts.status.standingAlarms.withLock { $0 = standing }
+        let active = replica.machine.alarms
+        parts.status.activeAlarms.withLock { $0 = active }
     }
 
     // MARK: Outputs
 
-    private func queue(_ batch: [PendingAnswer]) {
-        if answers.count == 1, answers[0].isEmpty { return answers[0] = batch }
+    private func queue(_ batch: [PendingResponse]) {
+        if responses.count == 1, responses[0].isEmpty { return responses[0] = batch }
         for pending in batch {
             let loop = pending.waiter.loopIndex
-            precondition(answers.indices.contains(loop), "response for loop \(loop) of \(answers.count)")
-            if answers[loop].isEmpty { answers[loop].reserveCapacity(batch.count) }
-            answers[loop].append(pending)
+            precondition(responses.indices.contains(loop), "response for loop \(loop) of \(responses.count)")
+            if responses[loop].isEmpty { responses[loop].reserveCapacity(batch.count) }
+            responses[loop].append(pending)
         }
     }
 
@@ -323,9 +323,9 @@ final class ReplicaDriver {
             parts.bus.publish(events)
             events.removeAll(keepingCapacity: true)
         }
-        for loop in answers.indices where !answers[loop].isEmpty {
-            var batch: [PendingAnswer] = []
-            swap(&batch, &answers[loop])
+        for loop in responses.indices where !responses[loop].isEmpty {
+            var batch: [PendingResponse] = []
+            swap(&batch, &responses[loop])
             parts.sinks[loop].deliver(batch)
         }
     }
@@ -338,9 +338,9 @@ final class ReplicaDriver {
         parts.mailbox.takeAll(into: &rest)
         let now = monotonicNanoseconds()
         for input in rest { replica.handle(input, now: now) }
-        replica.refuseAll(.stopped)
+        replica.rejectAll(.stopped)
         let effects = replica.takeEffects(now: now)
-        queue(effects.answers)
+        queue(effects.responses)
         flushOutputs()
         // Frozen changes exist only in this commit. Without it they would be missing from the backend, although the
         // last commit's applied index covers them.

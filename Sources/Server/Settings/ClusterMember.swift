@@ -51,7 +51,7 @@ extension Setting {
             setting: .string(
                 "cluster.member.data-dir", \.member.dataDirectory,
                 """
-                The member's data folder, when it is not NAME.moonraft.
+                The member's data directory, when it is not NAME.moonraft.
                 """),
             standsFor: "member.data-dir", isRequired: false),
     ]

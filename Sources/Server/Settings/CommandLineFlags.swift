@@ -25,7 +25,7 @@ package struct CommandLineFlags: Sendable {
     /// In the order given.
     package private(set) var occurrences: [Occurrence] = []
     /// Log messages about etcd flags that have no setting here.
-    package private(set) var remarks: [EtcdFlags.Remark] = []
+    package private(set) var remarks: [EtcdFlags.Notice] = []
     package private(set) var wantsHelp = false
     package private(set) var wantsVersion = false
     /// `--force-new-cluster`. It exists only as a flag. In a file or a variable it would apply at every start, and drop

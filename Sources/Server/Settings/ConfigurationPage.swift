@@ -76,7 +76,7 @@ package enum ConfigurationPage {
         for section in Setting.sections {
             lines += ["", "# \(section.summary)", "[\(section.name)]"]
             for setting in section.settings {
-                lines += ["", "# " + facts(setting)]
+                lines += ["", "# " + details(setting)]
                 lines += TextWrap.lines(setting.reason, width: width - 2).map { "# " + $0 }
                 lines.append("\(setting.name) = \(Setting.text(setting.defaultValue))")
             }
@@ -104,16 +104,16 @@ package enum ConfigurationPage {
         }
     }
 
-    private static func facts(_ setting: Setting) -> String {
-        var facts = setting.typeName
+    private static func details(_ setting: Setting) -> String {
+        var details = setting.typeName
         if !setting.bounds.isEmpty {
             switch setting.kind {
-            case .choice: facts += " \(setting.bounds)"
-            default: facts += ", \(setting.bounds)"
+            case .choice: details += " \(setting.bounds)"
+            default: details += ", \(setting.bounds)"
             }
         }
-        facts += ". Default \(Setting.text(setting.defaultValue))."
-        if let flag = setting.flag { facts += " Flag of etcd: --\(flag.name)." }
-        return facts.prefix(1).uppercased() + facts.dropFirst()
+        details += ". Default \(Setting.text(setting.defaultValue))."
+        if let flag = setting.flag { details += " Flag of etcd: --\(flag.name)." }
+        return details.prefix(1).uppercased() + details.dropFirst()
     }
 }

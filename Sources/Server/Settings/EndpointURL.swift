@@ -125,9 +125,9 @@ package struct InitialMember: Equatable, Sendable {
     package static func list(_ text: String) throws(SettingText.Problem) -> [InitialMember] {
         var urls: [String: [EndpointURL]] = [:]
         for part in text.split(separator: ",") {
-            let pieces = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            let url = try EndpointURL(pieces.count == 2 ? String(pieces[1]) : "")
-            urls[String(pieces[0]), default: []].append(url)
+            let chunks = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            let url = try EndpointURL(chunks.count == 2 ? String(chunks[1]) : "")
+            urls[String(chunks[0]), default: []].append(url)
         }
         return urls.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
             .map { InitialMember(name: $0.key, peerURLs: $0.value.sorted()) }

@@ -2,21 +2,21 @@
 // the two.
 
 extension EtcdFlags {
-    private static let withoutDiscovery: Verdict = .noted("without discovery it has no effect")
-    private static let withoutProxy: Verdict = .noted("without a proxy it has no effect")
-    private static let hashes: Verdict = .noted(
+    private static let withoutDiscovery: Handling = .noted("without discovery it has no effect")
+    private static let withoutProxy: Handling = .noted("without a proxy it has no effect")
+    private static let hashes: Handling = .noted(
         "members compare the hashes of their data after every compaction in any case")
-    private static let checkpoints: Verdict = .noted(
+    private static let checkpoints: Handling = .noted(
         "lease checkpoints are always written, see lease.checkpoint-interval")
-    private static let startCheck: Verdict = .noted("log and database are checked at every start in any case")
-    private static let localAddress: Verdict = .missing("the system chooses the address that peers are dialled from")
-    private static let version2: Verdict = .missing("the v2 API is not served; its paths return status 501")
+    private static let startCheck: Handling = .noted("log and database are checked at every start in any case")
+    private static let localAddress: Handling = .missing("the system chooses the address that peers are dialled from")
+    private static let version2: Handling = .missing("the v2 API is not served; its paths return status 501")
 
     static let rules: [Rule] = [
         // Discovery.
         Rule(
             names: ["discovery", "discovery-token", "discovery-endpoints", "discovery-srv"],
-            otherwise: .refused(
+            otherwise: .rejected(
                 "there is no discovery, and this member would bootstrap its own cluster. Name the members by "
                     + "--initial-cluster")),
         Rule(
@@ -31,7 +31,7 @@ extension EtcdFlags {
             accepted: ["true"], otherwise: withoutDiscovery),
         Rule(
             names: ["proxy"], accepted: ["off"],
-            otherwise: .refused("this version has no proxy mode. Use \"etcd grpc-proxy start\"")),
+            otherwise: .rejected("this version has no proxy mode. Use \"etcd grpc-proxy start\"")),
         Rule(
             names: [
                 "proxy-failure-wait", "proxy-refresh-interval", "proxy-dial-timeout", "proxy-write-timeout",
@@ -67,7 +67,8 @@ extension EtcdFlags {
 
         // Files and memory.
         Rule(
-            names: ["wal-dir"], otherwise: .missing("the write-ahead log stays in the data folder, beside the database")
+            names: ["wal-dir"],
+            otherwise: .missing("the write-ahead log stays in the data directory, beside the database")
         ),
         Rule(
             names: ["max-wals", "max-snapshots"], accepted: ["5"],
@@ -83,10 +84,10 @@ extension EtcdFlags {
             otherwise: .missing("memory is not locked. Switch off swap on the machine")),
         Rule(
             names: ["unsafe-no-fsync"], isBoolean: true,
-            otherwise: .refused("a write that is not synced could be lost after it was acknowledged. Leave it out")),
+            otherwise: .rejected("a write that is not synced could be lost after it was acknowledged. Leave it out")),
         Rule(
             names: ["force-new-cluster"], isBoolean: true,
-            otherwise: .refused(
+            otherwise: .rejected(
                 "at every start it would drop the members that were added since. Give --force-new-cluster once, "
                     + "on the command line")),
 

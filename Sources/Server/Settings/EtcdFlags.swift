@@ -7,13 +7,13 @@ import MoonraftText
 /// way is accepted with a log line. A value is rejected if the node would be less safe than its operator believes.
 package enum EtcdFlags {
     /// How a value is handled.
-    enum Verdict: Equatable, Sendable {
+    enum Handling: Equatable, Sendable {
         case accepted
         /// Accepted with a line in the log: Moonraft does this anyway, or it means nothing here.
         case noted(String)
         /// Accepted with a warning: Moonraft lacks the requested feature.
         case missing(String)
-        case refused(String)
+        case rejected(String)
     }
 
     /// Flags that are handled in the same way.
@@ -23,11 +23,11 @@ package enum EtcdFlags {
         var isBoolean = false
         /// Values that are accepted silently, besides the empty value and, for a Boolean, false.
         var accepted: [String] = []
-        let otherwise: Verdict
+        let otherwise: Handling
     }
 
     /// A line for the log about one flag.
-    package struct Remark: Equatable, Sendable {
+    package struct Notice: Equatable, Sendable {
         package let isWarning: Bool
         package let text: String
     }
@@ -81,24 +81,24 @@ package enum EtcdFlags {
     /// - Throws: if the value is malformed, or the node must not start with it.
     static func remarks(
         on name: String, _ text: String, givenAs source: String
-    ) throws(ConfigurationError) -> [Remark] {
+    ) throws(ConfigurationError) -> [Notice] {
         do {
-            let remarks: [Remark]
+            let remarks: [Notice]
             if name == featureGates {
                 remarks = try gateRemarks(text)
             } else if let rule = rulesByName[name] {
-                remarks = try judge(rule, text)
+                remarks = try evaluate(rule, text)
             } else {
                 preconditionFailure("etcd has no flag --\(name)")
             }
-            return remarks.map { Remark(isWarning: $0.isWarning, text: "\(source): \($0.text)") }
+            return remarks.map { Notice(isWarning: $0.isWarning, text: "\(source): \($0.text)") }
         } catch {
             throw ConfigurationError(message: "\(source): \(error.message)")
         }
     }
 
     /// At most one remark.
-    private static func judge(_ rule: Rule, _ text: String) throws(SettingText.Problem) -> [Remark] {
+    private static func evaluate(_ rule: Rule, _ text: String) throws(SettingText.Problem) -> [Notice] {
         if rule.isBoolean {
             let isOn = try text.isEmpty ? false : SettingText.boolean(text)
             if !isOn || rule.accepted.contains("true") { return [] }
@@ -107,27 +107,27 @@ package enum EtcdFlags {
         }
         switch rule.otherwise {
         case .accepted: return []
-        case .noted(let reason): return [Remark(isWarning: false, text: reason)]
-        case .missing(let reason): return [Remark(isWarning: true, text: reason)]
-        case .refused(let reason): throw SettingText.Problem(message: reason)
+        case .noted(let reason): return [Notice(isWarning: false, text: reason)]
+        case .missing(let reason): return [Notice(isWarning: true, text: reason)]
+        case .rejected(let reason): throw SettingText.Problem(message: reason)
         }
     }
 
     /// `--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=false`: each gate is evaluated like a flag.
-    private static func gateRemarks(_ text: String) throws(SettingText.Problem) -> [Remark] {
-        var remarks: [Remark] = []
+    private static func gateRemarks(_ text: String) throws(SettingText.Problem) -> [Notice] {
+        var remarks: [Notice] = []
         for part in text.split(separator: ",") {
-            let pieces = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            let gate = pieces[0].drop(while: \.isWhitespace)
-            guard pieces.count == 2 else {
+            let chunks = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            let gate = chunks[0].drop(while: \.isWhitespace)
+            guard chunks.count == 2 else {
                 throw SettingText.Problem(message: "missing bool value for \(gate)")
             }
             guard let rule = gateRules.first(where: { $0.names.contains(String(gate)) }) else {
-                remarks.append(Remark(isWarning: true, text: "\(gate) is unknown and has no effect"))
+                remarks.append(Notice(isWarning: true, text: "\(gate) is unknown and has no effect"))
                 continue
             }
-            remarks += try judge(rule, String(pieces[1])).map {
-                Remark(isWarning: $0.isWarning, text: "\(gate): \($0.text)")
+            remarks += try evaluate(rule, String(chunks[1])).map {
+                Notice(isWarning: $0.isWarning, text: "\(gate): \($0.text)")
             }
         }
         return remarks
@@ -155,10 +155,10 @@ extension EtcdFlags {
             outcome = ""
         case .noted(let reason): outcome = "logged: \(reason)"
         case .missing(let reason): outcome = "**warned**: \(reason)"
-        case .refused(let reason): outcome = "**refused**: \(reason)"
+        case .rejected(let reason): outcome = "**rejected**: \(reason)"
         }
-        let isNeverJudged = rule.isBoolean && rule.accepted.contains("true")
+        let isNeverEvaluated = rule.isBoolean && rule.accepted.contains("true")
         return
-            "| \(names.joined(separator: ", ")) | \(accepted.joined(separator: ", ")) | \(isNeverJudged ? "" : outcome) |"
+            "| \(names.joined(separator: ", ")) | \(accepted.joined(separator: ", ")) | \(isNeverEvaluated ? "" : outcome) |"
     }
 }

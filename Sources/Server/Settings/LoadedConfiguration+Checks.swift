@@ -29,7 +29,7 @@ extension LoadedConfiguration {
         if configuration.member.dataDirectory.isEmpty {
             configuration.member.dataDirectory = name + (file == nil ? ".etcd" : ".moonraft")
         }
-        guard !configuration.plugins.folder.isEmpty else { throw failure("plugins.folder", "must not be empty") }
+        guard !configuration.plugins.directory.isEmpty else { throw failure("plugins.folder", "must not be empty") }
     }
 
     // MARK: - Addresses

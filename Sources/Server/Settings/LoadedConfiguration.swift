@@ -96,7 +96,7 @@ package struct LoadedConfiguration: Sendable {
         origins[setting.key] = origin
     }
 
-    private mutating func remark(_ remarks: [EtcdFlags.Remark]) {
+    private mutating func remark(_ remarks: [EtcdFlags.Notice]) {
         for remark in remarks {
             if remark.isWarning { warnings.append(remark.text) } else { notes.append(remark.text) }
         }

@@ -90,7 +90,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var strictReconfigurationCheck = true
         package var maximumLearners = 1
         /// Zero: wait until all initial members have connected.
-        package var foundingWait = Duration.seconds(10)
+        package var bootstrapWait = Duration.seconds(10)
     }
 
     /// Raft timing and log retention.
@@ -147,7 +147,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     /// Scheduled backups.
     package struct Backup: Equatable, Sendable {
         /// Empty: this member makes no backups.
-        package var folder = ""
+        package var directory = ""
         package var interval = Duration.seconds(3600)
         package var keep = 24
         package var everyMember = false
@@ -215,7 +215,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Which of the required audit plugins must have written a record before its request continues.
         package enum AuditRule: String, CaseIterable, Sendable { case each, any }
 
-        package var folder = "plugins"
+        package var directory = "plugins"
         package var auditRule = AuditRule.each
         package var auditTimeout = Duration.seconds(5)
         /// Values below these prefixes are written to no files except those of the database.

@@ -150,7 +150,7 @@ extension Setting {
             leader's setting applies.
             """),
         .duration(
-            "cluster.founding-wait", \.cluster.foundingWait, in: .zero...(.seconds(86_400)),
+            "cluster.founding-wait", \.cluster.bootstrapWait, in: .zero...(.seconds(86_400)),
             """
             How long an initial member with an empty data directory waits to hear from all other members before it \
             votes. They report whether it has lost its data, which a member that is down cannot do. 0s waits until all \

@@ -75,7 +75,7 @@ extension Setting {
 
     static let backup: [Setting] = [
         .string(
-            "backup.folder", \.backup.folder,
+            "backup.folder", \.backup.directory,
             """
             Directory for backups. Empty disables them. One member makes backups for the cluster, and another takes \
             over if it is down or fails, so set this on every member. Prefer a directory on another machine that all \

@@ -113,7 +113,7 @@ extension Setting {
 
     private static let plugins: [Setting] = [
         .string(
-            "plugins.folder", \.plugins.folder,
+            "plugins.folder", \.plugins.directory,
             """
             Directory with one subdirectory for each plugin. A relative path is resolved next to this file, then in \
             the directory above it, then in the working directory.

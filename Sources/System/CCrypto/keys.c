@@ -181,7 +181,7 @@ moonraft_key *moonraft_key_from_curve(int kind, moonraft_bytes x, moonraft_bytes
         && OSSL_PARAM_BLD_push_utf8_string(builder, OSSL_PKEY_PARAM_GROUP_NAME, curves[curve].group, 0) == 1
         && OSSL_PARAM_BLD_push_octet_string(builder, OSSL_PKEY_PARAM_PUB_KEY, point, 1 + 2 * size) == 1
         && (!secret || OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_PRIV_KEY, secret) == 1);
-    // OpenSSL refuses a point that is not on the curve.
+    // OpenSSL rejects a point that is not on the curve.
     EVP_PKEY *key = done ? from_parameters("EC", secret != NULL, builder) : NULL;
     OSSL_PARAM_BLD_free(builder);
     BN_clear_free(secret);

@@ -204,7 +204,7 @@ void *vm_allocate(void *context, void *block, size_t old, size_t size) {
     if (size > before && (size > vm->block_cap || vm->bytes - before + size > vm->cap)) {
         // After a failed allocation Lua collects all garbage and retries once. The hook does not run during that walk
         // of the heap.
-        if (++vm->refusals > MAX_REFUSALS) vm_violate(vm, MOONRAFT_MEMORY);
+        if (++vm->rejections > MAX_REJECTIONS) vm_violate(vm, MOONRAFT_MEMORY);
         return NULL;
     }
     void *fresh = realloc(block, size);

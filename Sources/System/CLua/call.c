@@ -10,7 +10,7 @@ void vm_begin(moonraft_vm *vm, int phase, moonraft_budget budget) {
     vm->used = 0;
     vm->since_clock = 0;
     vm->pending = 0;
-    vm->refusals = 0;
+    vm->rejections = 0;
     vm->depth = 0;
     vm->limit = budget.instructions;
     vm->start = moonraft_monotonic_nanoseconds();
@@ -187,12 +187,12 @@ static void bad_result(moonraft_vm *vm, const char *what, const char *advice) {
 
 static const char advice[] = "return true to allow, or false and a message to reject";
 
-// Reads a rejection: its message and its code. A malformed rejection is an error, but it still refuses.
-static void take_refusal(lua_State *L, moonraft_vm *vm) {
+// Reads a rejection: its message and its code. A malformed rejection is an error, but it still rejects.
+static void take_rejection(lua_State *L, moonraft_vm *vm) {
     vm->outcome.verdict = 1;
     for (int i = 2; i <= 3; i++) {
         if (lua_isnoneornil(L, i) || lua_type(L, i) == LUA_TSTRING) continue;
-        vm->outcome.verdict = MOONRAFT_VERDICT_BAD_REFUSAL;
+        vm->outcome.verdict = MOONRAFT_VERDICT_BAD_REJECTION;
         vm->text_count = (size_t)snprintf(
             vm->text, MAX_TEXT, "the hook rejected with a %s; its message and code must be strings",
             luaL_typename(L, i));
@@ -217,7 +217,7 @@ static int agrees(lua_State *L, int count) {
 
 // Reads the return values of a hook, which are all there is on the stack, into the outcome.
 //
-// Only `true` and no value at all mean that the hook allows the request. `false` refuses, and so does nil followed by
+// Only `true` and no value at all mean that the hook allows the request. `false` rejects, and so does nil followed by
 // another value, which is how Lua's own functions report failure. A single nil is an error, because a lookup that found
 // nothing returns it; only for authn does it mean "not mine".
 static void take_results(lua_State *L, moonraft_vm *vm) {
@@ -230,9 +230,9 @@ static void take_results(lua_State *L, moonraft_vm *vm) {
     case LUA_TNIL:
         if (is_authn && !has_more) return;
         if (count == 1) return bad_result(vm, "nil", advice);
-        return take_refusal(L, vm);
+        return take_rejection(L, vm);
     case LUA_TBOOLEAN:
-        if (!lua_toboolean(L, 1)) return take_refusal(L, vm);
+        if (!lua_toboolean(L, 1)) return take_rejection(L, vm);
         if (is_authn) return bad_result(vm, "true", "return a table that says who it is");
         if (!agrees(L, count)) return bad_result(vm, "true and more", advice);
         return;

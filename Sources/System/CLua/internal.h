@@ -25,8 +25,8 @@ enum {
     MAX_TESTS = 256,
     MAX_HOOK_NAMES = 32,
     MAX_ARGUMENTS = 12,
-    // Refused allocations allowed in one call. Each makes Lua collect garbage, which may walk the whole heap.
-    MAX_REFUSALS = 12,
+    // Rejected allocations allowed in one call. Each makes Lua collect garbage, which may walk the whole heap.
+    MAX_REJECTIONS = 12,
     // Limits of values passed between Swift and Lua.
     MAX_DEPTH = 32,
     MAX_ENCODED = 1 << 20,
@@ -60,7 +60,7 @@ struct moonraft_vm {
     size_t bytes;
     size_t cap;
     size_t block_cap;
-    int refusals;
+    int rejections;
     big_block big[MAX_BIG];
     int big_count;
     int big_sticky;

@@ -1,4 +1,4 @@
-// json.decode. Refuses what two parsers could read differently: repeated keys, control characters in strings, lone
+// json.decode. Rejects what two parsers could read differently: repeated keys, control characters in strings, lone
 // surrogates, trailing text.
 #include "internal.h"
 

@@ -5,18 +5,18 @@
 
 const char key_log = 0;
 
-// Refuses metamethods whose work the budget does not see: finalizers run with hooks off, and weak tables are work
+// Rejects metamethods whose work the budget does not see: finalizers run with hooks off, and weak tables are work
 // for the garbage collector.
 static int base_setmetatable(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     int type = lua_type(L, 2);
     luaL_argexpected(L, type == LUA_TNIL || type == LUA_TTABLE, 2, "nil or table");
     if (type == LUA_TTABLE) {
-        static const char *const refused[] = {"__gc", "__close", "__mode"};
+        static const char *const rejected[] = {"__gc", "__close", "__mode"};
         for (int i = 0; i < 3; i++) {
-            lua_pushstring(L, refused[i]);
+            lua_pushstring(L, rejected[i]);
             lua_rawget(L, 2);
-            if (!lua_isnil(L, -1)) return luaL_error(L, "a metatable with %s is refused", refused[i]);
+            if (!lua_isnil(L, -1)) return luaL_error(L, "a metatable with %s is rejected", rejected[i]);
             lua_pop(L, 1);
         }
     }

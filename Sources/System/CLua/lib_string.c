@@ -217,8 +217,8 @@ static int string_gsub(lua_State *L) {
     // A callback may call gsub again and use the shared scratch buffer. So this call keeps its parts in a table and
     // joins them at the end.
     lua_newtable(L);
-    int pieces = lua_gettop(L);
-    lua_Integer piece = 0, count = 0;
+    int chunks = lua_gettop(L);
+    lua_Integer chunk = 0, count = 0;
     size_t total = 0;
     const char *at = s, *kept = s, *last = NULL;
     while (count < most) {
@@ -235,9 +235,9 @@ static int string_gsub(lua_State *L) {
                 if (total > MAX_STRING) return luaL_error(L, "the result is larger than 1 MiB");
                 if (at > kept) {
                     lua_pushlstring(L, kept, (size_t)(at - kept));
-                    lua_rawseti(L, pieces, ++piece);
+                    lua_rawseti(L, chunks, ++chunk);
                 }
-                lua_rawseti(L, pieces, ++piece);
+                lua_rawseti(L, chunks, ++chunk);
                 kept = end;
             } else {
                 lua_pop(L, 1);
@@ -251,12 +251,12 @@ static int string_gsub(lua_State *L) {
         if (anchored) break;
     }
     end_matching(L, &m);
-    if (piece == 0) {
+    if (chunk == 0) {
         lua_pushvalue(L, 1);
     } else {
         vm->scratch.count = 0;
-        for (lua_Integer i = 1; i <= piece; i++) {
-            lua_rawgeti(L, pieces, i);
+        for (lua_Integer i = 1; i <= chunk; i++) {
+            lua_rawgeti(L, chunks, i);
             size_t length;
             const char *text = lua_tolstring(L, -1, &length);
             scratch_add(L, text, length);

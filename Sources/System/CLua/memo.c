@@ -194,7 +194,7 @@ static int fits(const moonraft_view *view, const list *l) {
     return 1;
 }
 
-int32_t moonraft_vm_recall(moonraft_vm *vm, int32_t phase, const moonraft_view *view) {
+int32_t moonraft_vm_look_up_cache(moonraft_vm *vm, int32_t phase, const moonraft_view *view) {
     memo *m = memo_of(vm, phase);
     if (!m || m->credit <= 0) return 0;
     for (int i = 0; i < m->count; i++) {

@@ -48,7 +48,7 @@ void moonraft_sources_destroy(moonraft_sources *sources) {
 
 void vm_load_text(lua_State *L, const char *chunk, const uint8_t *bytes, size_t count) {
     if (count > 0 && bytes[0] == 0x1B)
-        luaL_error(L, "%s: precompiled Lua is refused", *chunk ? chunk + 1 : chunk);
+        luaL_error(L, "%s: precompiled Lua is rejected", *chunk ? chunk + 1 : chunk);
     vm_charge(L, count / 16);
     if (luaL_loadbufferx(L, (const char *)bytes, count, chunk, "t") != LUA_OK) lua_error(L);
     lua_rawgetp(L, LUA_REGISTRYINDEX, &key_env);

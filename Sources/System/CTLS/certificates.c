@@ -62,18 +62,18 @@ static int64_t unix_time(const ASN1_TIME *time) {
     return time && ASN1_TIME_to_tm(time, &parts) ? (int64_t)timegm(&parts) : 0;
 }
 
-int ctls_certificate_facts(struct ctls_bytes pem, size_t index, struct ctls_certificate_facts *facts) {
+int ctls_certificate_info(struct ctls_bytes pem, size_t index, struct ctls_certificate_info *info) {
     STACK_OF(X509) *all = ctls_read_certificates(pem);
     int is_found = all && index < (size_t)sk_X509_num(all);
     if (is_found) {
         X509 *certificate = sk_X509_value(all, (int)index);
-        facts->expires = unix_time(X509_get0_notAfter(certificate));
+        info->expires = unix_time(X509_get0_notAfter(certificate));
         size_t count = 0;
         unsigned char *name = ctls_common_name(certificate, &count);
         if (name && count > 0) {
-            snprintf(facts->name, sizeof facts->name, "%.*s", (int)count, (const char *)name);
+            snprintf(info->name, sizeof info->name, "%.*s", (int)count, (const char *)name);
         } else {
-            X509_NAME_oneline(X509_get_subject_name(certificate), facts->name, sizeof facts->name);
+            X509_NAME_oneline(X509_get_subject_name(certificate), info->name, sizeof info->name);
         }
         OPENSSL_free(name);
     }

@@ -33,7 +33,7 @@ struct ctls_session {
     unsigned char *output;
     size_t output_count;
     size_t output_capacity;
-    int refused_certificate;
+    int rejected_certificate;
     int failed;
     char failure[CTLS_MESSAGE_BYTES];
     char *peer_name;
@@ -47,7 +47,7 @@ BIO_METHOD *ctls_bio_method(void);
 
 // Called by OpenSSL to verify a certificate chain.
 int ctls_verify_chain(X509_STORE_CTX *store, void *context);
-// The checks that follow those of OpenSSL, for each certificate of a chain. Returns null, or the reason to refuse it.
+// The checks that follow those of OpenSSL, for each certificate of a chain. Returns null, or the reason to reject it.
 const char *ctls_check_certificate(const ctls_context *context, X509 *certificate, int is_leaf);
 
 int ctls_host_matches(X509 *certificate, const char *host);

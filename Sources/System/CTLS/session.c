@@ -136,10 +136,10 @@ static enum ctls_status fail(ctls_session *session, const char *reason) {
         if (session->failure[0]) {
             // Verification has already written the reason.
         } else if (verified != X509_V_OK && session->context->verifies) {
-            session->refused_certificate = 1;
+            session->rejected_certificate = 1;
             snprintf(session->failure, sizeof session->failure, "%s", X509_verify_cert_error_string(verified));
         } else if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
-            session->refused_certificate = 1;
+            session->rejected_certificate = 1;
             snprintf(session->failure, sizeof session->failure, "the peer showed no certificate");
         } else if (reason) {
             snprintf(session->failure, sizeof session->failure, "%s", reason);
@@ -151,7 +151,7 @@ static enum ctls_status fail(ctls_session *session, const char *reason) {
     return CTLS_FAILED;
 }
 
-static enum ctls_status judge(ctls_session *session, int result) {
+static enum ctls_status evaluate(ctls_session *session, int result) {
     switch (SSL_get_error(session->ssl, result)) {
     case SSL_ERROR_WANT_READ: return CTLS_WANTS_INPUT;
     case SSL_ERROR_ZERO_RETURN: return CTLS_ENDED;
@@ -183,12 +183,12 @@ enum ctls_status ctls_handshake(ctls_session *session) {
     ERR_clear_error();
     int result = SSL_do_handshake(session->ssl);
     if (result != 1) {
-        enum ctls_status status = judge(session, result);
+        enum ctls_status status = evaluate(session, result);
         return status == CTLS_ENDED ? fail(session, "the peer closed the connection") : status;
     }
     const char *refusal = check_resumed(session);
     if (refusal) {
-        session->refused_certificate = 1;
+        session->rejected_certificate = 1;
         return fail(session, refusal);
     }
     return CTLS_DONE;
@@ -200,7 +200,7 @@ enum ctls_status ctls_decrypt(ctls_session *session, void *out, size_t capacity,
     while (*count < capacity) {
         size_t length = 0;
         int result = SSL_read_ex(session->ssl, (unsigned char *)out + *count, capacity - *count, &length);
-        if (result != 1) return judge(session, result);
+        if (result != 1) return evaluate(session, result);
         *count += length;
     }
     return CTLS_WANTS_ROOM;
@@ -253,7 +253,7 @@ void ctls_clear_output(ctls_session *session) {
 
 const char *ctls_session_failure(const ctls_session *session) { return session->failure; }
 
-int ctls_session_refused_certificate(const ctls_session *session) { return session->refused_certificate; }
+int ctls_session_rejected_certificate(const ctls_session *session) { return session->rejected_certificate; }
 
 struct ctls_bytes ctls_peer_name(ctls_session *session) {
     X509 *leaf = SSL_get0_peer_certificate(session->ssl);

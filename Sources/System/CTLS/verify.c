@@ -63,7 +63,7 @@ int ctls_verify_chain(X509_STORE_CTX *store, void *argument) {
         SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
         ctls_session *session = ssl ? SSL_get_app_data(ssl) : NULL;
         if (session) {
-            session->refused_certificate = 1;
+            session->rejected_certificate = 1;
             snprintf(session->failure, sizeof session->failure, "%s", refusal);
         }
         // Tells OpenSSL to send the alert "bad certificate".

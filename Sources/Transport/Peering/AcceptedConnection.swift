@@ -8,9 +8,9 @@ import NIOCore
 /// loop.
 final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     private enum State {
-        case greeting
+        case handshaking
         /// The host is checking the peer's data directory.
-        case deciding(Greeting, handshake: UInt64)
+        case deciding(Hello, handshake: UInt64)
         case messages
         case snapshot(SnapshotReceiver)
         /// This side is done. The other side closes the connection, or the sweep does.
@@ -24,7 +24,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     var isSecure = false
     /// Whether the peer's certificate is valid for a host; nil if it needs no check.
     var certificatePermits: ((_ host: String) -> Bool)?
-    private var state = State.greeting
+    private var state = State.handshaking
     let acceptedAt = NIODeadline.now()
     /// The peer's id, known after the handshake.
     private(set) var peerID: NodeID?
@@ -41,7 +41,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     /// Whether the connection counts towards the limit on unfinished handshakes.
     var isPending: Bool {
         switch state {
-        case .greeting, .deciding, .ending: true
+        case .handshaking, .deciding, .ending: true
         case .messages, .snapshot, .closed: false
         }
     }
@@ -52,9 +52,9 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         _ kind: FrameKind, _ payload: UnsafeRawBufferPointer, on connection: PeerConnection
     ) {
         switch (state, kind) {
-        case (.greeting, .hello): greeted(payload, connection)
+        case (.handshaking, .hello): receivedHello(payload, connection)
         case (.messages, .message): receivedMessage(payload, connection)
-        case (.messages, .hello): greetedAgain(payload, connection)
+        case (.messages, .hello): receivedRepeatedHello(payload, connection)
         case (.messages, .ping):
             // Do not queue pongs for a peer that does not read them.
             if payload.count == 8, connection.isWritable { connection.send(.pong, Array(payload)) }
@@ -105,21 +105,21 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
 
     // MARK: Handshake
 
-    private func greeted(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
+    private func receivedHello(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
         let own = context.identity
-        let hello: Greeting
-        do throws(GreetingError) {
-            hello = try Greeting(decoding: payload, isRefusal: false)
+        let hello: Hello
+        do throws(HelloError) {
+            hello = try Hello(decoding: payload, isRejection: false)
         } catch {
             switch error {
-            case .notMoonraft: connection.close(error.text)
+            case .notMoonraft: connection.close(error.message)
             case .protocolVersion:
-                refuse(.init(code: .protocolVersion, text: error.text), purpose: .messages, 0)
-            case .malformed: refuse(.init(code: .malformed, text: error.text), purpose: .messages, 0)
+                reject(.init(code: .protocolVersion, message: error.message), purpose: .messages, 0)
+            case .malformed: reject(.init(code: .malformed, message: error.message), purpose: .messages, 0)
             }
             return
         }
-        do throws(Refusal) {
+        do throws(Rejection) {
             try Admission.acceptor(hello, own: own, directory: context.directory)
             if let certificatePermits {
                 try Admission.certificate(
@@ -129,44 +129,44 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             if error.code == .unknownMember {
                 // A member that joined later may know whether this member is still valid.
                 context.inbox.introduced(
-                    PeerGreeting(peer: hello.sender.memberID, standing: hello.sender.standing, handshake: nil))
+                    PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil))
             }
-            return refuse(error, purpose: hello.purpose, hello.sender.memberID)
+            return reject(error, purpose: hello.purpose, hello.sender.memberID)
         }
         if hello.purpose == .lookup { return welcome(hello, connection) }
         state = .deciding(hello, handshake: hub.ask(hello, for: self))
     }
 
     /// Continues the handshake with the host's decision about the peer's data directory.
-    func decided(_ refusal: HandshakeRefusal?) {
+    func decided(_ rejection: HandshakeRejection?) {
         guard case .deciding(let hello, _) = state, let connection else { return }
         let peer = hello.sender.memberID
         let rival = hub.rival(of: hello, at: connection.remote)
-        guard let refusal else {
+        guard let rejection else {
             guard hello.purpose == .messages, let rival else { return welcome(hello, connection) }
             guard rival.isCertain else {
                 let text = "another process was connected under this id a moment ago"
-                return refuse(Refusal(code: .waiting, text: text), purpose: hello.purpose, peer)
+                return reject(Rejection(code: .waiting, message: text), purpose: hello.purpose, peer)
             }
-            let text = "\(rival.text); the data folder of one is a copy. Stop one of them at once: both vote"
-            return refuse(Refusal(code: .runsTwice, text: text), purpose: hello.purpose, peer)
+            let text = "\(rival.text); the data directory of one is a copy. Stop one of them at once: both vote"
+            return reject(Rejection(code: .runsTwice, message: text), purpose: hello.purpose, peer)
         }
-        let text = rival.map { "\(refusal.text). Now \($0.text)" } ?? refusal.text
-        refuse(Refusal(code: RefusalCode(refusal.reason), text: text), purpose: hello.purpose, peer)
+        let text = rival.map { "\(rejection.message). Now \($0.text)" } ?? rejection.message
+        reject(Rejection(code: RejectionCode(rejection.reason), message: text), purpose: hello.purpose, peer)
     }
 
-    private func welcome(_ hello: Greeting, _ connection: PeerConnection) {
+    private func welcome(_ hello: Hello, _ connection: PeerConnection) {
         let own = context.identity
         let sender = hello.sender.memberID
         if hello.purpose == .snapshot, hub.incomingSnapshot != nil {
             let text = "\(own.description) is receiving another snapshot already"
-            return refuse(Refusal(code: .busy, text: text), purpose: hello.purpose, sender)
+            return reject(Rejection(code: .busy, message: text), purpose: hello.purpose, sender)
         }
         if hello.purpose == .messages, !hub.meet(hello.sender, on: connection) {
             let text = "\(own.description) has let in too many members that it does not know yet"
-            return refuse(Refusal(code: .busy, text: text), purpose: hello.purpose, sender)
+            return reject(Rejection(code: .busy, message: text), purpose: hello.purpose, sender)
         }
-        var welcome = Greeting(purpose: hello.purpose, sender: own, targetID: sender)
+        var welcome = Hello(purpose: hello.purpose, sender: own, targetID: sender)
         run = hello.sender.run
         switch hello.purpose {
         case .lookup:
@@ -181,7 +181,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             connection.maxFrameBytes = context.configuration.maxFrameBytes
             hub.messagesBegin(from: hello.sender, on: self)
             connection.send(.welcome, welcome.encoded())
-            context.inbox.greeted(hello.sender)
+            context.inbox.receivedHello(hello.sender)
         case .snapshot:
             peerID = sender
             connection.maxFrameBytes = context.configuration.maxSnapshotFrameBytes
@@ -195,24 +195,24 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     }
 
     /// Handles a repeated Hello, with which a connected member reports changes. Its identity must stay the same.
-    private func greetedAgain(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
-        guard let hello = try? Greeting(decoding: payload, isRefusal: false), hello.sender.memberID == peerID
+    private func receivedRepeatedHello(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
+        guard let hello = try? Hello(decoding: payload, isRejection: false), hello.sender.memberID == peerID
         else { return violation("a second greeting that is another member's or malformed", connection) }
         context.inbox.introduced(
-            PeerGreeting(peer: hello.sender.memberID, standing: hello.sender.standing, handshake: nil))
-        context.inbox.greeted(hello.sender)
+            PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil))
+        context.inbox.receivedHello(hello.sender)
     }
 
-    private func refuse(_ refusal: Refusal, purpose: PeerPurpose, _ sender: NodeID) {
-        let answer = Greeting(
-            purpose: purpose, sender: context.identity, targetID: sender, refusal: refusal)
-        if refusal.code?.concernsData == true {
-            hub.noteRefusal(of: sender, refusal)
-        } else if refusal.code != .waiting {
-            context.strangerNote("refused", connection, refusal.text)
+    private func reject(_ rejection: Rejection, purpose: PeerPurpose, _ sender: NodeID) {
+        let response = Hello(
+            purpose: purpose, sender: context.identity, targetID: sender, rejection: rejection)
+        if rejection.code?.concernsData == true {
+            hub.noteRejection(of: sender, rejection)
+        } else if rejection.code != .waiting {
+            context.noteUnknownPeer("refused", connection, rejection.message)
         }
         state = .ending(since: .now())
-        connection?.sendLast(.refusal, answer.encoded(), reason: refusal.text)
+        connection?.sendLast(.rejection, response.encoded(), reason: rejection.message)
     }
 
     // MARK: Time and end
@@ -229,7 +229,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     func sweep(now: NIODeadline) {
         guard let connection else { return }
         switch state {
-        case .greeting, .deciding:
+        case .handshaking, .deciding:
             if acceptedAt + context.configuration.handshakeTimeout <= now {
                 connection.close("no handshake")
             }
@@ -251,23 +251,23 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         guard let peerID, context.directory.removed.contains(peerID) else {
             return connection.close("no longer a member")
         }
-        refuse(
-            Refusal(
+        reject(
+            Rejection(
                 code: .removed,
-                text: Admission.removalText("member \(hex(peerID))", context.identity)),
+                message: Admission.removalText("member \(hex(peerID))", context.identity)),
             purpose: .messages, peerID)
     }
 
     func closed(_ connection: PeerConnection, reason: String) {
         switch state {
         case .deciding(_, let handshake): hub.forget(handshake)
-        case .greeting:
-            if connection.securityRefusal != nil {
-                context.strangerNote("refused", connection, reason)
+        case .handshaking:
+            if connection.securityRejection != nil {
+                context.noteUnknownPeer("refused", connection, reason)
             } else if isSecure, !connection.isClosedHere {
-                context.strangerNote("lost", connection, "\(reason); it may have refused this member's certificate")
+                context.noteUnknownPeer("lost", connection, "\(reason); it may have refused this member's certificate")
             } else {
-                context.strangerNote("closed", connection, reason)
+                context.noteUnknownPeer("closed", connection, reason)
             }
         case .messages:
             deliver()

@@ -30,8 +30,8 @@ struct PeerDirectory {
 enum Admission {
     /// Checks a dialler's hello.
     static func acceptor(
-        _ hello: Greeting, own: PeerIdentity, directory: PeerDirectory
-    ) throws(Refusal) {
+        _ hello: Hello, own: PeerIdentity, directory: PeerDirectory
+    ) throws(Rejection) {
         let peer = hello.sender
         try versions(peer, own)
         if hello.purpose == .lookup {
@@ -41,22 +41,22 @@ enum Admission {
         }
         try cluster(peer, own)
         guard hello.targetID == own.memberID else {
-            throw Refusal(
+            throw Rejection(
                 code: .targetMismatch,
-                text: "\(peer.description) wants to reach member \(hex(hello.targetID)), this is \(own.description)")
+                message: "\(peer.description) wants to reach member \(hex(hello.targetID)), this is \(own.description)")
         }
         if directory.removed.contains(peer.memberID) {
-            throw Refusal(
+            throw Rejection(
                 code: .removed,
-                text: removalText(peer.description, own))
+                message: removalText(peer.description, own))
         }
         // This member may have been offline while the peer was added. The peer may then be the only member that can
         // send it the entry that says so, so the peer must be admitted. Raft needs no list of senders: the log decides
         // whose votes count.
-        guard directory.hasMember(peer.memberID) || peer.standing.knowsLaterMembership(than: own.standing) else {
-            throw Refusal(
+        guard directory.hasMember(peer.memberID) || peer.peerInfo.knowsLaterMembership(than: own.peerInfo) else {
+            throw Rejection(
                 code: .unknownMember,
-                text: """
+                message: """
                     \(peer.description) is not a member of the cluster \(hex(own.clusterID)) as far as \
                     \(own.description) knows
                     """)
@@ -69,8 +69,8 @@ enum Admission {
     /// A member that looks up the cluster has no id yet, so its host may be that of any member. For a member that was
     /// added while this one was offline, only its Hello gives the address.
     static func certificate(
-        _ hello: Greeting, at remote: String, directory: PeerDirectory, permits: (_ host: String) -> Bool
-    ) throws(Refusal) {
+        _ hello: Hello, at remote: String, directory: PeerDirectory, permits: (_ host: String) -> Bool
+    ) throws(Rejection) {
         let isLookup = hello.purpose == .lookup
         let id = hello.sender.memberID
         let hosts =
@@ -78,9 +78,9 @@ enum Admission {
             ? directory.allHosts
             : directory.hasMember(id) ? directory.hosts(of: id) : PeerDirectory.hosts(in: hello.sender.peerURLs)
         if permits(remote) || hosts.contains(where: permits) { return }
-        throw Refusal(
+        throw Rejection(
             code: .otherCertificate,
-            text: """
+            message: """
                 the certificate of \(hello.sender.description) is valid neither for its address \(remote) nor for \
                 \(isLookup ? "a host of this cluster" : "a host in its peer URLs (\(hosts.joined(separator: ", ")))")
                 """)
@@ -93,19 +93,19 @@ enum Admission {
 
     /// Checks an acceptor's welcome.
     static func dialler(
-        _ welcome: Greeting, target: NodeID, own: PeerIdentity
-    ) throws(Refusal) {
+        _ welcome: Hello, target: NodeID, own: PeerIdentity
+    ) throws(Rejection) {
         let peer = welcome.sender
         try versions(peer, own)
         try cluster(peer, own)
         guard peer.memberID == target else {
-            throw Refusal(
+            throw Rejection(
                 code: .targetMismatch,
-                text: "\(peer.description) answers in place of member \(hex(target))")
+                message: "\(peer.description) answers in place of member \(hex(target))")
         }
     }
 
-    private static func versions(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Refusal) {
+    private static func versions(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Rejection) {
         let text = """
             product version mismatch: \(peer.description) has \(printable(peer.productVersion)) and needs at \
             least \(printable(peer.lowestVersion)), this member (\(own.name)) has \(own.productVersion) and \
@@ -116,10 +116,10 @@ enum Admission {
             let ours = ReleaseVersion(own.productVersion),
             let ourLowest = ReleaseVersion(own.lowestVersion),
             theirs >= ourLowest, ours >= theirLowest
-        else { throw Refusal(code: .productVersion, text: text) }
+        else { throw Rejection(code: .productVersion, message: text) }
     }
 
-    private static func cluster(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Refusal) {
+    private static func cluster(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Rejection) {
         guard peer.clusterID != own.clusterID else { return try tokens(peer, own) }
         var text = """
             cluster id mismatch: \(peer.description) has cluster \(hex(peer.clusterID)), this member \
@@ -128,26 +128,26 @@ enum Admission {
         if peer.clusterToken != own.clusterToken {
             text += "; the cluster tokens are \"\(printable(peer.clusterToken))\" and \"\(own.clusterToken)\""
         }
-        throw Refusal(code: .clusterMismatch, text: text)
+        throw Rejection(code: .clusterMismatch, message: text)
     }
 
-    private static func tokens(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Refusal) {
+    private static func tokens(_ peer: PeerIdentity, _ own: PeerIdentity) throws(Rejection) {
         guard !peer.clusterToken.isEmpty, !own.clusterToken.isEmpty,
             peer.clusterToken != own.clusterToken
         else { return }
-        throw Refusal(
+        throw Rejection(
             code: .tokenMismatch,
-            text: """
+            message: """
                 cluster token mismatch: \(peer.description) has "\(printable(peer.clusterToken))", this \
                 member (\(own.name)) has "\(own.clusterToken)"
                 """)
     }
 }
 
-extension RefusalCode {
-    init(_ reason: HandshakeRefusal.Reason) {
+extension RejectionCode {
+    init(_ reason: HandshakeRejection.Reason) {
         switch reason {
-        case .otherFolder: self = .otherFolder
+        case .otherDirectory: self = .otherDirectory
         case .otherHistory: self = .otherHistory
         case .oldRelease: self = .productVersion
         case .waiting: self = .waiting

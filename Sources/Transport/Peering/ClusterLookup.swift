@@ -29,7 +29,7 @@ package func lookupCluster(
     let loop = group.next()
     var attempts: [String] = []
     for url in urls {
-        let dialog = LookupDialog(identity: identity, result: loop.makePromise())
+        let dialog = LookupExchange(identity: identity, result: loop.makePromise())
         let connected = dialPeer(url, loop: loop, configuration: configuration)
         connected.whenComplete { result in
             switch result {
@@ -37,7 +37,7 @@ package func lookupCluster(
             case .failure(let error): dialog.end(.failure(error))
             }
         }
-        let timer = loop.scheduleTask(in: timeout) { dialog.end(.failure(LookupFailure(text: "timed out"))) }
+        let timer = loop.scheduleTask(in: timeout) { dialog.end(.failure(LookupFailure(message: "timed out"))) }
         defer { timer.cancel() }
         do {
             return try dialog.result.futureResult.wait()
@@ -49,12 +49,12 @@ package func lookupCluster(
 }
 
 private struct LookupFailure: Error, CustomStringConvertible {
-    let text: String
-    var description: String { text }
+    let message: String
+    var description: String { message }
 }
 
 /// One request and its response. Used only on the event loop.
-private final class LookupDialog: PeerConnectionOwner, @unchecked Sendable {
+private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
     let result: EventLoopPromise<ClusterDescription>
     private let identity: PeerIdentity
     private var connection: PeerConnection?
@@ -68,32 +68,32 @@ private final class LookupDialog: PeerConnectionOwner, @unchecked Sendable {
     func begin(_ connection: PeerConnection) {
         guard !isEnded, connection.isOpen else {
             connection.close("too late")
-            return end(.failure(LookupFailure(text: "the connection was closed at once")))
+            return end(.failure(LookupFailure(message: "the connection was closed at once")))
         }
         self.connection = connection
         connection.attach(self)
-        connection.send(.hello, Greeting(purpose: .lookup, sender: identity, targetID: 0).encoded())
+        connection.send(.hello, Hello(purpose: .lookup, sender: identity, targetID: 0).encoded())
     }
 
     func received(
         _ kind: FrameKind, _ payload: UnsafeRawBufferPointer, on connection: PeerConnection
     ) {
-        do throws(GreetingError) {
+        do throws(HelloError) {
             switch kind {
             case .welcome:
-                let welcome = try Greeting(decoding: payload, isRefusal: false)
+                let welcome = try Hello(decoding: payload, isRejection: false)
                 var cluster = ClusterDescription(
                     clusterID: welcome.sender.clusterID, members: welcome.members,
                     version: welcome.sender.productVersion)
-                cluster.roster = welcome.sender.standing.roster
+                cluster.incarnations = welcome.sender.peerInfo.incarnations
                 end(.success(cluster))
-            case .refusal:
-                let answer = try Greeting(decoding: payload, isRefusal: true)
-                end(.failure(LookupFailure(text: "refused: \(printable(answer.refusal?.text ?? ""))")))
-            default: end(.failure(LookupFailure(text: "unexpected frame of kind \(kind)")))
+            case .rejection:
+                let response = try Hello(decoding: payload, isRejection: true)
+                end(.failure(LookupFailure(message: "refused: \(printable(response.rejection?.message ?? ""))")))
+            default: end(.failure(LookupFailure(message: "unexpected frame of kind \(kind)")))
             }
         } catch {
-            end(.failure(LookupFailure(text: error.text)))
+            end(.failure(LookupFailure(message: error.message)))
         }
     }
 
@@ -102,7 +102,7 @@ private final class LookupDialog: PeerConnectionOwner, @unchecked Sendable {
     func becameWritable(_ connection: PeerConnection) {}
 
     func closed(_ connection: PeerConnection, reason: String) {
-        end(.failure(LookupFailure(text: reason)))
+        end(.failure(LookupFailure(message: reason)))
     }
 
     func end(_ outcome: Result<ClusterDescription, any Error>) {

@@ -13,12 +13,12 @@ import NIOCore
 
 /// The kind of a frame, which determines its payload.
 enum FrameKind: UInt8 {
-    /// The dialler's first frame: `Greeting`.
+    /// The dialler's first frame: `Hello`.
     case hello = 1
-    /// The acceptor's first frame: `Greeting`.
+    /// The acceptor's first frame: `Hello`.
     case welcome = 2
-    /// Sent instead of `welcome`, or later when a member has been removed: `Greeting` with a refusal.
-    case refusal = 3
+    /// Sent instead of `welcome`, or later when a member has been removed: `Hello` with a rejection.
+    case rejection = 3
     /// An encoded `PeerMessage`.
     case message = 4
     /// Eight bytes. The receiver returns them in a `pong`.
@@ -40,7 +40,7 @@ enum FrameError: Error, Equatable {
     case checksum
     case unknownKind(UInt8)
 
-    var text: String {
+    var message: String {
         switch self {
         case .length(let length, let max): "frame of \(length) bytes, at most \(max) are allowed"
         case .checksum: "frame with a wrong checksum"

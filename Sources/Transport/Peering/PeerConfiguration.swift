@@ -41,7 +41,7 @@ package struct PeerConfiguration: Sendable {
     package var pingTimeout = TimeAmount.seconds(5)
     /// The accepting side closes a connection after this time without input.
     package var idleTimeout = TimeAmount.seconds(15)
-    /// A process that was heard from within this time counts as running, so another process with its id is refused.
+    /// A process that was heard from within this time counts as running, so another process with its id is rejected.
     /// Members ping each other every `pingInterval`.
     package var rivalSilence = TimeAmount.seconds(3)
     /// The maximum number of peers at a time that are admitted although this member does not know them yet.
@@ -68,7 +68,7 @@ package struct PeerConfiguration: Sendable {
 
     /// The maximum number of log lines per minute about unknown peers (failed handshakes, foreign protocols). The next
     /// line contains the number of omitted ones.
-    package var maxStrangerNotesPerMinute = 20
+    package var maxUnknownPeerNotesPerMinute = 20
 
     /// For `https://` URLs, of this member and of others.
     package var makeSecurity: MakePeerSecurity?

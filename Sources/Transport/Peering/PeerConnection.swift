@@ -36,7 +36,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     /// The system's error when the connection broke.
     private var failure: String?
     /// Why encryption ended the connection.
-    private(set) var securityRefusal: String?
+    private(set) var securityRejection: String?
     private var isPaused: Bool
     private var readIsPending = false
     private var address: SocketAddress?
@@ -62,7 +62,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     /// The address of the other side without its port.
     var remoteHost: String { address?.ipAddress ?? "?" }
 
-    var isOpen: Bool { context != nil && closeReason == nil && failure == nil && securityRefusal == nil }
+    var isOpen: Bool { context != nil && closeReason == nil && failure == nil && securityRejection == nil }
 
     var isWritable: Bool { isOpen && context?.channel.isWritable == true }
 
@@ -142,7 +142,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     /// The handler below closes the connection when the other side has had time to read the reason.
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if let refusal = event as? PeerSecurityRefusal { securityRefusal = refusal.reason }
+        if let rejection = event as? PeerSecurityRejection { securityRejection = rejection.reason }
         context.fireUserInboundEventTriggered(event)
     }
 
@@ -180,7 +180,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
             }
         } catch {
             let foreign = consumed == 0 ? foreignProtocol(bytes.readableBytesView) : nil
-            close(foreign ?? error.text)
+            close(foreign ?? error.message)
             return
         }
         guard isOpen else { return }
@@ -200,7 +200,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
         input = ByteBuffer()
         guard let owner else { return }
         self.owner = nil
-        owner.closed(self, reason: closeReason ?? securityRefusal ?? failure ?? reason)
+        owner.closed(self, reason: closeReason ?? securityRejection ?? failure ?? reason)
     }
 }
 

@@ -19,11 +19,11 @@ final class PeerContext: @unchecked Sendable {
     var directory = PeerDirectory()
     var isClosed = false
 
-    private var wasToldOfRemoval = false
-    private var strangerWindowStart = NIODeadline.now()
-    private var strangerNotes = 0
+    private var wasNotifiedOfRemoval = false
+    private var unknownPeerWindowStart = NIODeadline.now()
+    private var unknownPeerNotes = 0
     /// What has been logged in this window. A peer that tries again and again is logged once.
-    private var knownStrangers: Set<String> = []
+    private var knownUnauthenticatedClients: Set<String> = []
 
     init(
         loop: any EventLoop, identity: PeerIdentity, configuration: PeerConfiguration,
@@ -53,20 +53,20 @@ final class PeerContext: @unchecked Sendable {
     }
 
     /// Sends the dialler's first frame.
-    func greet(_ connection: PeerConnection, _ purpose: PeerPurpose, target: NodeID) {
-        let hello = Greeting(purpose: purpose, sender: identity, targetID: target)
+    func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: NodeID) {
+        let hello = Hello(purpose: purpose, sender: identity, targetID: target)
         connection.send(.hello, hello.encoded())
     }
 
     /// Checks the response of the dialled member.
     func admit(
         welcome payload: UnsafeRawBufferPointer, from target: NodeID
-    ) throws(Refusal) {
-        let welcome: Greeting
-        do throws(GreetingError) {
-            welcome = try Greeting(decoding: payload, isRefusal: false)
+    ) throws(Rejection) {
+        let welcome: Hello
+        do throws(HelloError) {
+            welcome = try Hello(decoding: payload, isRejection: false)
         } catch {
-            throw Refusal(code: .malformed, text: error.text)
+            throw Rejection(code: .malformed, message: error.message)
         }
         try Admission.dialler(welcome, target: target, own: identity)
     }
@@ -75,8 +75,8 @@ final class PeerContext: @unchecked Sendable {
 
     /// Handles a message from a member of this cluster that this member has been removed.
     func wasRemoved(_ text: String) {
-        guard !wasToldOfRemoval else { return }
-        wasToldOfRemoval = true
+        guard !wasNotifiedOfRemoval else { return }
+        wasNotifiedOfRemoval = true
         inbox.removedFromCluster(text)
     }
 
@@ -84,21 +84,21 @@ final class PeerContext: @unchecked Sendable {
 
     /// Logs what happened to a connection of a peer that is not known or not accepted. Peers can cause these lines at
     /// will, so their number is limited.
-    func strangerNote(
+    func noteUnknownPeer(
         _ event: String, _ connection: PeerConnection?, _ reason: String, _ level: PeerNoteLevel = .warning
     ) {
         let now = NIODeadline.now()
         var suffix = ""
-        if strangerWindowStart + .minutes(1) <= now {
-            let hidden = strangerNotes - knownStrangers.count
+        if unknownPeerWindowStart + .minutes(1) <= now {
+            let hidden = unknownPeerNotes - knownUnauthenticatedClients.count
             if hidden > 0 { suffix = " (and \(hidden) such lines before)" }
-            strangerWindowStart = now
-            strangerNotes = 0
-            knownStrangers = []
+            unknownPeerWindowStart = now
+            unknownPeerNotes = 0
+            knownUnauthenticatedClients = []
         }
-        strangerNotes += 1
-        guard knownStrangers.count < configuration.maxStrangerNotesPerMinute,
-            knownStrangers.insert("\(connection?.remoteHost ?? "") \(reason)").inserted
+        unknownPeerNotes += 1
+        guard knownUnauthenticatedClients.count < configuration.maxUnknownPeerNotesPerMinute,
+            knownUnauthenticatedClients.insert("\(connection?.remoteHost ?? "") \(reason)").inserted
         else { return }
         note(level, "\(event) a connection from \(connection?.remote ?? "?"): \(reason)\(suffix)")
     }

@@ -26,7 +26,7 @@ final class PeerHub: @unchecked Sendable {
     /// Processes that sent a Hello while another process with their id was connected, and when each first did so.
     private var rivals: [NodeID: (run: UInt64, since: NIODeadline)] = [:]
     /// The last logged rejection of each member whose data do not match. Each rejection is logged once.
-    private var loggedRefusals: [NodeID: RefusalCode] = [:]
+    private var loggedRejections: [NodeID: RejectionCode] = [:]
     /// Only one snapshot arrives at a time. The receiver clears this when its transfer has ended.
     var incomingSnapshot: SnapshotReceiver?
     private var sweeper: RepeatedTask?
@@ -49,7 +49,7 @@ final class PeerHub: @unchecked Sendable {
         self.members = members.filter { $0.id != context.identity.memberID && !removed.contains($0.id) }
         let known = removed.union(self.members.map(\.id))
         newcomers = newcomers.filter { id, peer in
-            !known.contains(id) && peer.standing.knowsLaterMembership(than: context.identity.standing)
+            !known.contains(id) && peer.peerInfo.knowsLaterMembership(than: context.identity.peerInfo)
         }
         connect(removed: removed)
     }
@@ -62,7 +62,7 @@ final class PeerHub: @unchecked Sendable {
         guard newcomers[id] != nil || newcomers.count < context.configuration.maxNewcomers else { return false }
         newcomers[id] = peer
         connect(removed: context.directory.removed)
-        context.strangerNote(
+        context.noteUnknownPeer(
             "accepted", connection,
             "\(peer.description) is not a known member yet, but it knows a later membership than this member", .info)
         return true
@@ -91,29 +91,29 @@ final class PeerHub: @unchecked Sendable {
     func setPlugins(_ plugins: [String], digest: String) {
         context.identity.plugins = plugins
         context.identity.pluginDigest = digest
-        for link in links.values { link.greetAgain() }
+        for link in links.values { link.resendHello() }
     }
 
     func setFeeds(_ feeds: [String]) {
         context.identity.feeds = feeds
-        for link in links.values { link.greetAgain() }
+        for link in links.values { link.resendHello() }
     }
 
     func setRates(_ rates: [String]) {
         context.identity.rates = rates
-        for link in links.values { link.greetAgain() }
+        for link in links.values { link.resendHello() }
     }
 
     func setBackups(_ backups: [String]) {
         context.identity.backups = backups
-        for link in links.values { link.greetAgain() }
+        for link in links.values { link.resendHello() }
     }
 
-    func greet(as standing: Standing) {
-        let wasWaiting = context.identity.standing.isWaiting
-        context.identity.standing = standing
+    func sendHello(as peerInfo: PeerInfo) {
+        let wasWaiting = context.identity.peerInfo.isWaiting
+        context.identity.peerInfo = peerInfo
         for link in links.values {
-            if wasWaiting { link.hurry() } else { link.greetAgain() }
+            if wasWaiting { link.hurry() } else { link.resendHello() }
         }
     }
 
@@ -124,7 +124,7 @@ final class PeerHub: @unchecked Sendable {
     // MARK: Accepting
 
     func accept(_ channel: any Channel, isSecure: Bool) throws {
-        if context.isClosed { throw TransportIsClosed() }
+        if context.isClosed { throw TransportClosedError() }
         let pending = accepted.values.filter(\.isPending)
         if pending.count >= context.configuration.maxPendingHandshakes {
             // A member sends its Hello at once. The connection that has been silent longest is not from a member, or
@@ -134,7 +134,7 @@ final class PeerHub: @unchecked Sendable {
         let handler = AcceptedConnection(hub: self)
         let pipeline = channel.pipeline.syncOperations
         if isSecure {
-            guard let make = context.configuration.makeSecurity else { throw SecurityIsMissing() }
+            guard let make = context.configuration.makeSecurity else { throw MissingSecurityError() }
             let security = try make(channel, .accepting)
             try pipeline.addHandlers(security.handlers)
             handler.isSecure = true
@@ -147,20 +147,20 @@ final class PeerHub: @unchecked Sendable {
         try pipeline.addHandler(connection)
     }
 
-    private struct TransportIsClosed: Error {}
+    private struct TransportClosedError: Error {}
 
     /// Asks the host whether a peer's data directory matches its id. The decision goes to `AcceptedConnection.decided`.
-    func ask(_ greeting: Greeting, for connection: AcceptedConnection) -> UInt64 {
+    func ask(_ hello: Hello, for connection: AcceptedConnection) -> UInt64 {
         lastHandshake += 1
         undecided[lastHandshake] = connection
         context.inbox.introduced(
-            PeerGreeting(
-                peer: greeting.sender.memberID, standing: greeting.sender.standing, handshake: lastHandshake))
+            PeerHello(
+                peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: lastHandshake))
         return lastHandshake
     }
 
-    func answer(_ handshake: UInt64, _ refusal: HandshakeRefusal?) {
-        undecided.removeValue(forKey: handshake)?.decided(refusal)
+    func respond(_ handshake: UInt64, _ rejection: HandshakeRejection?) {
+        undecided.removeValue(forKey: handshake)?.decided(rejection)
     }
 
     func forget(_ handshake: UInt64) { undecided[handshake] = nil }
@@ -169,7 +169,7 @@ final class PeerHub: @unchecked Sendable {
     ///
     /// If the network fails together with a process, its connection may stay open for a while. The old process is
     /// certainly running if something arrives from it after the new one has sent its Hello.
-    func rival(of hello: Greeting, at remote: String) -> (text: String, isCertain: Bool)? {
+    func rival(of hello: Hello, at remote: String) -> (text: String, isCertain: Bool)? {
         let id = hello.sender.memberID
         guard let other = senders[id], let connection = other.connection, connection.isOpen,
             hello.sender.run != 0, other.run != hello.sender.run,
@@ -182,16 +182,16 @@ final class PeerHub: @unchecked Sendable {
     }
 
     /// Logs a rejection because of a member's data. Logs it once, until the member has been accepted again.
-    func noteRefusal(of peer: NodeID, _ refusal: Refusal) {
-        guard loggedRefusals[peer] != refusal.code else { return }
-        loggedRefusals[peer] = refusal.code
-        context.note(.error, refusal.text)
+    func noteRejection(of peer: NodeID, _ rejection: Rejection) {
+        guard loggedRejections[peer] != rejection.code else { return }
+        loggedRejections[peer] = rejection.code
+        context.note(.error, rejection.message)
     }
 
     /// Makes this the peer's connection for messages. It replaces an older one, which the peer has abandoned.
     func messagesBegin(from peer: PeerIdentity, on connection: AcceptedConnection) {
         let id = peer.memberID
-        loggedRefusals[id] = nil
+        loggedRejections[id] = nil
         rivals[id] = nil
         // The peer is running, so dial it now instead of waiting for the next attempt.
         links[id]?.heard(peer.peerURLs)
@@ -216,14 +216,14 @@ final class PeerHub: @unchecked Sendable {
 
     func sendSnapshot(_ request: OutgoingSnapshot) {
         let id = request.message.to
-        func refuse(_ reason: String) {
+        func reject(_ reason: String) {
             context.note(.warning, "no snapshot is sent to member \(hex(id)): \(reason)")
             request.completion(false)
         }
-        guard !context.isClosed else { return refuse("the transport is closing") }
-        guard let link = links[id] else { return refuse("unknown member") }
+        guard !context.isClosed else { return reject("the transport is closing") }
+        guard let link = links[id] else { return reject("unknown member") }
         guard outgoingSnapshots.count < context.configuration.maxOutgoingSnapshots else {
-            return refuse("\(outgoingSnapshots.count) others are under way")
+            return reject("\(outgoingSnapshots.count) others are under way")
         }
         lastTransfer += 1
         let number = lastTransfer

@@ -30,7 +30,7 @@ package struct PeerIdentity: Sendable, Equatable {
     /// A random number for each run of a process; 0 for a version before 0.3.
     package var run: UInt64 = 0
     /// Identifies its own data directory and those of the members that it knows.
-    package var standing = Standing()
+    package var peerInfo = PeerInfo()
 
     package init(
         clusterID: UInt64, memberID: NodeID, name: String, peerURLs: [String],
@@ -58,8 +58,8 @@ package struct PeerIdentity: Sendable, Equatable {
 
     /// Whether the two know different data directories for the same member.
     func contradicts(_ other: PeerIdentity) -> Bool {
-        let known = other.standing.roster[memberID] ?? standing.instance
-        return known != standing.instance || standing.roster.conflict(with: other.standing.roster) != nil
+        let known = other.peerInfo.incarnations[memberID] ?? peerInfo.incarnation
+        return known != peerInfo.incarnation || peerInfo.incarnations.conflict(with: other.peerInfo.incarnations) != nil
     }
 
     /// A description for messages: `member 8e9e05c52164694d (n1) at http://10.0.0.1:2380`. Strings from an unknown
@@ -77,7 +77,7 @@ package struct ClusterDescription: Sendable, Equatable {
     package var members: [Member]
     package var version: String
     /// The members that have run with a data directory, as far as the queried member knows.
-    package var roster = Roster()
+    package var incarnations = IncarnationTable()
 
     package init(clusterID: UInt64, members: [Member], version: String) {
         self.clusterID = clusterID

@@ -13,7 +13,7 @@ package protocol PeerInbox: AnyObject, Sendable {
     func received(_ messages: [PeerMessage], from: NodeID)
     /// Handles a peer's Hello or its response to this member's Hello. If the Hello has a handshake number, it waits for
     /// `PeerTransport.answer`.
-    func introduced(_ greeting: PeerGreeting)
+    func introduced(_ hello: PeerHello)
     /// From now on, messages can be sent to this peer.
     func peerReachable(_ id: NodeID)
     /// The last messages are probably lost, and no message gets through until `peerReachable`. This is the initial
@@ -22,11 +22,11 @@ package protocol PeerInbox: AnyObject, Sendable {
     /// A snapshot has arrived completely and is durable in `file`. The host owns the file from now on.
     func snapshotArrived(_ message: Message, file: String, from: NodeID)
     /// Handles a member's description of itself. Called when it connects and again when its plugins have changed.
-    func greeted(_ peer: PeerIdentity)
+    func receivedHello(_ peer: PeerIdentity)
     /// A member of this cluster says that this member has been removed.
     func removedFromCluster(_ text: String)
     /// Reports a log event for the log and the metrics.
-    func report(_ fact: NodeFact)
+    func report(_ event: NodeLogEvent)
     /// Writes a message to the log.
     func note(_ level: PeerNoteLevel, _ text: String)
     /// The response for a joining member.

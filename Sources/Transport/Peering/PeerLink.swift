@@ -12,7 +12,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         /// Waits for the next attempt.
         case waiting(Scheduled<Void>?)
         case dialling
-        case greeting(PeerConnection, since: NIODeadline)
+        case handshaking(PeerConnection, since: NIODeadline)
         case open(PeerConnection)
         /// Stopped permanently: the peer was removed, or the transport is closing.
         case stopped
@@ -30,12 +30,12 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     /// Since when there has been no connection.
     private var downSince = NIODeadline.now()
     /// Whether the missing connection has been reported to the operator.
-    private var isToldDown = false
+    private var isReportedDown = false
     /// Why the current handshake fails, and the last rejection that was logged. Each rejection is logged once.
-    private var refusal: Refusal?
-    private var toldRefusal: String?
+    private var rejection: Rejection?
+    private var reportedRejection: String?
     /// The hub reports every new peer as unreachable, so this starts as true.
-    private var toldUnreachable = true
+    private var reportedUnreachable = true
     /// Since when the peer has not been a member; nil while it is one.
     private(set) var retiredAt: NIODeadline?
 
@@ -44,9 +44,9 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private var nextToSend = 0
     /// The number of failures when the connection opened. If it grows, the connection is too slow.
     private var failuresAtOpen: UInt64 = 0
-    private var toldOfDrops = false
+    private var reportedDrops = false
     /// Whether this member's Hello has changed since the current handshake began.
-    private var owesGreeting = false
+    private var owesHello = false
     private var pingSentAt: NIODeadline?
     private var nextPingAt = NIODeadline.now()
 
@@ -70,7 +70,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     }
 
     /// Adopts the URLs that the peer gave in its Hello.
-    func heard(_ greeted: [String]) { addresses.heard(greeted) }
+    func heard(_ receivedHello: [String]) { addresses.heard(receivedHello) }
 
     /// Updates the member. New URLs are used from the next attempt on.
     func update(_ member: Member) {
@@ -89,7 +89,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         state = .stopped
         switch old {
         case .waiting(let task): task?.cancel()
-        case .greeting(let connection, _): connection.close(reason)
+        case .handshaking(let connection, _): connection.close(reason)
         case .open(let connection):
             lost()
             connection.close(reason)
@@ -114,29 +114,29 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
                 guard connection.isOpen else {
                     return failed("\(url) closed the connection at once")
                 }
-                state = .greeting(connection, since: .now())
+                state = .handshaking(connection, since: .now())
                 connection.attach(self)
-                owesGreeting = false
-                context.greet(connection, .messages, target: id)
+                owesHello = false
+                context.sendHello(connection, .messages, target: id)
             case .failure(let error):
                 // An invalid URL cannot be fixed by waiting.
-                if error is InvalidPeerURL { tell(Refusal(code: nil, text: "\(error)")) }
+                if error is InvalidPeerURL { report(Rejection(code: nil, message: "\(error)")) }
                 failed("cannot connect to \(url): \(error)")
             }
         }
     }
 
     /// Logs a problem that will not go away by itself. Logs it once.
-    private func tell(_ refusal: Refusal) {
+    private func report(_ rejection: Rejection) {
         // Members of a new cluster wait for each other, and a member that is starting may not know this one yet.
-        if refusal.code == .waiting { return }
-        if refusal.code == .unknownMember, .now() < downSince + context.configuration.firstContactGrace { return }
+        if rejection.code == .waiting { return }
+        if rejection.code == .unknownMember, .now() < downSince + context.configuration.firstContactGrace { return }
         // Messages about two processes contain ports, which differ each time.
-        let kind = refusal.code.map { $0.concernsData ? "\($0)" : refusal.text } ?? refusal.text
-        guard kind != toldRefusal else { return }
-        toldRefusal = kind
-        isToldDown = true
-        context.note(.warning, "no connection to member \(hex(id)): \(refusal.text); trying again")
+        let kind = rejection.code.map { $0.concernsData ? "\($0)" : rejection.message } ?? rejection.message
+        guard kind != reportedRejection else { return }
+        reportedRejection = kind
+        isReportedDown = true
+        context.note(.warning, "no connection to member \(hex(id)): \(rejection.message); trying again")
     }
 
     /// Handles a failed attempt. Members start one after the other, so a peer that was never reached is only
@@ -149,13 +149,13 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     /// Schedules the next attempt.
     private func retry(_ trouble: String) {
         let now = NIODeadline.now()
-        if !isToldDown, retiredAt == nil, downSince + context.configuration.firstContactGrace <= now {
-            isToldDown = true
+        if !isReportedDown, retiredAt == nil, downSince + context.configuration.firstContactGrace <= now {
+            isReportedDown = true
             context.inbox.report(
                 .peerMissing(name, reason: trouble, since: UInt64(max(0, (now - downSince).nanoseconds))))
         }
-        if !toldUnreachable {
-            toldUnreachable = true
+        if !reportedUnreachable {
+            reportedUnreachable = true
             context.inbox.peerUnreachable(id)
         }
         let wait = context.retryDelay(failures: failures)
@@ -170,8 +170,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         _ kind: FrameKind, _ payload: UnsafeRawBufferPointer, on connection: PeerConnection
     ) {
         switch (kind, state) {
-        case (.welcome, .greeting): welcomed(payload, connection)
-        case (.refusal, .greeting), (.refusal, .open): refused(payload, connection)
+        case (.welcome, .handshaking): welcomed(payload, connection)
+        case (.rejection, .handshaking), (.rejection, .open): rejected(payload, connection)
         case (.pong, .open): receivedPong(payload)
         default: connection.close("unexpected frame of kind \(kind)")
         }
@@ -182,59 +182,59 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     func becameWritable(_ connection: PeerConnection) { flush() }
 
     private func welcomed(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
-        do throws(Refusal) {
+        do throws(Rejection) {
             try context.admit(welcome: payload, from: id)
         } catch {
-            refusal = error
-            return connection.close(error.text)
+            rejection = error
+            return connection.close(error.message)
         }
         connection.maxFrameBytes = context.configuration.maxHandshakeBytes
         state = .open(connection)
         openedAt = .now()
-        toldUnreachable = false
-        if isToldDown {
-            isToldDown = false
+        reportedUnreachable = false
+        if isReportedDown {
+            isReportedDown = false
             context.inbox.report(
                 .peerBack(name, after: UInt64(max(0, (openedAt - downSince).nanoseconds))))
         }
-        toldRefusal = nil
+        reportedRejection = nil
         pingSentAt = nil
         nextPingAt = .now()
         counters.set(.isActive, 1)
         failuresAtOpen = counters.sentFailures
-        toldOfDrops = false
+        reportedDrops = false
         context.queues.open(id)
         context.inbox.peerReachable(id)
-        if owesGreeting { greetAgain() }
+        if owesHello { resendHello() }
         sweep(now: .now())
     }
 
     /// Sends a new Hello with what has changed on this member. A version before 0.3.0 closes the connection when it
     /// gets this, and learns the change from the next Hello.
-    func greetAgain() {
-        owesGreeting = true
+    func resendHello() {
+        owesHello = true
         guard case .open(let connection) = state else { return }
-        owesGreeting = false
-        context.greet(connection, .messages, target: id)
+        owesHello = false
+        context.sendHello(connection, .messages, target: id)
     }
 
-    private func refused(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
-        guard let answer = try? Greeting(decoding: payload, isRefusal: true),
-            let refusal = answer.refusal
+    private func rejected(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
+        guard let response = try? Hello(decoding: payload, isRejection: true),
+            let rejection = response.rejection
         else { return connection.close("malformed refusal") }
         // Only the member that was dialled may tell this member to stop. For any other sender, try again.
-        let isOurs = answer.sender.clusterID == context.identity.clusterID && answer.sender.memberID == id
-        if isOurs, context.identity.memberID == answer.targetID {
+        let isOurs = response.sender.clusterID == context.identity.clusterID && response.sender.memberID == id
+        if isOurs, context.identity.memberID == response.targetID {
             // A member that continued alone with another history of the cluster may not do so either.
-            if refusal.code == .removed, !context.identity.contradicts(answer.sender) {
+            if rejection.code == .removed, !context.identity.contradicts(response.sender) {
                 stop("this member was removed")
-                return context.wasRemoved(printable(refusal.text))
+                return context.wasRemoved(printable(rejection.message))
             }
             context.inbox.introduced(
-                PeerGreeting(peer: id, standing: answer.sender.standing, handshake: nil))
+                PeerHello(peer: id, peerInfo: response.sender.peerInfo, handshake: nil))
         }
-        let text = "refused by \(answer.sender.description): \(printable(refusal.text))"
-        self.refusal = Refusal(code: refusal.code, text: text)
+        let text = "refused by \(response.sender.description): \(printable(rejection.message))"
+        self.rejection = Rejection(code: rejection.code, message: text)
         connection.close(text)
     }
 
@@ -249,12 +249,12 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
 
     func closed(_ connection: PeerConnection, reason: String) {
         switch state {
-        case .greeting:
+        case .handshaking:
             // A rejected certificate will be rejected next time too.
-            if let refusal = refusal ?? connection.securityRefusal.map({ Refusal(code: nil, text: $0) }) {
-                tell(refusal)
+            if let rejection = rejection ?? connection.securityRejection.map({ Rejection(code: nil, message: $0) }) {
+                report(rejection)
             }
-            refusal = nil
+            rejection = nil
             failed(reason)
         case .open:
             lost()
@@ -263,7 +263,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
             if openedAt + context.configuration.retryMaximum <= .now() { failures = 0 }
             downSince = .now()
             if retiredAt == nil {
-                isToldDown = true
+                isReportedDown = true
                 context.inbox.report(.peerLost(name, reason: reason))
             }
             retry(reason)
@@ -279,7 +279,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         nextToSend = 0
         counters.set(.isActive, 0)
         counters.add(.disconnects)
-        toldUnreachable = true
+        reportedUnreachable = true
         context.inbox.peerUnreachable(id)
     }
 
@@ -332,13 +332,13 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
 
     func sweep(now: NIODeadline) {
         switch state {
-        case .greeting(let connection, let since):
+        case .handshaking(let connection, let since):
             if since + context.configuration.handshakeTimeout <= now {
                 connection.close("no answer to the handshake")
             }
         case .open(let connection):
-            if !toldOfDrops, counters.sentFailures > failuresAtOpen {
-                toldOfDrops = true
+            if !reportedDrops, counters.sentFailures > failuresAtOpen {
+                reportedDrops = true
                 context.note(.warning, "messages to member \(hex(id)) are dropped: the connection does not keep up")
             }
             if let sent = pingSentAt {

@@ -28,13 +28,13 @@ package struct PeerSecurity {
 package typealias MakePeerSecurity = @Sendable (any Channel, PeerSide) throws -> PeerSecurity
 
 /// The event with which a handler of ``PeerSecurity`` says why it ends a connection.
-package struct PeerSecurityRefusal: Sendable {
+package struct PeerSecurityRejection: Sendable {
     package let reason: String
 
     package init(_ reason: String) { self.reason = reason }
 }
 
 /// A connection that must be encrypted, but the host has configured no encryption.
-struct SecurityIsMissing: Error, CustomStringConvertible {
+struct MissingSecurityError: Error, CustomStringConvertible {
     var description: String { "TLS is not set up" }
 }

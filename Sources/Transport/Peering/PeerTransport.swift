@@ -14,7 +14,7 @@ import NIOPosix
 /// Every member dials every other member and sends its own messages on that connection. On accepted connections it
 /// only reads. The caller owns the event loop group; the transport uses one of its loops.
 package final class PeerTransport: Sendable {
-    package static let protocolVersion = Greeting.protocolVersion
+    package static let protocolVersion = Hello.protocolVersion
 
     private let loop: any EventLoop
     private let hub: PeerHub
@@ -83,14 +83,14 @@ package final class PeerTransport: Sendable {
     }
 
     /// Sets the peer information that this member sends in its Hello from now on. When it stops waiting, it immediately
-    /// dials the members that refused it for that reason.
-    package func greet(as standing: Standing) {
-        loop.execute { [hub] in hub.greet(as: standing) }
+    /// dials the members that rejected it for that reason.
+    package func sendHello(as peerInfo: PeerInfo) {
+        loop.execute { [hub] in hub.sendHello(as: peerInfo) }
     }
 
     /// Delivers the host's decision about a Hello. Unless it is rejected, the peer may send messages.
-    package func answer(handshake: UInt64, _ refusal: HandshakeRefusal?) {
-        loop.execute { [hub] in hub.answer(handshake, refusal) }
+    package func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {
+        loop.execute { [hub] in hub.respond(handshake, rejection) }
     }
 
     /// Reports to the other members which plugins this member now runs (`PeerIdentity`).

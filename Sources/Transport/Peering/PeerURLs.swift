@@ -29,9 +29,9 @@ struct PeerURLs {
 
     /// Adopts the URLs that the peer gave in its Hello. This member may have been offline when they changed, and needs
     /// a connection to the peer to learn about it.
-    mutating func heard(_ greeted: [String]) {
-        guard !greeted.allSatisfy(all.contains) else { return }
-        all = greeted + ofMember.filter { !greeted.contains($0) }
+    mutating func heard(_ receivedHello: [String]) {
+        guard !receivedHello.allSatisfy(all.contains) else { return }
+        all = receivedHello + ofMember.filter { !receivedHello.contains($0) }
         place = 0
     }
 }

@@ -119,7 +119,7 @@ final class SnapshotReceiver: @unchecked Sendable {
             context.inbox.snapshotArrived(message, file: path, from: sender.id)
             connection.sendLast(.snapshotResult, [0], reason: "snapshot received")
         case .failure(let failure):
-            fail(failure.text)
+            fail(failure.message)
         }
     }
 

@@ -16,7 +16,7 @@ struct OutgoingSnapshot: Sendable {
 final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
     private enum State {
         case dialling
-        case greeting(PeerConnection)
+        case handshaking(PeerConnection)
         case streaming(PeerConnection)
         /// Everything has been sent.
         case waiting(PeerConnection)
@@ -73,9 +73,9 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
             progressAt = .now()
             switch result {
             case .success(let connection) where connection.isOpen:
-                state = .greeting(connection)
+                state = .handshaking(connection)
                 connection.attach(self)
-                context.greet(connection, .snapshot, target: message.to)
+                context.sendHello(connection, .snapshot, target: message.to)
             case .success: dial(position + 1, lastError: "closed at once")
             case .failure(let error): dial(position + 1, lastError: "\(error)")
             }
@@ -88,21 +88,21 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         _ kind: FrameKind, _ payload: UnsafeRawBufferPointer, on connection: PeerConnection
     ) {
         switch (kind, state) {
-        case (.welcome, .greeting): welcomed(payload, connection)
-        case (.refusal, .greeting):
-            let answer = try? Greeting(decoding: payload, isRefusal: true)
-            fail("refused: \(printable(answer?.refusal?.text ?? "malformed refusal"))")
+        case (.welcome, .handshaking): welcomed(payload, connection)
+        case (.rejection, .handshaking):
+            let response = try? Hello(decoding: payload, isRejection: true)
+            fail("refused: \(printable(response?.rejection?.message ?? "malformed refusal"))")
         case (.snapshotResult, .streaming), (.snapshotResult, .waiting): receivedResult(payload)
         default: fail("unexpected frame of kind \(kind)")
         }
     }
 
     private func welcomed(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
-        do throws(Refusal) {
+        do throws(Rejection) {
             // The connection for messages has already logged any warnings.
             _ = try context.admit(welcome: payload, from: message.to)
         } catch {
-            return fail(error.text)
+            return fail(error.message)
         }
         state = .streaming(connection)
         progressAt = .now()
@@ -188,7 +188,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         let limits = context.configuration
         switch state {
         case .dialling, .ended: break
-        case .greeting:
+        case .handshaking:
             if progressAt + limits.handshakeTimeout <= now { fail("no answer to the handshake") }
         case .streaming:
             if progressAt + limits.snapshotIdleTimeout <= now { fail("no progress") }
@@ -215,7 +215,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
             counters.snapshotSend.observe(nanoseconds: UInt64(max(0, nanoseconds)))
         }
         switch old {
-        case .greeting(let connection), .streaming(let connection), .waiting(let connection):
+        case .handshaking(let connection), .streaming(let connection), .waiting(let connection):
             connection.close("snapshot transfer ended")
         case .dialling, .ended: break
         }

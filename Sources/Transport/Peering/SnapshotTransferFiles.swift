@@ -151,11 +151,11 @@ final class IncomingFile: @unchecked Sendable {
 
     /// Makes the complete file durable and gives it its final name.
     func finish(checksum expected: UInt32) -> Result<String, SnapshotFailure> {
-        if let failure { return .failure(SnapshotFailure(text: failure)) }
+        if let failure { return .failure(SnapshotFailure(message: failure)) }
         guard checksum == expected else {
             return .failure(
                 SnapshotFailure(
-                    text: fail(
+                    message: fail(
                         "checksum of the snapshot is \(hex(UInt64(checksum))), its sender says \(hex(UInt64(expected)))"
                     )))
         }
@@ -168,7 +168,7 @@ final class IncomingFile: @unchecked Sendable {
             try disk.synchronizeDirectory(directory)
             return .success(path)
         } catch {
-            return .failure(SnapshotFailure(text: fail("\(error)")))
+            return .failure(SnapshotFailure(message: fail("\(error)")))
         }
     }
 
@@ -198,7 +198,7 @@ final class IncomingFile: @unchecked Sendable {
 
 /// Why a snapshot was not received.
 struct SnapshotFailure: Error, Sendable, Equatable {
-    var text: String
+    var message: String
 }
 
 /// Creates the directory if it is missing and removes the files of interrupted transfers. Runs on the caller's

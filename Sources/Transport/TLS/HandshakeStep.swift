@@ -11,7 +11,7 @@ struct HandshakeStep: Sendable {
         case wantsInput
         /// With the first bytes after the handshake, still encrypted.
         case done(TLSPeer, rest: ByteBuffer)
-        case refused(TLSRefusal)
+        case rejected(TLSRejection)
     }
 
     /// - Parameter session: nil at the first step.
@@ -19,7 +19,7 @@ struct HandshakeStep: Sendable {
         guard let session = session ?? TLSSession(transport.context(), host: transport.host) else {
             self.session = nil
             output = nil
-            outcome = .refused(TLSRefusal(.handshake, "no TLS session could be made"))
+            outcome = .rejected(TLSRejection(.handshake, "no TLS session could be made"))
             return
         }
         var input = input
@@ -28,12 +28,12 @@ struct HandshakeStep: Sendable {
         case .wantsInput: outcome = .wantsInput
         case .done:
             if let reason = transport.check?(session.certificate) {
-                outcome = .refused(TLSRefusal(.certificate, reason))
+                outcome = .rejected(TLSRejection(.certificate, reason))
             } else {
                 outcome = .done(session.peer, rest: input)
             }
         case .ended, .failed:
-            outcome = .refused(session.refusal)
+            outcome = .rejected(session.rejection)
         }
         output = session.takeOutput()
     }
@@ -41,5 +41,5 @@ struct HandshakeStep: Sendable {
 
 extension TLSSession {
     /// Why it failed.
-    var refusal: TLSRefusal { TLSRefusal(refusedCertificate ? .certificate : .handshake, failure) }
+    var rejection: TLSRejection { TLSRejection(rejectedCertificate ? .certificate : .handshake, failure) }
 }

@@ -2,16 +2,16 @@ import NIOCore
 
 /// A client that speaks plain text to a port with TLS. It gets an error response that it can parse and display.
 struct PlainTextClient {
-    private enum Speech {
+    private enum DetectedProtocol {
         case http1
         case http2
         case unknown
     }
 
-    private let speech: Speech
+    private let speech: DetectedProtocol
     /// Bytes of the input to skip: the preface of HTTP/2, then payloads of frames.
     private var skipped: Int
-    private var hasGreeted = false
+    private var hasPreface = false
 
     /// The first byte of every TLS connection: a record of the type "handshake".
     private static let handshakeRecord: UInt8 = 0x16
@@ -36,20 +36,20 @@ struct PlainTextClient {
         return .plainText(PlainTextClient(isHTTP ? .http1 : .unknown, skips: 0))
     }
 
-    private init(_ speech: Speech, skips: Int) {
+    private init(_ speech: DetectedProtocol, skips: Int) {
         self.speech = speech
         skipped = skips
     }
 
-    var refusal: TLSRefusal {
+    var rejection: TLSRejection {
         switch speech {
-        case .http1, .http2: TLSRefusal(.plainText, "an HTTP request without TLS")
-        case .unknown: TLSRefusal(.plainText, "the first bytes are neither TLS nor HTTP")
+        case .http1, .http2: TLSRejection(.plainText, "an HTTP request without TLS")
+        case .unknown: TLSRejection(.plainText, "the first bytes are neither TLS nor HTTP")
         }
     }
 
     /// Consumes what it needs of `input` and returns the response. After the last one the connection ends.
-    mutating func answer(_ input: inout ByteBuffer) -> (bytes: ByteBuffer, isLast: Bool) {
+    mutating func respond(_ input: inout ByteBuffer) -> (bytes: ByteBuffer, isLast: Bool) {
         switch speech {
         case .unknown: return (ByteBuffer(), true)
         case .http1:
@@ -59,10 +59,10 @@ struct PlainTextClient {
         case .http2:
             var output = ByteBuffer()
             // Clients send their first request only after the server's settings.
-            if !hasGreeted { output.writeFrame(.settings, stream: 0, []) }
-            hasGreeted = true
+            if !hasPreface { output.writeFrame(.settings, stream: 0, []) }
+            hasPreface = true
             guard let stream = firstRequest(&input) else { return (output, false) }
-            output.writeFrame(.headers, flags: 5, stream: stream, Self.refusedCall)
+            output.writeFrame(.headers, flags: 5, stream: stream, Self.rejectedCall)
             output.writeFrame(.goAway, stream: 0, [UInt8](repeating: 0, count: 8))
             return (output, true)
         }
@@ -84,7 +84,7 @@ struct PlainTextClient {
 
     /// The header block (RFC 7541) of a response with a gRPC status, FAILED_PRECONDITION, so that no client tries
     /// again.
-    private static let refusedCall: [UInt8] = {
+    private static let rejectedCall: [UInt8] = {
         func text(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + text.utf8 }
         let status200: [UInt8] = [0x88]
         return status200

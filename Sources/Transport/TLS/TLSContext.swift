@@ -20,7 +20,7 @@ package final class TLSContext: Sendable {
         package var authorities: [UInt8] = []
         /// Revocation lists: one in DER, or any number in PEM.
         package var revocations: [UInt8] = []
-        /// A server asks for a certificate and refuses clients without one. A client checks the server's.
+        /// A server asks for a certificate and rejects clients without one. A client checks the server's.
         package var verifiesPeer: Bool
         package var minimumVersion = Version.tls12
         package var maximumVersion: Version?

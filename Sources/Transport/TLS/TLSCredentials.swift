@@ -10,7 +10,7 @@ import Synchronization
 /// cannot be used, the context built from the old ones stays.
 package final class TLSCredentials: Sendable {
     package enum Change: Sendable {
-        case replaced([TLSCertificateFacts])
+        case replaced([TLSCertificateInfo])
         case broken(TLSFiles.Problem)
     }
 
@@ -19,7 +19,7 @@ package final class TLSCredentials: Sendable {
 
     private struct Loaded {
         var stamps: [FileStamp?]
-        var facts: [TLSCertificateFacts]
+        var details: [TLSCertificateInfo]
         /// The newest files, if they cannot be used.
         var broken: Broken?
     }
@@ -48,8 +48,8 @@ package final class TLSCredentials: Sendable {
         self.files = files
         self.changed = changed
         let stamps = files.all.map { FileStamp($0.path) }
-        let (context, facts) = try Self.load(options, files)
-        loaded = Mutex(Loaded(stamps: stamps, facts: facts))
+        let (context, details) = try Self.load(options, files)
+        loaded = Mutex(Loaded(stamps: stamps, details: details))
         published = Mutex(context)
     }
 
@@ -67,7 +67,7 @@ package final class TLSCredentials: Sendable {
     }
 
     /// Certificates in use.
-    package var certificates: [TLSCertificateFacts] { loaded.withLock { $0.facts } }
+    package var certificates: [TLSCertificateInfo] { loaded.withLock { $0.details } }
 
     /// Why the newest files are not in use; nil if they are.
     package var problem: TLSFiles.Problem? { loaded.withLock { $0.broken?.problem } }
@@ -85,10 +85,10 @@ package final class TLSCredentials: Sendable {
             return .broken(broken.problem)
         }
         do throws(TLSFiles.Problem) {
-            let (context, facts) = try Self.load(options, files)
+            let (context, details) = try Self.load(options, files)
             published.withLock { $0 = context }
-            loaded = Loaded(stamps: stamps, facts: facts)
-            return .replaced(facts)
+            loaded = Loaded(stamps: stamps, details: details)
+            return .replaced(details)
         } catch {
             loaded.broken = Broken(stamps: stamps, problem: error, since: now)
             return nil
@@ -97,9 +97,9 @@ package final class TLSCredentials: Sendable {
 
     private static func load(
         _ options: TLSContext.Options, _ files: TLSFiles
-    ) throws(TLSFiles.Problem) -> (TLSContext, [TLSCertificateFacts]) {
+    ) throws(TLSFiles.Problem) -> (TLSContext, [TLSCertificateInfo]) {
         var options = options
-        var facts: [TLSCertificateFacts] = []
+        var details: [TLSCertificateInfo] = []
         for (part, path) in files.all {
             let bytes = try TLSFiles.read(part, path)
             switch part {
@@ -109,10 +109,10 @@ package final class TLSCredentials: Sendable {
             case .revocations: options.revocations = bytes
             case .ciphers, .other: break
             }
-            if part != .key { facts += TLSCertificateFacts.all(in: part, bytes) }
+            if part != .key { details += TLSCertificateInfo.all(in: part, bytes) }
         }
         do throws(TLSContext.Failure) {
-            return (try TLSContext(options), facts)
+            return (try TLSContext(options), details)
         } catch {
             let path = files.all.first { $0.part == error.part }?.path ?? ""
             throw TLSFiles.Problem(part: error.part, path: path, reason: error.description)

@@ -79,7 +79,7 @@ extension TLSFiles {
 }
 
 /// A certificate or list in use, for metrics and the log.
-package struct TLSCertificateFacts: Sendable, Equatable {
+package struct TLSCertificateInfo: Sendable, Equatable {
     package let part: TLSFiles.Part
     /// The common name, or the whole subject; empty for a revocation list.
     package let name: String
@@ -89,17 +89,17 @@ package struct TLSCertificateFacts: Sendable, Equatable {
     /// The maximum number of certificates that are inspected in one file. Larger bundles are system trust stores.
     private static let maximumPerFile = 16
 
-    static func all(in part: TLSFiles.Part, _ bytes: [UInt8]) -> [TLSCertificateFacts] {
+    static func all(in part: TLSFiles.Part, _ bytes: [UInt8]) -> [TLSCertificateInfo] {
         bytes.withBytes { bytes in
             if part == .revocations {
                 let due = ctls_revocations_expiry(bytes)
-                return due == 0 ? [] : [TLSCertificateFacts(part: part, name: "", expires: due)]
+                return due == 0 ? [] : [TLSCertificateInfo(part: part, name: "", expires: due)]
             }
-            var found: [TLSCertificateFacts] = []
-            var raw = ctls_certificate_facts()
-            while found.count < maximumPerFile, ctls_certificate_facts(bytes, found.count, &raw) != 0 {
+            var found: [TLSCertificateInfo] = []
+            var raw = ctls_certificate_info()
+            while found.count < maximumPerFile, ctls_certificate_info(bytes, found.count, &raw) != 0 {
                 let name = withUnsafeBytes(of: raw.name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
-                found.append(TLSCertificateFacts(part: part, name: name, expires: raw.expires))
+                found.append(TLSCertificateInfo(part: part, name: name, expires: raw.expires))
             }
             return found
         }

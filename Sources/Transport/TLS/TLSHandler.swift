@@ -25,7 +25,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         /// The peer does not speak TLS and waits for a response.
         case plainText(PlainTextClient)
         /// Input is discarded until the connection closes.
-        case refused
+        case rejected
         case closed
     }
 
@@ -48,11 +48,11 @@ package final class TLSHandler: ChannelDuplexHandler {
     // MARK: Input
 
     package func handlerAdded(context: ChannelHandlerContext) {
-        if context.channel.isActive { greet(context) }
+        if context.channel.isActive { sendHello(context) }
     }
 
     package func channelActive(context: ChannelHandlerContext) {
-        greet(context)
+        sendHello(context)
         context.fireChannelActive()
     }
 
@@ -61,7 +61,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         switch phase {
         case .open(let session): decrypt(context, session, input)
         case .waiting, .working, .plainText: held.writeBuffer(&input)
-        case .refused, .closed: break
+        case .rejected, .closed: break
         }
     }
 
@@ -104,13 +104,13 @@ package final class TLSHandler: ChannelDuplexHandler {
         switch status {
         case .wantsInput, .done: break
         case .ended:
-            let mayAnswer = try? context.channel.syncOptions?.getOption(.allowRemoteHalfClosure)
-            if mayAnswer == true {
+            let mayRespond = try? context.channel.syncOptions?.getOption(.allowRemoteHalfClosure)
+            if mayRespond == true {
                 context.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
             } else {
                 close(context: context, mode: .all, promise: nil)
             }
-        case .failed: refuse(context, session.refusal)
+        case .failed: reject(context, session.rejection)
         }
     }
 
@@ -123,21 +123,21 @@ package final class TLSHandler: ChannelDuplexHandler {
     // MARK: Handshake
 
     /// The client speaks first.
-    private func greet(_ context: ChannelHandlerContext) {
+    private func sendHello(_ context: ChannelHandlerContext) {
         if transport.side == .client, case .waiting(nil) = phase { advance(context) }
     }
 
     /// Hands the session and its input to a handshake thread.
     private func advance(_ context: ChannelHandlerContext) {
-        if case .plainText(let client) = phase { return answer(context, client) }
+        if case .plainText(let client) = phase { return respond(context, client) }
         guard case .waiting(let session) = phase else { return }
         if session == nil, transport.side == .server {
             switch PlainTextClient.guess(held) {
             case .tls: break
             case .undecided: return
             case .plainText(let client):
-                transport.refused?(client.refusal)
-                return answer(context, client)
+                transport.rejected?(client.rejection)
+                return respond(context, client)
             }
         }
         let input = held
@@ -154,25 +154,25 @@ package final class TLSHandler: ChannelDuplexHandler {
                 handler.continueAfter(step, context)
             }
         }
-        if !isAccepted { refuse(context, TLSRefusal(.busy, "too many handshakes are queued")) }
+        if !isAccepted { reject(context, TLSRejection(.busy, "too many handshakes are queued")) }
     }
 
-    private func answer(_ context: ChannelHandlerContext, _ client: PlainTextClient) {
+    private func respond(_ context: ChannelHandlerContext, _ client: PlainTextClient) {
         var client = client
-        let (bytes, isLast) = client.answer(&held)
+        let (bytes, isLast) = client.respond(&held)
         if bytes.readableBytes > 0 { context.writeAndFlush(wrapOutboundOut(bytes), promise: nil) }
         if isLast { linger(context) } else { phase = .plainText(client) }
     }
 
     private func continueAfter(_ step: HandshakeStep, _ context: ChannelHandlerContext) {
         guard case .working = phase else {
-            // A peer that refuses this side's certificate sends an alert and disconnects at once.
-            if case .refused(let refusal) = step.outcome { transport.refused?(refusal) }
+            // A peer that rejects this side's certificate sends an alert and disconnects at once.
+            if case .rejected(let rejection) = step.outcome { transport.rejected?(rejection) }
             return
         }
         if let output = step.output { context.writeAndFlush(wrapOutboundOut(output), promise: nil) }
         switch step.outcome {
-        case .refused(let refusal): return refuse(context, refusal)
+        case .rejected(let rejection): return reject(context, rejection)
         case .wantsInput:
             phase = .waiting(step.session)
             if held.readableBytes > 0 { advance(context) }
@@ -194,19 +194,19 @@ package final class TLSHandler: ChannelDuplexHandler {
         }
     }
 
-    private func refuse(_ context: ChannelHandlerContext, _ refusal: TLSRefusal) {
-        transport.refused?(refusal)
+    private func reject(_ context: ChannelHandlerContext, _ rejection: TLSRejection) {
+        transport.rejected?(rejection)
         if transport.side == .server { return linger(context) }
         end()
-        phase = .refused
-        context.fireErrorCaught(refusal)
+        phase = .rejected
+        context.fireErrorCaught(rejection)
         context.close(promise: nil)
     }
 
     /// Ends the connection, but gives the peer time to read the response.
     private func linger(_ context: ChannelHandlerContext) {
         end()
-        phase = .refused
+        phase = .rejected
         context.close(mode: .output, promise: nil)
         readIsPending = false
         context.read()
@@ -222,9 +222,9 @@ package final class TLSHandler: ChannelDuplexHandler {
         case .waiting, .working:
             guard plain.readableBytes <= Self.maximumEarlyBytes else {
                 promise?.fail(ChannelError.ioOnClosedChannel)
-                return refuse(context, TLSRefusal(.handshake, "too much output before the end of the handshake"))
+                return reject(context, TLSRejection(.handshake, "too much output before the end of the handshake"))
             }
-        case .plainText, .refused, .closed:
+        case .plainText, .rejected, .closed:
             promise?.fail(ChannelError.ioOnClosedChannel)
             return
         }
@@ -245,7 +245,7 @@ package final class TLSHandler: ChannelDuplexHandler {
         var isGood = true
         let output = buffers.encrypted(input.readableBytes) { isGood = session.encrypt(input, into: &$0) }
         context.write(wrapOutboundOut(output), promise: takePromises(context.eventLoop))
-        if !isGood { refuse(context, session.refusal) }
+        if !isGood { reject(context, session.rejection) }
     }
 
     /// One promise for all writes of this flush.

@@ -97,7 +97,7 @@ final class TLSSession: @unchecked Sendable {
     // MARK: Facts
 
     var failure: String { String(cString: ctls_session_failure(handle)) }
-    var refusedCertificate: Bool { ctls_session_refused_certificate(handle) != 0 }
+    var rejectedCertificate: Bool { ctls_session_rejected_certificate(handle) != 0 }
 
     var peer: TLSPeer {
         TLSPeer(

@@ -14,7 +14,7 @@ package struct TLSTransport: Sendable {
     /// Called on the event loop when the handshake is complete, before the protocol gets its first bytes.
     package var opened: (@Sendable (TLSPeer) -> Void)?
     /// Called on the event loop when TLS ends the connection. The peer may already have disconnected.
-    package var refused: (@Sendable (TLSRefusal) -> Void)?
+    package var rejected: (@Sendable (TLSRejection) -> Void)?
 
     package init(
         _ side: TLSContext.Side, on threads: HandshakeThreads, context: @escaping @Sendable () -> TLSContext

@@ -81,7 +81,7 @@ package nonisolated struct Moonraftpb_PluginActivation: Sendable {
   /// The members that have checked and loaded the set.
   package var agreed: [UInt64] = []
 
-  /// The member that refused, and why; empty unless the activation failed.
+  /// The member that rejected, and why; empty unless the activation failed.
   package var member: UInt64 = 0
 
   package var reason: String = String()

@@ -118,7 +118,7 @@ final class RawPeer {
     }
 
     /// Sends the preface and SETTINGS, and acknowledges the server's SETTINGS.
-    func greet(settings: [UInt8] = []) {
+    func sendHello(settings: [UInt8] = []) {
         write(Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8))
         write(.init(type: RawFrame.settings, payload: settings))
         write(.init(type: RawFrame.settings, flags: RawFrame.ack))

@@ -4,7 +4,7 @@ import Foundation
 final class SilentServer: @unchecked Sendable {
     let port: Int
     private let listener: Int32
-    private let greeted = DispatchSemaphore(value: 0)
+    private let receivedPreface = DispatchSemaphore(value: 0)
     private var connection: Int32 = -1
 
     init() throws {
@@ -20,7 +20,7 @@ final class SilentServer: @unchecked Sendable {
             }
         }
         port = Int(UInt16(bigEndian: address.sin_port))
-        Thread.detachNewThread { [self] in greet() }
+        Thread.detachNewThread { [self] in sendHello() }
     }
 
     deinit {
@@ -28,7 +28,7 @@ final class SilentServer: @unchecked Sendable {
         close(listener)
     }
 
-    private func greet() {
+    private func sendHello() {
         connection = accept(listener, nil, nil)
         let widest: UInt32 = (1 << 31) - 1
         let frames = [
@@ -40,8 +40,8 @@ final class SilentServer: @unchecked Sendable {
         send(connection, bytes, bytes.count, Int32(MSG_NOSIGNAL))
         // The client needs a moment to take them.
         usleep(100_000)
-        greeted.signal()
+        receivedPreface.signal()
     }
 
-    func hasGreeted() -> Bool { greeted.wait(timeout: .now() + 5) == .success }
+    func hasPreface() -> Bool { receivedPreface.wait(timeout: .now() + 5) == .success }
 }

@@ -119,7 +119,7 @@ final class TestServer {
         adjust(&configuration)
         group = MultiThreadedEventLoopGroup(numberOfThreads: threads)
         let journal = journal
-        configuration.connectionRefused = { journal.note("refused \($0.reason.name): \($0.text)") }
+        configuration.connectionRefused = { journal.note("refused \($0.reason.name): \($0.message)") }
         server = try RPCServer(group: group, configuration: configuration) { loop in
             LoopServices(
                 routes: TestServer.routes(journal, loop), http: TestServer.http(journal))
@@ -175,10 +175,10 @@ final class TestServer {
         guard let client = try? client() else { return false }
         defer { client.close() }
         guard
-            case .success(let reply) = client.unary(
+            case .success(let response) = client.unary(
                 TestMethod.echo.path, [1, 2, 3], timeout: .seconds(20))
         else { return false }
-        return reply.message == [1, 2, 3]
+        return response.message == [1, 2, 3]
     }
 
     private static func http(_ journal: Journal) -> HTTPRequestHandler {
@@ -216,11 +216,11 @@ final class TestServer {
         }
         var kept: [ServerCall] = []
         var waiting: [(call: ServerCall, count: Int)] = []
-        func answerWaiting() {
+        func respondToWaiting() {
             while let (call, count) = waiting.first {
                 guard call.hasRoom else {
                     journal.note("no room")
-                    return call.whenRoom(answerWaiting)
+                    return call.whenRoom(respondToWaiting)
                 }
                 waiting.removeFirst()
                 call.respond([UInt8](repeating: 0x42, count: count), hadRoom: true)
@@ -276,7 +276,7 @@ final class TestServer {
                 .unary { call, message in
                     let count = Int(String(decoding: message, as: UTF8.self)) ?? 0
                     waiting.append((call, count))
-                    answerWaiting()
+                    respondToWaiting()
                 }),
             route(
                 .hop,

@@ -7,7 +7,7 @@ struct SessionPair {
     let client: TLSSession
     let server: TLSSession
     /// The longest piece of bytes that is passed on at once.
-    var pieceBytes = Int.max
+    var chunkBytes = Int.max
 
     init(_ client: TLSContext.Options, _ server: TLSContext.Options, host: String? = "node.test") throws {
         try self.init(TLSContext(client), TLSContext(server), host: host)
@@ -44,13 +44,13 @@ struct SessionPair {
 
     /// Passes the next piece. After its handshake a session reads tickets and alerts as data.
     private func pass(_ bytes: inout ByteBuffer, to session: TLSSession, _ status: inout TLSSession.Status) {
-        guard var piece = bytes.readSlice(length: min(pieceBytes, bytes.readableBytes)), piece.readableBytes > 0 else {
+        guard var chunk = bytes.readSlice(length: min(chunkBytes, bytes.readableBytes)), chunk.readableBytes > 0 else {
             return
         }
-        if status == .wantsInput { status = session.handshake(&piece) }
-        if status == .done, piece.readableBytes > 0 {
+        if status == .wantsInput { status = session.handshake(&chunk) }
+        if status == .done, chunk.readableBytes > 0 {
             var data = ByteBuffer()
-            if session.decrypt(piece, into: &data) == .failed { status = .failed }
+            if session.decrypt(chunk, into: &data) == .failed { status = .failed }
         }
     }
 }

@@ -3,7 +3,7 @@ import Synchronization
 
 @testable import MoonraftTLS
 
-/// A certificate authority of the `openssl` command, in a folder of its own.
+/// A certificate authority of the `openssl` command, in a directory of its own.
 final class TestAuthority: Sendable {
     /// Most tests share one, because keys take time.
     static let shared = TestAuthority("moonraft test authority")
@@ -13,7 +13,7 @@ final class TestAuthority: Sendable {
         let key: [UInt8]
     }
 
-    let folder: String
+    let directory: String
     let certificate: [UInt8]
     let server: Identity
     let client: Identity
@@ -21,14 +21,14 @@ final class TestAuthority: Sendable {
     private let files = Mutex(())
 
     init(_ name: String) {
-        folder = NSTemporaryDirectory() + "moonraft-tls-\(UUID().uuidString)"
-        try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        directory = NSTemporaryDirectory() + "moonraft-tls-\(UUID().uuidString)"
+        try? FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         Self.write(
             """
             [ca]
             default_ca = test
             [test]
-            dir = \(folder)
+            dir = \(directory)
             database = $dir/index
             serial = $dir/serial
             certificate = $dir/ca.pem
@@ -42,52 +42,53 @@ final class TestAuthority: Sendable {
             [any]
             commonName = optional
             organizationName = optional
-            """, to: folder + "/conf")
-        Self.write("", to: folder + "/index")
-        Self.write("1000", to: folder + "/serial")
+            """, to: directory + "/conf")
+        Self.write("", to: directory + "/index")
+        Self.write("1000", to: directory + "/serial")
         Self.openssl(
-            folder, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout",
+            directory, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout",
             "ca.key", "-out", "ca.pem", "-subj", "/CN=\(name)", "-days", "30")
-        certificate = Self.read(folder + "/ca.pem")
-        server = Self.issue(folder, "server", names: "DNS:node.test,DNS:*.wild.test,IP:127.0.0.1", usage: "serverAuth")
-        client = Self.issue(folder, "client", usage: "clientAuth")
+        certificate = Self.read(directory + "/ca.pem")
+        server = Self.issue(
+            directory, "server", names: "DNS:node.test,DNS:*.wild.test,IP:127.0.0.1", usage: "serverAuth")
+        client = Self.issue(directory, "client", usage: "clientAuth")
     }
 
-    deinit { try? FileManager.default.removeItem(atPath: folder) }
+    deinit { try? FileManager.default.removeItem(atPath: directory) }
 
     /// Issues a certificate with the common name `name`.
     func issue(
         _ name: String, names: String? = nil, usage: String = "clientAuth", from start: String? = nil,
         until end: String? = nil
     ) -> Identity {
-        files.withLock { _ in Self.issue(folder, name, names: names, usage: usage, from: start, until: end) }
+        files.withLock { _ in Self.issue(directory, name, names: names, usage: usage, from: start, until: end) }
     }
 
     /// The list of revocations after `name` has been revoked, in PEM.
     func revoke(_ name: String) -> [UInt8] {
         files.withLock { _ in
-            Self.openssl(folder, "ca", "-config", "conf", "-batch", "-revoke", "\(name).pem")
-            Self.openssl(folder, "ca", "-config", "conf", "-gencrl", "-out", "crl.pem")
-            return Self.read(folder + "/crl.pem")
+            Self.openssl(directory, "ca", "-config", "conf", "-batch", "-revoke", "\(name).pem")
+            Self.openssl(directory, "ca", "-config", "conf", "-gencrl", "-out", "crl.pem")
+            return Self.read(directory + "/crl.pem")
         }
     }
 
     private static func issue(
-        _ folder: String, _ name: String, names: String? = nil, usage: String, from start: String? = nil,
+        _ directory: String, _ name: String, names: String? = nil, usage: String, from start: String? = nil,
         until end: String? = nil
     ) -> Identity {
         var extensions = "extendedKeyUsage=\(usage)\n"
         if let names { extensions += "subjectAltName=\(names)\n" }
-        write(extensions, to: folder + "/\(name).ext")
+        write(extensions, to: directory + "/\(name).ext")
         openssl(
-            folder, "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout",
+            directory, "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout",
             "\(name).key", "-out", "\(name).csr", "-subj", "/O=test/CN=\(name)")
         var arguments = ["ca", "-config", "conf", "-batch", "-notext", "-in", "\(name).csr", "-out", "\(name).pem"]
         arguments += ["-extfile", "\(name).ext"]
         if let start { arguments += ["-startdate", start] }
         if let end { arguments += ["-enddate", end] }
-        openssl(folder, arguments)
-        return Identity(certificate: read(folder + "/\(name).pem"), key: read(folder + "/\(name).key"))
+        openssl(directory, arguments)
+        return Identity(certificate: read(directory + "/\(name).pem"), key: read(directory + "/\(name).key"))
     }
 
     /// One shell starts all commands, and ends with its input. Each child of this process would hold the file locks and
@@ -102,10 +103,10 @@ final class TestAuthority: Sendable {
         return Mutex((process, input, output))
     }()
 
-    static func openssl(_ folder: String, _ arguments: String...) { openssl(folder, arguments) }
+    static func openssl(_ directory: String, _ arguments: String...) { openssl(directory, arguments) }
 
-    private static func openssl(_ folder: String, _ arguments: [String]) {
-        let command = "cd '\(folder)' && openssl " + arguments.map { "'\($0)'" }.joined(separator: " ")
+    private static func openssl(_ directory: String, _ arguments: [String]) {
+        let command = "cd '\(directory)' && openssl " + arguments.map { "'\($0)'" }.joined(separator: " ")
         let code = shell.withLock {
             $0.input.fileHandleForWriting.write(Data("\(command) </dev/null >/dev/null; echo $?\n".utf8))
             return String(decoding: $0.output.fileHandleForReading.availableData, as: UTF8.self)

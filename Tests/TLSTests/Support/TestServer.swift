@@ -13,10 +13,10 @@ final class TestServer {
 
     let port: Int
     private let server: RPCServer
-    private let refused: NIOLockedValueBox<[String]>
+    private let rejected: NIOLockedValueBox<[String]>
 
     /// Reasons and texts of refused connections.
-    var refusals: [String] { refused.withLockedValue { $0 } }
+    var rejections: [String] { rejected.withLockedValue { $0 } }
 
     init(
         _ options: TLSContext.Options, threads: HandshakeThreads = HandshakeThreads(count: 2), hasTLS: Bool = true,
@@ -24,13 +24,13 @@ final class TestServer {
     ) throws {
         let context = try TLSContext(options)
         let transport = TLSTransport(.server, on: threads) { context }
-        let refused = NIOLockedValueBox<[String]>([])
-        self.refused = refused
+        let rejected = NIOLockedValueBox<[String]>([])
+        self.rejected = rejected
         var configuration = RPCServerConfiguration()
         configuration.handshakeTimeout = handshakeTimeout
         configuration.sweepInterval = .milliseconds(50)
-        configuration.connectionRefused = { refusal in
-            refused.withLockedValue { $0.append("\(refusal.reason.name): \(refusal.text)") }
+        configuration.connectionRefused = { rejection in
+            rejected.withLockedValue { $0.append("\(rejection.reason.name): \(rejection.message)") }
         }
         server = try RPCServer(group: MultiThreadedEventLoopGroup.singleton, configuration: configuration) { _ in
             let say = Route(
@@ -42,7 +42,7 @@ final class TestServer {
         }
         let handlers: ServerTransport = { [transport] _, client in
             var transport = transport
-            transport.refused = { client.refused($0.connectionRefusal, $0.description) }
+            transport.rejected = { client.refused($0.connectionRefusal, $0.description) }
             transport.opened = { peer in peer.commonName.map(client.verified) }
             return [transport.makeHandler()]
         }
@@ -64,22 +64,22 @@ final class TestServer {
     /// The answer to one call, or its error.
     func say(_ text: String, _ client: RPCClient) -> String {
         switch client.unary(Self.path, Array(text.utf8), timeout: .seconds(30)) {
-        case .success(let reply): String(decoding: reply.message, as: UTF8.self)
+        case .success(let response): String(decoding: response.message, as: UTF8.self)
         case .failure(let status): "\(status.code): \(status.message)"
         }
     }
 
     /// Waits for the first refused connection.
-    func firstRefusal() -> String {
+    func firstRejection() -> String {
         for _ in 0..<1000 {
-            if let first = refusals.first { return first }
+            if let first = rejections.first { return first }
             usleep(5000)
         }
         return "none"
     }
 }
 
-extension TLSRefusal {
+extension TLSRejection {
     fileprivate var connectionRefusal: ConnectionRefusal {
         switch reason {
         case .handshake: .tls
@@ -106,11 +106,11 @@ func exchange(port: Int, _ bytes: [UInt8]) -> String {
         }
     }
     guard result == 0, send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL)) == bytes.count else { return "" }
-    var answer: [UInt8] = []
+    var response: [UInt8] = []
     var buffer = [UInt8](repeating: 0, count: 4096)
     while true {
         let count = recv(descriptor, &buffer, buffer.count, 0)
-        if count <= 0 { return String(decoding: answer, as: UTF8.self) + (count < 0 ? " (still open)" : "") }
-        answer += buffer[..<count]
+        if count <= 0 { return String(decoding: response, as: UTF8.self) + (count < 0 ? " (still open)" : "") }
+        response += buffer[..<count]
     }
 }

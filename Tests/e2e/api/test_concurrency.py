@@ -230,7 +230,7 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
             for i in range(60):
                 client.put(b"big-%d" % i, bytes(1_000_000))
         assert error.value.details() == full
-        # The alarm can follow the refusal, and until then a small write still fits.
+        # The alarm can follow the rejection, and until then a small write still fits.
         eventually(lambda: client.call("Maintenance.Alarm").alarms)
         assert failure(lock, client, b"other", leases[0])[1] == full
         client.call("Lock.Unlock", key=held.key)
@@ -242,8 +242,8 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
 
 @pytest.mark.moonraft
 @pytest.mark.single_member("uses a socket without TLS")
-def test_a_place_whose_answer_is_refused_is_given_up(server, client, leases):
-    """Who asks for much and reads nothing is refused long answers, and has no lock that it was not told of."""
+def test_a_place_whose_answer_is_rejected_is_given_up(server, client, leases):
+    """Who asks for much and reads nothing is rejected long answers, and has no lock that it was not told of."""
     client.put(b"unread", bytes(1_400_000))
     name = b"n" * 5000
     with h2raw.Connection(server.address, initial_window=0) as silent:
@@ -413,8 +413,8 @@ def _collect(stream, told):
 
 
 @pytest.mark.moonraft
-def test_plugins_judge_locks_by_their_keys(tmp_path, binary):
-    """A lock is no way around a rule about the key that it is made of; refused, nothing is left."""
+def test_plugins_evaluate_locks_by_their_keys(tmp_path, binary):
+    """A lock is no way around a rule about the key that it is made of; rejected, nothing is left."""
     plugins = Plugins(tmp_path)
     plugins.write("closed", ["authz"], """
         local M = {}
@@ -617,7 +617,7 @@ def test_a_lagging_member_gives_no_lock_away(cluster, whole, name):
         waiting.result()
 
 
-@pytest.mark.differs_on_351("its last read may be refused because the leader changed", run=False)
+@pytest.mark.differs_on_351("its last read may be rejected because the leader changed", run=False)
 def test_who_waits_keeps_its_place_while_nobody_leads(cluster, whole, name):
     """A unary call that asked for a leader had one when it began."""
     leader, followers = leader_and_followers(cluster)

@@ -53,7 +53,7 @@ return {
 """
 
 
-def test_plugins_that_change_nothing_change_no_answer(tmp_path):
+def test_plugins_that_change_nothing_change_no_response(tmp_path):
     plugins = Plugins(tmp_path / "plugged")
     plugins.write("transparent", ["authz", "admit_mutate", "admit_validate"], TRANSPARENT)
     plugins.write("auditor", ["init", "audit"], AUDITOR, 'capabilities = ["file.append"]\n')

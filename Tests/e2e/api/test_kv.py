@@ -116,7 +116,7 @@ def test_put_ignore_lease_keeps_the_lease(client, prefix):
     (dict(key=b"k", value=b"v", lease=12345), "NOT_FOUND", "etcdserver: requested lease not found"),
     (dict(key=b"k", value=b"v", lease=-5), "NOT_FOUND", "etcdserver: requested lease not found"),
 ])
-def test_put_refusals(client, fields, code, text):
+def test_put_rejections(client, fields, code, text):
     before = client.revision()
     with refused(code, text):
         client.call("KV.Put", **fields)
@@ -249,7 +249,7 @@ def test_range_reads_the_past(client, prefix):
                                                               mod_revision=r2, version=2)
 
 
-def test_range_refusals(client, prefix):
+def test_range_rejections(client, prefix):
     now = client.put(prefix, b"v").header.revision
     with refused("INVALID_ARGUMENT", "etcdserver: key is not provided"):
         client.range(b"")
@@ -263,7 +263,7 @@ def test_range_refusals(client, prefix):
 
 
 @pytest.mark.differs_on_351("sort options are checked since 3.6")
-def test_range_refuses_unknown_sort_options(client, prefix):
+def test_range_rejects_unknown_sort_options(client, prefix):
     for fields in (dict(sort_order=99), dict(sort_order=3), dict(sort_order=3, sort_target=1)):
         with refused("INVALID_ARGUMENT", "etcdserver: invalid sort option"):
             client.prefix(prefix, **fields)
@@ -295,7 +295,7 @@ def test_delete_range_is_one_revision_and_returns_the_pairs(client, prefix):
     assert client.prefix(prefix).count == 0
 
 
-def test_delete_refuses_an_empty_key(client):
+def test_delete_rejects_an_empty_key(client):
     with refused("INVALID_ARGUMENT", "etcdserver: key is not provided"):
         client.delete(b"")
     with refused("INVALID_ARGUMENT", "etcdserver: key is not provided"):

@@ -116,7 +116,7 @@ def test_a_key_belongs_to_the_lease_of_its_last_put(client, prefix):
     assert [kv.key for kv in client.prefix(prefix).kvs] == [deleted, freed]
 
 
-def test_put_after_revoke_is_refused(client, prefix):
+def test_put_after_revoke_is_rejected(client, prefix):
     lease = client.grant(60).ID
     client.revoke(lease)
     with refused("NOT_FOUND", NOT_FOUND):

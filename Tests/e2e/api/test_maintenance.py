@@ -64,7 +64,7 @@ def test_alarm_life(client, prefix):
     assert alarms(client) == [] and not client.call("Maintenance.Status").errors
 
 
-def test_nospace_refuses_growth_only(client, prefix):
+def test_nospace_rejects_growth_only(client, prefix):
     text = "etcdserver: mvcc: database space exceeded"
     member = client.call("Maintenance.Status").header.member_id
     lease = client.grant(60).ID
@@ -88,7 +88,7 @@ def test_nospace_refuses_growth_only(client, prefix):
     client.put(prefix, b"v")
 
 
-def test_corrupt_alarm_refuses_writes_with_data_loss(client, prefix):
+def test_corrupt_alarm_rejects_writes_with_data_loss(client, prefix):
     member = client.call("Maintenance.Status").header.member_id
     client.put(prefix, b"v")
     client.call("Maintenance.Alarm", action=ACTIVATE, memberID=member, alarm=CORRUPT)
@@ -110,7 +110,7 @@ def test_alarm_request_with_fields_it_does_not_know(client):
 
 
 def test_quota_raises_the_alarm_by_itself(tmp_path):
-    """A member with a 20 MB quota refuses when full, keeps serving reads and deletes, and works again after
+    """A member with a 20 MB quota rejects when full, keeps serving reads and deletes, and works again after
     deleting, compacting, defragmenting and disarming."""
     member = Server(tmp_path, flags=["--quota-backend-bytes", "20000000"]).start()
     try:

@@ -46,7 +46,7 @@ def test_messages_stay_small_where_values_become_large(client, prefix):
     assert max(chunk.ByteSize() for chunk in chunks) < 2 * LIMIT
 
 
-def test_refusals(client, prefix):
+def test_rejections(client, prefix):
     def stream(**fields):
         return list(client.call("KV.RangeStream", key=prefix, range_end=prefix_end(prefix), **fields))
     now = client.put(prefix, b"").header.revision

@@ -1,4 +1,4 @@
-"""A transaction compares, branches, nests, refuses and numbers its writes exactly as etcd does.
+"""A transaction compares, branches, nests, rejects and numbers its writes exactly as etcd does.
 
 Method: raw gRPC transactions against one member; the compare rules are checked as a full table of target, result and
 operand against an existing and a missing key.
@@ -101,7 +101,7 @@ def test_taken_branch_runs_and_the_other_does_not(client, prefix):
     assert not reply.succeeded and client.get(yes).value == b"1" and client.get(no).value == b"2"
 
 
-def test_replies_match_their_operations_in_order_and_kind(client, prefix):
+def test_responses_match_their_operations_in_order_and_kind(client, prefix):
     a, b = prefix + b"a", prefix + b"b"
     old = client.put(a, b"old").header.revision
     reply = client.txn(success=[
@@ -130,7 +130,7 @@ def test_delete_from_key_on_runs_in_list_order(client):
     client.delete(b"\xff/", b"\x00")
 
 
-def test_headers_inside_a_reply_carry_the_revision_only(client, prefix):
+def test_headers_inside_a_response_carry_the_revision_only(client, prefix):
     reply = client.txn(success=[put_op(prefix, b"v"), range_op(prefix), delete_op(prefix + b"x"),
                                 txn_op(success=[range_op(prefix)])])
     revision = reply.header.revision
@@ -220,7 +220,7 @@ def test_deep_nesting_works(client, prefix):
     assert client.get(prefix).value == b"deep"
 
 
-# -- Refusals; none may leave a trace
+# -- Rejections; none may leave a trace
 
 
 @pytest.fixture
@@ -301,7 +301,7 @@ def test_what_may_be_combined_in_one_branch(client, prefix, shape):
     (dict(success=[range_op(b"k", revision=10**9)]), "OUT_OF_RANGE", FUTURE),
     (dict(success=[txn_op(success=[range_op(b"k", revision=10**9)])]), "OUT_OF_RANGE", FUTURE),
 ])
-def test_refused_transactions_write_nothing(refused_txn, prefix, fields, code, text):
+def test_rejected_transactions_write_nothing(refused_txn, prefix, fields, code, text):
     trace = [put_op(prefix + b"trace")]
     fields = {name: list(value) for name, value in fields.items()}
     fields["success"] = trace + fields.get("success", [])
@@ -319,7 +319,7 @@ def test_bad_operations_of_the_branch_not_taken(client, prefix):
         client.txn(success=taken, failure=[put_op(b"")])
 
 
-def test_compacted_revision_inside_a_transaction_is_refused_before_any_write(client, prefix, refused_txn):
+def test_compacted_revision_inside_a_transaction_is_rejected_before_any_write(client, prefix, refused_txn):
     """etcd 18667."""
     client.put(prefix, b"1")
     now = client.put(prefix, b"2").header.revision

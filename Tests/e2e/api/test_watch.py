@@ -20,7 +20,7 @@ COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 # -- Creating and cancelling
 
 
-def test_create_reply_and_ids_from_zero(client, watch, prefix):
+def test_create_response_and_ids_from_zero(client, watch, prefix):
     now = client.put(prefix, b"v").header.revision
     for expected in range(3):
         reply = watch.open(prefix)
@@ -134,7 +134,7 @@ def test_put_and_delete_events_carry_exact_pairs(client, watch, prefix):
     ]
 
 
-def test_reply_header_is_at_least_at_the_event(client, watch, prefix):
+def test_response_header_is_at_least_at_the_event(client, watch, prefix):
     watch_id = watch.open(prefix).watch_id
     revision = client.put(prefix, b"a").header.revision
     reply = watch.next()
@@ -323,7 +323,7 @@ def test_compaction_does_not_disturb_a_synced_watcher(client, watch, prefix):
 # -- Atomicity and order
 
 
-def test_events_of_one_revision_come_in_one_reply(client, watch, prefix):
+def test_events_of_one_revision_come_in_one_response(client, watch, prefix):
     watch.open(prefix, prefix_end(prefix))
     reply = client.txn(success=[put_op(prefix + b"%02d" % n) for n in range(60)])
     got = watch.next()
@@ -581,7 +581,7 @@ def test_closing_streams_frees_their_watchers(client, server):
 # -- Leases
 
 
-def test_lease_revoke_is_one_reply_of_deletes(client, watch, prefix):
+def test_lease_revoke_is_one_response_of_deletes(client, watch, prefix):
     lease = client.grant(60).ID
     for name in (b"c", b"a", b"b"):
         client.put(prefix + name, b"", lease=lease)

@@ -1,4 +1,4 @@
-"""From a refused request to its record: the client's error names it, `moonraft audit query` finds it, on one member and on
+"""From a rejected request to its record: the client's error names it, `moonraft audit query` finds it, on one member and on
 three. And what audit files must never have, and when a write must not happen.
 
 Method: etcdctl and python clients against members with the bundled plugin `audit-log` and a small policy; the files are
@@ -20,7 +20,7 @@ from test_plugins import Plugins
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
-#: Refuses by a value, with the value in its text; writes a feed as well as it can.
+#: Rejects by a value, with the value in its text; writes a feed as well as it can.
 POLICY = """
 local out
 return {
@@ -75,7 +75,7 @@ def etcdctl(member, *arguments):
     return run([ETCDCTL_35, "--endpoints", member.address, *arguments], env={"ETCDCTL_API": "3"}, check=False)
 
 
-def test_a_refusal_leads_to_its_record(tmp_path, binary):
+def test_a_rejection_leads_to_its_record(tmp_path, binary):
     member = Server(tmp_path, config=bind(Plugins(tmp_path))).start()
     with member.client() as client:
         sinks = member.data / "sinks"
@@ -119,11 +119,11 @@ def test_the_id_names_the_member(members):
         text, id = refusal(member.client.put, b"/" + member.name.encode(), b"bad")
         assert text.endswith("[id %s]" % id) and id.startswith(member.name + "/")
         ids[member.name] = id
-    folders = [member.data / "sinks" for member in members.list()]
-    eventually(lambda: len(found("--refused", *folders)) == 6)
+    directories = [member.data / "sinks" for member in members.list()]
+    eventually(lambda: len(found("--refused", *directories)) == 6)
     for name, id in ids.items():
-        assert {record["ops"][0]["key"] for record in found("--id", id, *folders)} == {"/" + name}
-    elsewhere = query("--id", ids["m2"], folders[0], check=False)
+        assert {record["ops"][0]["key"] for record in found("--id", id, *directories)} == {"/" + name}
+    elsewhere = query("--id", ids["m2"], directories[0], check=False)
     assert elsewhere.returncode == 1 and "the files of the member m2 have it" in elsewhere.stderr
     # The requests of which an election consists have ids, too.
     text, id = refusal(lambda: members.list()[0].client.call("Election.Campaign", name=b"e", value=b"bad"))
@@ -170,13 +170,13 @@ def test_no_write_without_a_record(tmp_path, binary):
     config = bind(plugins, 'audit-rule = "any"', 'max_bytes = "4KiB"\n')
     run([SERVER_BINARY, "check", "--config", config], check=False)
     checked = run([SERVER_BINARY, "check", "--config", config], check=False)
-    assert checked.returncode != 0 and "every write would be refused" in checked.stderr
+    assert checked.returncode != 0 and "every write would be rejected" in checked.stderr
     config.write_text(config.read_text() + REQUIRED + second + REQUIRED)
     member = Server(tmp_path, config=config).start()
     sinks = member.data / "sinks"
 
     def fill(client):
-        """Enough writes for a new file, which cannot be made where the folder is gone."""
+        """Enough writes for a new file, which cannot be made where the directory is gone."""
         return {failure_or_ok(client, b"/fill", b"x") for _ in range(40)}
 
     with member.client() as client:

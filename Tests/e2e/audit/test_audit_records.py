@@ -213,7 +213,7 @@ def test_public_reads_without_a_login_are_summed_up(tmp_path, binary):
 
 
 @pytest.mark.parametrize("binding", ["", '[plugin.failure]\naudit = "closed"\n'], ids=["optional", "required"])
-def test_strangers_are_summed_up_but_users_never(tmp_path, binary, binding):
+def test_unauthenticated_clients_are_summed_up_but_users_never(tmp_path, binary, binding):
     member = audited(tmp_path, 'level = "full"', binding).start()
     with member.client() as root, member.client() as stranger:
         switch_on(root)

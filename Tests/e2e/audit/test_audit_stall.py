@@ -207,7 +207,7 @@ return { init = slowly, authz = function() end, health = function() end }
 def test_slow_init_hooks_do_not_delay_renewals(start, change):
     """The renewals need the event loop, the request hooks and the plugin thread."""
     member = start(AUDIT % ("closed", 'sync = "never"\n'), timeout="10s")
-    folder = member.plugins.write("slow", ["init", "authz", "health"], SLOW, "[budget]\ninstructions = 10000000\n")
+    directory = member.plugins.write("slow", ["init", "authz", "health"], SLOW, "[budget]\ninstructions = 10000000\n")
     lease, waits, done = member.client.grant(60).ID, [], threading.Event()
 
     def renew():
@@ -222,7 +222,7 @@ def test_slow_init_hooks_do_not_delay_renewals(start, change):
             member.plugins.bind('[[plugin]]\nname = "slow"\n' + AUDIT % ("closed", 'sync = "never"\n'))
             assert json.loads(ask(member, "/plugins/reload", {}, headers={"Content-Type": "application/json"})[1])["ok"]
         else:
-            plugin_command(member, "push", folder)
+            plugin_command(member, "push", directory)
             plugin_command(member, "activate")
         count = len(waits)
         eventually(lambda: len(waits) > count + 5)

@@ -191,7 +191,7 @@ def test_a_permission_needs_a_range(root, name, key, range_end):
 # -- Passwords
 
 
-def test_only_the_right_password_logs_in(root, name):
+def test_only_the_correct_password_logs_in(root, name):
     add_user(root, name)
     for wrong in ("", "x", password(name) + " ", password(name).upper(), password(name) + "\0"):
         with refused(*BAD_LOGIN):
@@ -203,7 +203,7 @@ def test_only_the_right_password_logs_in(root, name):
 
 @pytest.mark.moonraft
 @pytest.mark.parametrize("secret", ["x" * 73, "a\0b"])
-def test_a_password_is_refused_if_its_hash_would_ignore_a_part(root, name, secret):
+def test_a_password_is_rejected_if_its_hash_would_ignore_a_part(root, name, secret):
     add_user(root, name)
     for call, user in (("UserAdd", name + "2"), ("UserChangePassword", name)):
         with refused("INVALID_ARGUMENT"):

@@ -72,7 +72,7 @@ def callers(server):
 
 
 def ask(client, method, request):
-    """None, or the (code, text) with which a call of any kind is refused."""
+    """None, or the (code, text) with which a call of any kind is rejected."""
     streams = METHODS[method].client_streams
     call = client._call(method)
     try:
@@ -174,7 +174,7 @@ def check(client, method, request):
 
 @pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
 def test_a_place_in_a_queue(callers, candidate, method):
-    """A refused candidate leaves no key behind."""
+    """A rejected candidate leaves no key behind."""
     root, number = callers["root"], next(_serial)
     name = b"q/b%d" % number
     lease = candidate.grant(60, ID=number).ID

@@ -25,8 +25,8 @@ def authority(tmp_path_factory):
 def secure(tmp_path_factory, authority, binary):
     """A server on which alice and bob have ranges of their own. It lets in only clients with a certificate."""
     flags = [*FLAGS, "--client-cert-auth", "--trusted-ca-file", authority.path("ca.crt")]
-    folder = tmp_path_factory.mktemp("node")
-    server = SecureServer(folder, authority, flags, identity=identity(authority, "root")).start()
+    directory = tmp_path_factory.mktemp("node")
+    server = SecureServer(directory, authority, flags, identity=identity(authority, "root")).start()
     with server.client() as root:
         switch_on(root)
         add_user(root, "alice", (BOTH, b"a"))
@@ -83,7 +83,7 @@ def test_a_gateway_is_no_user(alice):
 
 
 @pytest.mark.differs_on_351("watches go on")
-def test_rights_of_a_certificate_are_taken_away(secure, authority):
+def test_permissions_of_a_certificate_are_taken_away(secure, authority):
     authority.issue("leaver")
     with secure.client() as root, secure.client(identity(authority, "leaver")) as leaver:
         add_user(root, "leaver", (BOTH, b"l"))

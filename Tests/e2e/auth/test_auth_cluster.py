@@ -1,7 +1,7 @@
 """Users work on every member alike, while leaders change.
 
 Method: three members. A login on one is used on the others at once; writers and readers go on while the leader is
-handed over and killed, and nobody may hear a refusal that is not true.
+handed over and killed, and nobody may hear a rejection that is not true.
 """
 
 import threading
@@ -63,8 +63,8 @@ def test_a_login_is_valid_on_every_member_at_once(cluster, root):
             client.close()
 
 
-def test_a_new_right_is_valid_on_every_member_at_once(cluster, root):
-    """Nobody who was told that a user has a right may see that user refused, wherever it asks."""
+def test_a_new_permission_is_valid_on_every_member_at_once(cluster, root):
+    """Nobody who was told that a user has a right may see that user rejected, wherever it asks."""
     leader = cluster.wait_leader()
     late, other = cluster.followers()
     add_user(root, "newcomer")
@@ -159,7 +159,7 @@ def failure_or_none(call, *arguments):
     return None
 
 
-def test_a_change_of_rights_between_check_and_apply(cluster, root):
+def test_a_change_of_permissions_between_check_and_apply(cluster, root):
     """Thousands of writes while their right comes and goes. Each of them is judged by the rights of its place in the
     log: after each removal the key must stand still."""
     add_user(root, "flicker", (BOTH, b"f"))
@@ -208,8 +208,8 @@ def test_a_learner_checks_users_too(root, learner):
         assert read(key, login) is None
 
 
-def test_without_a_quorum_users_are_judged_by_what_is_known(cluster, root):
-    """Serializable reads and the status are for this case. What needs a leader says so; it is not refused as forbidden."""
+def test_without_a_quorum_users_are_evaluated_by_what_is_known(cluster, root):
+    """Serializable reads and the status are for this case. What needs a leader says so; it is not rejected as forbidden."""
     root.put(b"a/alone", b"v")
     login = bearing(token(root, "alice"))
     survivor, *others = cluster.list()

@@ -31,12 +31,12 @@ def decode(part):
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
     """Two RSA key pairs: the cluster's and a stranger's."""
-    folder = tmp_path_factory.mktemp("keys")
+    directory = tmp_path_factory.mktemp("keys")
     for name in ("own", "other"):
-        private, public = folder / (name + ".pem"), folder / (name + ".pub")
+        private, public = directory / (name + ".pem"), directory / (name + ".pub")
         run(["openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", private])
         run(["openssl", "pkey", "-in", private, "-pubout", "-out", public])
-    return folder
+    return directory
 
 
 def method(keys, *, private=True, ttl=LIFETIME):

@@ -14,7 +14,7 @@ from accounts import BOTH, DENIED, FLAGS, READ, WRITE, add_user, sign_in, switch
 from harness import compare, failure, put_op, range_op, refused, txn_op
 
 A, B, C = b"l/a", b"l/b", b"l/c"
-#: Everyone may write below free/, so that a put there is refused only because of its lease.
+#: Everyone may write below free/, so that a put there is rejected only because of its lease.
 FREE = (BOTH, b"free/", b"free0")
 USERS = {
     "none": [FREE],
@@ -137,7 +137,7 @@ def test_an_owner_of_the_same_name_is_another_owner(server, root):
     assert root.get(B)
 
 
-def test_a_put_that_keeps_its_lease_needs_no_right_to_it(root, clients):
+def test_a_put_that_keeps_its_lease_needs_no_permission_to_it(root, clients):
     """`ignore_lease` attaches nothing new; another lease or none takes the key away, which only needs the key."""
     lease = lease_with(root, root, [A, B])
     client = clients["a-only"]
@@ -158,7 +158,7 @@ def test_leases_that_do_not_exist(root, clients):
         assert client.time_to_live(404, keys=True).TTL == -1
 
 
-def test_expiry_needs_no_right(root, clients):
+def test_expiry_needs_no_permission(root, clients):
     """The server ends a lease for nobody in particular."""
     lease = clients["none"].grant(2).ID
     root.put(b"l/expires", lease=lease)

@@ -2,7 +2,7 @@
 
 Method: every place of a range in a request, times every form of a range, times users with different rights, and random
 transactions on top. The expected answer of each is computed by access_model.py. All run on one server. Requests that
-must be refused are sent first, together, and must leave the store as it is.
+must be rejected are sent first, together, and must leave the store as it is.
 """
 
 import random
@@ -160,7 +160,7 @@ def answers(client, calls):
 
 
 def check(client, root, calls, wrong=DENIED):
-    """Sends all calls and compares the answers with the model. Returns how many were allowed and refused."""
+    """Sends all calls and compares the answers with the model. Returns how many were allowed and rejected."""
     sides = {True: [], False: []}
     for method, request in calls:
         sides[access_model.allows(client.permissions, access_model.needs(method, request))].append((method, request))
@@ -211,7 +211,7 @@ def test_random_permissions(server, root, seed):
 
 
 def test_watched_ranges(root, user):
-    """A stream stays open when one of its watchers is refused."""
+    """A stream stays open when one of its watchers is rejected."""
     with user.watch() as stream:
         for key, range_end in RANGES.values():
             if range_end and range_end != b"\0" and range_end <= key:

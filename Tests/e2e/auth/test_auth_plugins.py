@@ -79,13 +79,13 @@ def digest(text):
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory, binary):
-    folder = tmp_path_factory.mktemp("node")
-    plugins = Plugins(folder)
+    directory = tmp_path_factory.mktemp("node")
+    plugins = Plugins(directory)
     plugins.write("mover", ["admit_mutate"], MOVER)
     plugins.write("keeper", ["authn", "authz"], KEEPER)
     config = plugins.bind(CONFIG % (ROOT / "plugins/auth", digest("token of alice"), digest("token of outsider"),
                                     ROOT / "plugins/audit-log"))
-    server = Server(folder, flags=FLAGS, config=config).start()
+    server = Server(directory, flags=FLAGS, config=config).start()
     yield server
     server.stop()
 
@@ -129,14 +129,14 @@ def test_both_must_agree(root, alice, request_):
             assert root.get(key).value == b"secret"
 
 
-def test_both_judge_a_watch(alice):
+def test_both_evaluate_a_watch(alice):
     with alice.watch() as stream:
         for key, verdicts in PLACES.items():
             stream.create(key)
             assert stream.next().canceled == (not all(verdicts)), key
 
 
-def test_a_changed_request_needs_the_users_rights_again(root, alice):
+def test_a_changed_request_needs_the_users_permissions_again(root, alice):
     """The plugin moves the key to where only plugins allow it."""
     with refused(*DENIED):
         alice.put(b"both/moved/x", b"v")
@@ -145,7 +145,7 @@ def test_a_changed_request_needs_the_users_rights_again(root, alice):
     assert root.get(b"plugin/moved") is None
 
 
-def test_a_changed_stream_or_unlock_needs_the_users_rights_again(root, alice):
+def test_a_changed_stream_or_unlock_needs_the_users_permissions_again(root, alice):
     with refused(*DENIED):
         list(alice.call("KV.RangeStream", key=b"both/moved/x"))
     with refused(*DENIED):
@@ -158,7 +158,7 @@ def test_plugins_see_the_user_of_the_core(root, alice):
     assert root.get(b"both/who").value == b"alice core"
 
 
-def test_a_login_of_a_plugin_has_the_rights_of_the_user_with_that_name(member, root):
+def test_a_login_of_a_plugin_has_the_permissions_of_the_user_with_that_name(member, root):
     """Without such a user it has none."""
     with member.client(metadata=bearing("token of alice")) as client:
         test_both_must_agree(root, client, REQUESTS["write"])
@@ -179,7 +179,7 @@ def test_who_is_nobody_for_the_core_does_not_reach_the_plugins(member, root):
         liar.get(b"both/k")
 
 
-def test_both_judge_who_manages_users_and_roles(member, alice, root):
+def test_both_evaluate_who_manages_users_and_roles(member, alice, root):
     """The plugin knows nothing of the core's role root: for it, chief is a user like others."""
     grant = {"name": "alice", "perm": {"permType": BOTH, "key": b"none/k"}}
     with refused(*DENIED):
@@ -192,7 +192,7 @@ def test_both_judge_who_manages_users_and_roles(member, alice, root):
     assert "alice" in root.call("Auth.UserList").users
 
 
-def test_who_shares_a_token_has_only_its_own_rights(member, root):
+def test_who_shares_a_token_has_only_its_own_permissions(member, root):
     """A plugin tells the callers of a gateway apart by metadata."""
     add_user(root, "bob")
     with member.client(metadata=bearing("of services")) as gateway:
@@ -215,7 +215,7 @@ def test_a_token_for_one_address_is_worth_nothing_elsewhere(member, root):
     ("Auth.RoleGrantPermission", {"name": "alice", "perm": permission(READ, b"k")}, {"perm": {"key": b"guarded"}}),
     ("Cluster.MemberAdd", {"isLearner": True, "peerURLs": ["http://127.0.0.1:1"]}, {"peerURLs": ["http://guarded:1"]}),
 ])
-def test_plugins_judge_the_names_that_count(root, method, first, second):
+def test_plugins_evaluate_the_names_that_count(root, method, first, second):
     """A field stands twice. The last name counts, but each address."""
     payload = b"".join(METHODS[method].request(**part).SerializeToString() for part in (first, second))
     assert failure(root.raw, METHODS[method].path, payload) == DENIED

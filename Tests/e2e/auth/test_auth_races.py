@@ -2,7 +2,7 @@
 
 Method: three members whose links are slow in turn and whose leader changes. One thread gives and takes a right, others use
 it through all members. Each answer is compared with the history of the changes, of which only the calls' beginnings and
-ends are known: a request that began after the right was gone and ended before it came back must have been refused, and the
+ends are known: a request that began after the right was gone and ended before it came back must have been rejected, and the
 other way round.
 """
 
@@ -100,7 +100,7 @@ def disturbing(cluster):
     return function
 
 
-def test_no_answer_contradicts_the_history(cluster):
+def test_no_response_contradicts_the_history(cluster):
     root, right, answers = cluster.list()[0].client, Right(), []
     login = bearing(token(root, "alice"))
 
@@ -128,7 +128,7 @@ def test_no_answer_contradicts_the_history(cluster):
     assert len(right.changes) > 20 and {answer[3] for answer in answers} == {True, False}
 
 
-def test_no_watch_tells_what_was_written_without_the_right(cluster):
+def test_no_watch_tells_what_was_written_without_permission(cluster):
     """A change of rights has its place between two revisions. Once the right is back, a watch may tell the past."""
     root, right, seen = cluster.list()[0].client, Right(), []
     login = bearing(token(root, "alice"))

@@ -1,4 +1,4 @@
-"""Rights that were taken away are gone everywhere: the next request on any member is refused.
+"""Rights that were taken away are gone everywhere: the next request on any member is rejected.
 
 Method: three members. One of them answers the change; the user's requests follow at once on all three, also while a
 member lags behind, was paused, or has just started. Running watches are the subject of test_auth_watches.py.
@@ -31,7 +31,7 @@ def whole(cluster):
 
 
 @pytest.mark.parametrize("take_away", WAYS)
-def test_the_next_request_is_refused_on_every_member(cluster, take_away):
+def test_the_next_request_is_rejected_on_every_member(cluster, take_away):
     for member in cluster.list():
         user = User(cluster)
         take_away(member.client, user)
@@ -39,7 +39,7 @@ def test_the_next_request_is_refused_on_every_member(cluster, take_away):
 
 
 @pytest.mark.parametrize("take_away", WAYS)
-def test_a_member_that_lags_behind_refuses_too(cluster, take_away):
+def test_a_member_that_lags_behind_rejects_too(cluster, take_away):
     """It learns of the change 0.4 s after the others, but its answers may not be older than the change."""
     leader = cluster.wait_leader()
     late, other = cluster.followers()
@@ -73,7 +73,7 @@ def test_a_session_that_has_ended_serves_for_nothing(cluster, end):
 
 @pytest.mark.parametrize("take_away", [revoke_role, replace_user, change_password])
 @pytest.mark.parametrize("role", ["follower", "leader"])
-def test_a_member_that_was_paused_refuses_too(cluster, take_away, role):
+def test_a_member_that_was_paused_rejects_too(cluster, take_away, role):
     """Requests wait at its socket when it wakes up. It learns of several changes at once, after a long time."""
     leader = cluster.wait_leader()
     follower, other = cluster.followers()

@@ -1,4 +1,5 @@
-"""Passwords and tokens are written nowhere: not to the log, the audit file, /metrics, error texts or the data folder.
+"""Passwords and tokens are written nowhere: not to the log, the audit file, /metrics, error texts or the data
+directory.
 
 Method: one member logs everything and audits everything, while users are made, log in, mistype and change passwords.
 Every secret contains a mark; afterwards everything that the member has written is searched for it.
@@ -52,11 +53,11 @@ class Witness:
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory, binary):
-    folder = tmp_path_factory.mktemp("node")
-    config = folder / "moonraft.toml"
+    directory = tmp_path_factory.mktemp("node")
+    config = directory / "moonraft.toml"
     config.write_text(CONFIG % (ROOT / "plugins"))
     flags = [*FLAGS, "--log-level", "debug", "--warning-unary-request-duration", "1us"]
-    server = Server(folder, flags=flags, config=config).start()
+    server = Server(directory, flags=flags, config=config).start()
     yield server
     server.stop()
 

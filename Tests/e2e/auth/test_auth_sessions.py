@@ -77,7 +77,7 @@ def test_switching_on_ends_what_nobody_may_do_any_more(member, client):
         assert stream.events(1)[0].kv.value == b"open"
 
 
-def test_a_right_can_be_given_back(member, client):
+def test_a_permission_can_be_given_back(member, client):
     switch_on(client)
     add_user(client, "alice", (READ, b"k"))
     with sign_in(member.address, "alice") as alice:
@@ -88,7 +88,7 @@ def test_a_right_can_be_given_back(member, client):
         assert alice.get(b"k").value == b"1"
 
 
-def test_users_roles_and_rights_survive_a_restart(member, client):
+def test_users_roles_and_permissions_survive_a_restart(member, client):
     """Also kill -9 right after the last change."""
     switch_on(client)
     add_user(client, "alice", (BOTH, b"k"))

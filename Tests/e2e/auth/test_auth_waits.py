@@ -26,7 +26,7 @@ def root(server):
         yield client
 
 
-def test_a_read_that_waited_is_judged_when_it_is_served(server, root):
+def test_a_read_that_waited_is_evaluated_when_it_is_served(server, root):
     root.put(KEY, b"x" * 1_000_000)
     login = (b"token", token(root, "alice").encode())
     with h2raw.Connection(server.address, initial_window=0) as slow:
@@ -42,7 +42,7 @@ def test_a_read_that_waited_is_judged_when_it_is_served(server, root):
         assert codes[0] == "0" and codes[-1] == "7"
 
 
-def test_a_watch_ends_if_its_user_loses_the_right_while_it_begins(server, root):
+def test_a_watch_ends_if_its_user_loses_permission_while_it_begins(server, root):
     """The change meets another moment of the beginning each time."""
     add_user(root, "bob", (READ, b"b", b"c"))
     key = b"b" + b"x" * 400_000

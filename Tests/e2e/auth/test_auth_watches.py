@@ -74,7 +74,7 @@ def test_other_watches_go_on(cluster):
         stream.silent(0.1)
 
 
-def test_who_waits_for_a_lock_without_a_right_does_not_get_it(cluster):
+def test_who_waits_for_a_lock_without_a_permission_does_not_get_it(cluster):
     user = User(cluster)
     name = user.prefix + b"lock"
     held = user.root.call("Lock.Lock", name=name).key

@@ -263,7 +263,7 @@ def test_endpoint_health(ctl, server, release):
 
 
 def test_endpoint_status_of_an_endpoint_with_a_scheme(ctl, server):
-    """clientv3 puts the endpoint as written into :authority, which was refused as malformed."""
+    """clientv3 puts the endpoint as written into :authority, which was rejected as malformed."""
     assert "3." in ctl("--endpoints", "http://" + server.address, "endpoint", "status")
 
 
@@ -333,7 +333,7 @@ def test_elect(background, p):
 # -- the rest
 
 
-def test_auth_status_and_refusals(ctl, release):
+def test_auth_status_and_rejections(ctl, release):
     if release != "3.4.23":
         assert ctl("auth", "status") == "Authentication Status: false\nAuthRevision: 1\n"
     done = ctl("--user", "root:secret", "get", "k", check=False)

@@ -139,7 +139,7 @@ def test_members_and_status(etcd, server):
     etcd.defragment()
 
 
-def test_refusals_become_the_library_s_errors(etcd, p):
+def test_rejections_become_the_library_s_errors(etcd, p):
     with pytest.raises(Exception) as error:
         etcd.put(p, "v", lease=99)
     assert "requested lease not found" in str(error.value)

@@ -208,8 +208,8 @@ def test_short_times_without_a_leader_do_not_add_up(cluster, prefix):
 
 
 @pytest.mark.moonraft
-def test_a_watch_without_a_leader_is_refused_a_little_later(cluster, prefix):
-    """Kubernetes opens a refused watch again at once, which costs a core if the refusal comes at once too."""
+def test_a_watch_without_a_leader_is_rejected_a_little_later(cluster, prefix):
+    """Kubernetes opens a rejected watch again at once, which costs a core if the rejection comes at once too."""
     survivor, *others = cluster.list()
     for member in others:
         member.kill()
@@ -233,7 +233,7 @@ def test_a_watch_without_a_leader_is_refused_a_little_later(cluster, prefix):
 
 @pytest.mark.moonraft
 def test_thousands_of_requests_wait_for_the_next_leader(cluster, prefix):
-    """A proxy sends on what hundreds of clients ask while the other two members are frozen. Nothing is refused."""
+    """A proxy sends on what hundreds of clients ask while the other two members are frozen. Nothing is rejected."""
     survivor, *others = cluster.list()
     for member in others:
         member.freeze()
@@ -356,8 +356,8 @@ def test_a_restarted_leader_does_not_give_leases_their_full_time_again(cluster, 
     cluster.wait_leader()
 
 
-def test_another_cluster_is_refused_by_name(cluster, tmp_path):
-    """A stranger that takes two members' URLs for its own cluster's is refused; both sides' ids are in its log."""
+def test_another_cluster_is_rejected_by_name(cluster, tmp_path):
+    """A stranger that takes two members' URLs for its own cluster's is rejected; both sides' ids are in its log."""
     ours = "%x" % cluster.list()[0].client.range(b"x").header.cluster_id
     term = cluster.wait_leader().status().raftTerm
     with Cluster(tmp_path, 1, FLAGS, token="another") as strangers:

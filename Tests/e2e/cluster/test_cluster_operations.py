@@ -1,4 +1,4 @@
-"""Three members from one file: they replicate, change their membership, move their leader, and refuse what risks them.
+"""Three members from one file: they replicate, change their membership, move their leader, and reject what risks them.
 
 Method: real processes on loopback, raw gRPC for codes, texts and fields, etcdctl 3.5.1 and moonctl for what operators
 type. The tests share one cluster and run in their order; each leaves three healthy voters behind.
@@ -394,7 +394,7 @@ def test_the_leader_can_be_removed(cluster):
     leader = cluster.leader()
     gone = cluster.id(leader.name)
     with leader.client() as client:
-        # Refused as long as a voter that has just been started again is not yet heard by the leader.
+        # Rejected as long as a voter that has just been started again is not yet heard by the leader.
         eventually(lambda: client.call("Cluster.MemberRemove", ID=gone))
     leader.process.wait(timeout=20)
     del cluster.members[leader.name]

@@ -1,7 +1,7 @@
 """A member that lost its disk never votes again under its id, whoever is up when it comes back.
 
-Method: real members on loopback behind the network of Tests/torture. Disks are replaced by removing data folders, and
-the order of starts is that in which the loss of a disk costs acknowledged writes in other servers.
+Method: real members on loopback behind the network of Tests/torture. Disks are replaced by removing data directories,
+and the order of starts is that in which the loss of a disk costs acknowledged writes in other servers.
 """
 
 import re
@@ -55,7 +55,7 @@ def test_acknowledged_writes_outlive_a_lost_disk(cluster):
     three.spawn()
     two.spawn()
     status, words = last_words(two)
-    assert status == 1 and "another data folder" in words
+    assert status == 1 and "another data directory" in words
     assert not re.search(r"\bready\b", two.log_text().split("--- start at")[-1]), "a refused member is never ready"
     command = re.search(r"`(moonctl member replace %x m2 --peer-urls=%s --yes)`" % (lost, two.peer_url), words)
     assert command, words
@@ -63,12 +63,12 @@ def test_acknowledged_writes_outlive_a_lost_disk(cluster):
     cluster.wait_leader()
     assert written(three) == 20
 
-    # Its own kind of start finds out before it has a folder at all.
+    # Its own kind of start finds out before it has a directory at all.
     two.wipe()
     two.state = "existing"
     two.spawn()
     status, words = last_words(two)
-    assert status == 1 and "has run with another data folder before" in words
+    assert status == 1 and "has run with another data directory before" in words
     two.wipe()
 
     if moonctl_binary() is None:
@@ -83,7 +83,7 @@ def test_acknowledged_writes_outlive_a_lost_disk(cluster):
     assert two.id != lost and written(two) == 20
 
 
-def test_a_founder_without_data_waits_for_those_that_know_better(cluster):
+def test_an_initial_member_without_data_waits_for_those_that_know_better(cluster):
     """The third member has never run and knows nothing, so it cannot tell that the second one lost its disk."""
     one, two, three = cluster.list()
     for member in (one, two):
@@ -104,7 +104,7 @@ def test_a_founder_without_data_waits_for_those_that_know_better(cluster):
     assert not cluster.leader()
     one.spawn()
     status, words = last_words(two)
-    assert status == 1 and "another data folder" in words
+    assert status == 1 and "another data directory" in words
     cluster.wait_leader()
     assert written(three) == 20
 
@@ -125,7 +125,7 @@ def test_two_histories_of_one_cluster_stay_apart(cluster):
 
     one.spawn()
     for member in (one, two):
-        wait_for_log(member, "another data folder")
+        wait_for_log(member, "another data directory")
     # Without a quorum, the port opens some seconds after the start.
     grpc.channel_ready_future(one.client.channel).result(timeout=15)
     assert written(one, serializable=True) == 20
@@ -134,7 +134,7 @@ def test_two_histories_of_one_cluster_stay_apart(cluster):
     assert all(member.alive for member in (one, two, three))
 
 
-def test_two_processes_with_one_data_folder_are_named(cluster):
+def test_two_processes_with_one_data_directory_are_named(cluster):
     one, two, three = cluster.start().list()
     one.client.put(b"a", b"1")
     three.terminate()

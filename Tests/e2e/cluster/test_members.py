@@ -68,7 +68,7 @@ def test_member_update_changes_the_peer_url(cluster):
 
 
 def test_the_life_of_a_learner(cluster, prefix):
-    """Added, refused a second, started, limited, promoted, removed; it exits and its id never comes back."""
+    """Added, rejected a second, started, limited, promoted, removed; it exits and its id never comes back."""
     leader, (follower, other) = leader_and_followers(cluster)
     leader.client.put(prefix + b"old", b"value")
     in_sync = ("FAILED_PRECONDITION", "etcdserver: can only promote a learner member which is in sync with leader")
@@ -177,7 +177,7 @@ def test_a_member_is_not_added_to_an_unhealthy_cluster(cluster):
     assert len(Cluster.member_list(leader)) == 3
 
 
-def test_a_second_unstarted_member_is_refused(tmp_path, binary):
+def test_a_second_unstarted_member_is_rejected(tmp_path, binary):
     with Cluster(tmp_path, 1, FLAGS) as alone:
         member = alone.start().list()[0]
         member.client.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"])
@@ -234,8 +234,8 @@ def test_a_member_that_was_away_follows_a_leader_to_its_new_address(tmp_path, bi
 
 @pytest.mark.moonraft
 def test_changes_that_follow_each_other_are_all_answered(cluster):
-    """etcd drops all but the first and lets them time out. Six at once, through all members: each is done or refused in
-    time, none silently dropped."""
+    """etcd drops all but the first and lets them time out. Six at once, through all members: each is done or rejected
+    in time, none silently dropped."""
     settled(cluster.list()[0].client.call, "Cluster.MemberUpdate", ID=cluster.list()[0].id,
             peerURLs=[cluster.list()[0].peer_url])
     pending = []

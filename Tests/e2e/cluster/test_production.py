@@ -59,8 +59,8 @@ def test_without_the_leader_backups_go_on_and_restore_users_and_policies(product
     assert_policies_hold(survivor, b"after")
     with survivor.client() as root:
         expected = root.revision()
-    folder = production.directory / "backups"
-    backup = eventually(lambda: [file for file in backups(folder)[-1:] if revision(file) >= expected], 60, 0.5)[0]
+    directory = production.directory / "backups"
+    backup = eventually(lambda: [file for file in backups(directory)[-1:] if revision(file) >= expected], 60, 0.5)[0]
 
     with Production(tmp_path) as restored:
         for member in restored.members:

@@ -91,5 +91,5 @@ def test_a_member_can_go_back_during_the_upgrade(tmp_path):
 def test_version_names_the_formats():
     said = run([SERVER_BINARY, "version"]).stdout
     assert said.splitlines()[0] == run([SERVER_BINARY, "--version"]).stdout.splitlines()[0]
-    for name in ("commit", "oldest peer", "peer protocol", "commands", "data folder", "snapshots"):
+    for name in ("commit", "oldest peer", "peer protocol", "commands", "data directory", "snapshots"):
         assert re.search(r"^%s {2,}\S" % name, said, re.MULTILINE), name

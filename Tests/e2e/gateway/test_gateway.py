@@ -236,7 +236,7 @@ def test_frames_of_every_form(dial, server, prefix):
 
 
 @moonraft
-def test_a_mistake_ends_the_watches_of_a_websocket(dial, server, prefix):
+def test_an_error_ends_the_watches_of_a_websocket(dial, server, prefix):
     """The client hears of its mistake; nothing may stay behind on the server."""
     eventually(lambda: watch_streams(server) == 0)
     connection = dial("/v3/watch")

@@ -110,7 +110,7 @@ def test_same_transactions(both, client, script):
     (["lease", "revoke", "abc123"], "etcdserver: requested lease not found"),
     (["compaction", "99999999"], "etcdserver: mvcc: required revision is a future revision"),
 ])
-def test_same_refusals(both, arguments, text):
+def test_same_rejections(both, arguments, text):
     theirs, ours = both(*arguments)
     assert text in ours[2] and text in theirs[2]
     assert ours[0] == theirs[0]
@@ -190,7 +190,7 @@ def test_a_watch_without_an_event_so_far_misses_none(tmp_path, binary):
     (["put", "k", "v"], "KV/Put", False), (["del", "k"], "KV/DeleteRange", False),
     (["lease", "grant", "60"], "Lease/LeaseGrant", False), (["get", "k"], "KV/Range", True)],
     ids=["put", "del", "lease grant", "get"])
-def test_only_reads_are_repeated_when_the_answer_is_lost(arguments, method, is_repeated):
+def test_only_reads_are_repeated_when_the_response_is_lost(arguments, method, is_repeated):
     """A write may have been made. A second attempt could make it twice."""
     received = []
 

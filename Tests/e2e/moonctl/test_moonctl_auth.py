@@ -147,7 +147,7 @@ def test_passwords_from_a_pipe(alike):
     ["auth", "enable", "x"], ["auth", "disable", "x"], ["auth", "status", "x"], ["auth", "enable"], ["auth", "disable"],
     ["role", "list", "-w", "table"], ["user", "list", "-w", "fields"], ["user", "list", "-w", "nonsense"]],
     ids=lambda c: " ".join(c) or "empty")
-def test_same_refusals(alike, command):
+def test_same_rejections(alike, command):
     alike(*command)
 
 

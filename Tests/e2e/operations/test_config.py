@@ -25,7 +25,7 @@ def moonraft(*arguments, env=None, check=True, cwd=None):
 
 
 def refusal(tmp_path, text):
-    """What `check` says of a file, which it must refuse."""
+    """What `check` says of a file, which it must reject."""
     done = moonraft("check", "--config", str(write(tmp_path / "c.toml", text)), check=False)
     assert done.returncode != 0, done.stdout
     return done.stdout + done.stderr
@@ -53,7 +53,7 @@ def test_shipped_configuration_is_valid(binary):
     ("[log]\nlevel = \"loud\"\n", "c.toml:2:", ["log.level", "info"]),
     ("plugin = 5\n", "c.toml:1:", ["plugin"]),
 ], ids=lambda value: value[:24].replace("\n", " ") if isinstance(value, str) else None)
-def test_mistakes_are_named_with_line_and_column(tmp_path, binary, text, place, words):
+def test_errors_are_named_with_line_and_column(tmp_path, binary, text, place, words):
     output = refusal(tmp_path, text)
     assert place in output, output
     for word in words:

@@ -1,6 +1,6 @@
 """The console does in a real browser what docs/operating/console.md says: headless Chromium opens it, clicks and types.
 
-Every test also fails if a script fails, if the Content-Security-Policy refuses something, or if a request gets an error.
+Every test also fails if a script fails, if the Content-Security-Policy rejects something, or if a request gets an error.
 """
 
 import json
@@ -83,7 +83,7 @@ def show(page, view):
 
 
 def carry_out(page, form, result):
-    """Begins an operation, confirms it, and waits for its result. The server refuses some until members have been
+    """Begins an operation, confirms it, and waits for its result. The server rejects some until members have been
     connected for a while."""
     deadline = time.monotonic() + 20
     while True:
@@ -114,8 +114,8 @@ def test_it_is_off_unless_configured(tmp_path, binary):
 def test_pages_load_nothing_from_elsewhere(server):
     status, _, headers = ask(server, "/console", method="GET")
     assert (status, headers["Location"]) == (308, "console/")
-    folder = ROOT / "Sources/Server/Console/pages"
-    for file in folder.iterdir():
+    directory = ROOT / "Sources/Server/Console/pages"
+    for file in directory.iterdir():
         name = "" if file.name == "index.html" else file.name
         status, text, headers = ask(server, "/console/" + name, method="GET")
         assert (status, text) == (200, file.read_text()), "%s is missing in console.c, or the server is older" % file.name
@@ -125,7 +125,7 @@ def test_pages_load_nothing_from_elsewhere(server):
     assert ask(server, "/console/../metrics", method="GET")[0] == 404
 
 
-def test_pages_of_other_sites_get_no_figures(server):
+def test_pages_of_other_sites_get_no_statistics(server):
     for path in ("/v3/console/figures", "/v3/console/activity"):
         status, text, _ = ask(server, path, {}, headers={"Origin": "http://elsewhere.example"})
         assert status == 403 and "only the console" in text
@@ -224,7 +224,7 @@ def test_ten_consoles_cost_less_than_a_hundredth_of_a_core(server):
 # -- Keys
 
 
-def test_folders_keys_and_history(client, console):
+def test_directories_keys_and_history(client, console):
     for number in range(120):
         client.put(b"tree/many/%03d" % number, b"")
     client.put(b"tree/colour", b"red")
@@ -264,7 +264,7 @@ def test_every_key_can_be_typed_as_it_is_shown(console):
     assert wrong is None
 
 
-def test_large_folders_come_page_by_page(client, console):
+def test_large_directories_come_page_by_page(client, console):
     for number in range(130):
         client.put(b"pages/%03d" % number, b"")
     console.run("location.hash = '#keys/in/%s'" % b64("pages/"))
@@ -348,7 +348,7 @@ def test_defragmentation_and_alarms(server, console):
 
 
 def adds_learner(member, url):
-    """The cluster refuses until its members have been connected for a while."""
+    """The cluster rejects until its members have been connected for a while."""
     try:
         with Client(member.address) as client:
             return client.call("Cluster.MemberAdd", peerURLs=[url], isLearner=True)
@@ -439,7 +439,7 @@ def test_users_see_what_they_may(tmp_path, binary, page):
             ask(server, "/v3/kv/put", {"key": b64("a/key"), "value": b64(value)}, headers={"Authorization": token})
         page.wait_text("refused", "#decisions")
         page.wait_text("a/key", "#decisions")
-        # This one is refused when the write is applied, and not by a hook.
+        # This one is rejected when the write is applied, and not by a hook.
         ask(server, "/v3/kv/put", {"key": b64("full/key"), "value": ""}, headers={"Authorization": token})
         page.wait("[...document.querySelectorAll('#decisions tr')].some(row => /refused\\s+quota/.test(row.innerText))")
         page.wait_text("refused", "#audit")

@@ -268,7 +268,7 @@ def growth(server, name):
 
 
 @pytest.mark.moonraft
-def test_each_event_of_a_reply_is_counted(server, client, watch, prefix):
+def test_each_event_of_a_response_is_counted(server, client, watch, prefix):
     events = growth(server, "etcd_debugging_mvcc_events_total")
     watch.open(prefix, prefix_end(prefix))
     client.txn(success=[put_op(prefix + name) for name in (b"a", b"b", b"c")])

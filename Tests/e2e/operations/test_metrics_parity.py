@@ -30,7 +30,7 @@ def pair(tmp_path_factory):
 
 
 def exercise(client):
-    """A bit of everything that both servers serve, with refusals."""
+    """A bit of everything that both servers serve, with rejections."""
     # An id that the server chooses is sometimes a byte shorter, and the received bytes are compared.
     lease = client.grant(60, ID=77).ID
     for number in range(20):

@@ -98,22 +98,22 @@ prefixes = ["/shared/", "/shared/json/", "/alice/"]
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
     """An RSA key pair for JWTs."""
-    folder = tmp_path_factory.mktemp("keys")
-    run(["openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", folder / "private.pem"])
-    run(["openssl", "pkey", "-in", folder / "private.pem", "-pubout", "-out", folder / "public.pem"])
-    return folder
+    directory = tmp_path_factory.mktemp("keys")
+    run(["openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", directory / "private.pem"])
+    run(["openssl", "pkey", "-in", directory / "private.pem", "-pubout", "-out", directory / "public.pem"])
+    return directory
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory, keys, binary):
-    folder = tmp_path_factory.mktemp("node")
+    directory = tmp_path_factory.mktemp("node")
     digest = {name: hashlib.sha256(token.encode()).hexdigest()
               for name, token in (("robot", TOKEN), ("admin", ADMIN_TOKEN), ("old", OLD_TOKEN))}
-    config = folder / "moonraft.toml"
+    config = directory / "moonraft.toml"
     hashed = crypt.crypt(PASSWORD, crypt.mksalt(crypt.METHOD_BLOWFISH, rounds=1 << 6))
     config.write_text(CONFIG.format(folder=PLUGINS, bcrypt=hashed, hs_key=HS_KEY, pem=keys / "public.pem", **digest))
     run([SERVER_BINARY, "check", "--config", config])
-    member = Server(folder, config=config).start()
+    member = Server(directory, config=config).start()
     yield member
     alive = member.alive()
     member.stop()
@@ -360,11 +360,11 @@ def test_a_lease_that_is_not_there_yet_takes_no_key(robot, alice):
     alice.revoke(4711)
 
 
-def test_refusals_are_in_the_log(server, robot):
+def test_rejections_are_in_the_log(server, robot):
     lease = robot.grant(60).ID
 
     def line_about(request, words):
-        """Asked again until it is there: the refusals of a second share a bounded number of lines."""
+        """Asked again until it is there: the rejections of a second share a bounded number of lines."""
         with pytest.raises(grpc.RpcError):
             request()
         return next((line for line in server.log_text().splitlines() if " refused" in line and words in line), None)
@@ -522,7 +522,7 @@ def test_a_secret_stays_out_of_the_audit_file(server, robot):
 
 
 def test_every_request_is_completed_once(server, robot, admin):
-    """Refused streams, calls given up while their lease's keys are looked up, and the calls that follow in their place."""
+    """Rejected streams, calls given up while their lease's keys are looked up, and the calls that follow in their place."""
     before = len(records(server))
     leases = [admin.grant(600).ID for _ in range(20)]
     for number, lease in enumerate(leases):
@@ -539,7 +539,8 @@ def test_every_request_is_completed_once(server, robot, admin):
     stages = collections.defaultdict(list)
     for record in records(server)[before:]:
         stages[record["id"]].append((record["stage"], record["rpc"]))
-    # A watch or a stream that is refused may have nothing to complete; nothing is completed twice or as something else.
+    # A watch or a stream that is rejected may have nothing to complete; nothing is completed twice or as something
+    # else.
     for number, seen in stages.items():
         assert len(seen) == len(set(seen)) and len({rpc for _, rpc in seen}) == 1, (number, seen)
     puts = [seen for seen in stages.values() if seen[0][1] == "put"]

@@ -1,6 +1,6 @@
 """Plugins are changed member by member without any loss of service, and everybody can see that it is under way.
 
-Method: three members, each with a configuration and a plugin folder of its own, restarted or reloaded one after the
+Method: three members, each with a configuration and a plugin directory of its own, restarted or reloaded one after the
 other while clients write through all of them.
 """
 

@@ -49,7 +49,7 @@ def readiness(member):
 
 
 class Shared:
-    """A cluster, and a folder from which plugins are pushed to it."""
+    """A cluster, and a directory from which plugins are pushed to it."""
 
     def __init__(self, cluster, directory):
         self.cluster = cluster
@@ -60,8 +60,8 @@ class Shared:
         return run([moonctl_binary(), where, "plugin", *arguments], check=check, timeout=timeout)
 
     def push(self, name, hook, lua, *flags, manifest=""):
-        folder = self.plugins.write(name, [hook], lua, manifest)
-        return self.ctl("push", str(folder), *flags)
+        directory = self.plugins.write(name, [hook], lua, manifest)
+        return self.ctl("push", str(directory), *flags)
 
     def bindings(self, text):
         """Writes a file with these bindings; returns the flag that names it."""
@@ -155,7 +155,7 @@ def test_one_member_that_cannot_load_a_set_stops_it(shared):
     shared.push("second", "admit_validate", LIMIT % 5)
     done = shared.ctl("activate", check=False)
     assert done.returncode == 1
-    assert "member m3 refuses the set" in done.stderr and "this member binds \"second\" itself" in done.stderr
+    assert "member m3 rejects the set" in done.stderr and "this member binds \"second\" itself" in done.stderr
     for member in (first, second, third):
         assert member.client.put(b"x" * 6)
         assert failure(member.client.put, b"x" * 11)[1] == "plugin limit: too long"
@@ -163,18 +163,18 @@ def test_one_member_that_cannot_load_a_set_stops_it(shared):
 
 
 def test_a_plugin_whose_own_tests_fail_is_not_pushed(shared):
-    folder = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
-    (folder / "tests").mkdir()
-    (folder / "tests" / "limit_test.lua").write_text('test("never", function() error("as planned") end)\n')
-    done = shared.ctl("push", str(folder), check=False)
+    directory = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
+    (directory / "tests").mkdir()
+    (directory / "tests" / "limit_test.lua").write_text('test("never", function() error("as planned") end)\n')
+    done = shared.ctl("push", str(directory), check=False)
     assert done.returncode == 1 and "as planned" in done.stderr
     assert shared.list()["sets"] == []
 
 
-def test_push_finds_mistakes_in_the_code(shared):
+def test_push_finds_errors_in_the_code(shared):
     assert "hide/init.lua:1: req has no field \"kex\"" in shared.push("hide", "authz", HIDE.replace("key", "kex")).stderr
-    folder = shared.plugins.write("hide", ["authz"], HIDE[:-1])
-    done = shared.ctl("push", str(folder), check=False)
+    directory = shared.plugins.write("hide", ["authz"], HIDE[:-1])
+    done = shared.ctl("push", str(directory), check=False)
     assert done.returncode == 1 and "hide/init.lua:1" in done.stderr
     assert len(shared.list()["sets"]) == 1
 
@@ -183,8 +183,8 @@ def test_a_set_that_forbids_everything_can_be_taken_back(shared):
     """The command also tells the outcome then."""
     deny = "return { authz = function() return false end }"
     assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is active after revision")
-    folder = shared.plugins.write("broken", ["init"], "return { init = function() end }", '[config.list]\ntype = "file"\n')
-    shared.ctl("push", str(folder), shared.bindings('[[plugin]]\nname = "broken"\nconfig = { list = "missing" }\n'))
+    directory = shared.plugins.write("broken", ["init"], "return { init = function() end }", '[config.list]\ntype = "file"\n')
+    shared.ctl("push", str(directory), shared.bindings('[[plugin]]\nname = "broken"\nconfig = { list = "missing" }\n'))
     assert "No such file or directory\nNothing has changed" in shared.ctl("activate", check=False).stderr
     assert shared.ctl("deactivate").stdout.startswith("No set is active after revision")
     assert shared.cluster.list()[0].client.put(b"k")
@@ -227,7 +227,7 @@ def test_a_shadow_with_another_configuration_warns_of_a_new_version(shared):
     assert 'runs in "limit" too' in shared.push("limit", "admit_validate", LIMIT % 5, manifest=manifest).stderr
 
 
-def test_push_refuses_a_set_that_cannot_be_activated(shared):
+def test_push_rejects_a_set_that_cannot_be_activated(shared):
     shared.push("limit", "admit_validate", LIMIT % 5)
     other = str(shared.plugins.write("other", ["admit_validate"], LIMIT % 9))
     binding = '[[plugin]]\nname = "other"\n'
@@ -244,15 +244,15 @@ def test_push_refuses_a_set_that_cannot_be_activated(shared):
 
 def test_push_checks_the_configuration_but_not_the_secrets_of_members(shared):
     manifest = '[config.most]\ntype = "integer"\nmin = 1\n[config.word]\ntype = "string"\nsecret = true\nmin = 8\n'
-    folder = str(shared.plugins.write("limit", ["admit_validate"], LIMIT % 5, manifest))
+    directory = str(shared.plugins.write("limit", ["admit_validate"], LIMIT % 5, manifest))
     binding = '[[plugin]]\nname = "limit"\nconfig = { %s }\n'
     for config, part in (('most = "3"', "plugin.config.most: expected an integer"), ("most = 0", "must be at least 1"),
                          ("mots = 3", "mots"), ('word = { file = "/run/word" }', "only use files below")):
-        assert part in shared.refusal("push", folder, shared.bindings(binding % config))
-    assert "mots" in shared.refusal("push", folder, shared.bindings(binding % "mots = 3" + 'mode = "off"\n'))
+        assert part in shared.refusal("push", directory, shared.bindings(binding % config))
+    assert "mots" in shared.refusal("push", directory, shared.bindings(binding % "mots = 3" + 'mode = "off"\n'))
     assert shared.list()["sets"] == []
     for config in ('word = { env = "ONLY_ON_MEMBERS" }', 'word = { file = "only-on-members" }'):
-        shared.ctl("push", folder, shared.bindings(binding % config))
+        shared.ctl("push", directory, shared.bindings(binding % config))
         assert "members" in shared.refusal("activate").lower()
 
 
@@ -303,15 +303,15 @@ def test_push_does_not_print_a_token_in_place_of_its_hash(shared):
     assert "a string of 64 bytes does not match" in said and "tttt" not in said
 
 
-def test_push_warns_of_a_folder_that_has_lost_its_table(shared):
-    folders = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in ("limit", "limit-next")]
+def test_push_warns_of_a_directory_that_has_lost_its_table(shared):
+    directories = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in ("limit", "limit-next")]
     bindings = shared.bindings('[[plugin]]\nname = "limit"\n')
-    assert shared.ctl("push", *folders, bindings, "--replace").stderr == (
+    assert shared.ctl("push", *directories, bindings, "--replace").stderr == (
         "Warning: limit-next has no [[plugin]] table, so it gets the simplest one and is enforced\n")
-    assert shared.ctl("push", *folders, bindings).stderr == ""
+    assert shared.ctl("push", *directories, bindings).stderr == ""
 
 
-def test_push_leaves_out_folders_that_are_not_plugins(shared):
+def test_push_leaves_out_directories_that_are_not_plugins(shared):
     bindings = shared.bindings("""
 [[plugin]]
 name = "quota"
@@ -333,8 +333,8 @@ config = { syslog = "udp://127.0.0.1" }
 
 
 def test_bound_lists_plugins_in_the_order_in_which_they_run(shared):
-    folders = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in "abc"]
-    shared.ctl("push", *folders, shared.bindings(
+    directories = [str(shared.plugins.write(name, ["admit_validate"], LIMIT % 9)) for name in "abc"]
+    shared.ctl("push", *directories, shared.bindings(
         '[[plugin]]\nname = "a"\norder = 2000\n[[plugin]]\nname = "b"\norder = 1500\n'
         '[[plugin]]\nname = "c"\nshadow_of = "b"\n'))
     shared.ctl("activate")
@@ -432,7 +432,7 @@ def test_sets_are_listed_compared_and_taken_back(shared):
     shared.ctl("activate")
     third = shared.cluster.list()[2]
     client = third.client
-    # A member that is behind still refuses what the set before forbids. A list waits until it has caught up.
+    # A member that is behind still rejects what the set before forbids. A list waits until it has caught up.
     shared.list(via=third)
     assert client.put(b"longer") and failure(client.put, b"a longer")[1] == "plugin limit: too long"
     assert shared.ctl("activate").stdout == "Set 2 is already active\n"
@@ -460,8 +460,8 @@ rules = [{ prefix = "", max_key_bytes = 4 }]
 [[plugin]]
 name = "audit-log"
 """)
-    folders = [str(ROOT / "plugins" / name) for name in ("key-validation", "audit-log")]
-    shared.ctl("push", *folders, "--bindings", str(bindings))
+    directories = [str(ROOT / "plugins" / name) for name in ("key-validation", "audit-log")]
+    shared.ctl("push", *directories, "--bindings", str(bindings))
     shared.ctl("activate")
     for member in shared.cluster.list():
         assert failure(member.client.put, b"longer")[1].startswith("plugin key-validation: ")
@@ -541,12 +541,12 @@ def test_locks_and_leases_go_on_while_a_set_takes_effect(shared):
 
 
 def test_only_root_manages_plugins_while_users_are_on(shared):
-    folder = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
+    directory = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
     client = switch_on(shared.cluster.list()[0].client)
     add_user(client, "ann", ("READWRITE", b"\0", b"\0"))
     for user, hasRight in (("ann", False), ("root", True)):
         login = "--user=%s:%s" % (user, password(user))
-        for command in (["push", str(folder)], ["activate"], ["list"], ["deactivate"]):
+        for command in (["push", str(directory)], ["activate"], ["list"], ["deactivate"]):
             done = shared.ctl(*command, login, check=False)
             assert (done.returncode == 0) == hasRight, done.stderr
             assert hasRight or "permission denied" in done.stderr

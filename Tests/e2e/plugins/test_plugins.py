@@ -35,7 +35,7 @@ def reload(server):
 
 
 class Plugins:
-    """A plugin folder and a configuration that binds what is in it."""
+    """A plugin directory and a configuration that binds what is in it."""
 
     def __init__(self, directory):
         self.folder = directory / "plugins"
@@ -194,8 +194,8 @@ def test_authz_denial_has_etcd_s_text(client):
 
 
 @pytest.mark.parametrize("alarm", ["NOSPACE", "CORRUPT"])
-def test_policy_judges_whatever_state_the_node_is_in(client, server, alarm):
-    """Also what the node refuses by itself has passed the plugins first."""
+def test_policy_evaluates_whatever_state_the_node_is_in(client, server, alarm):
+    """Also what the node rejects by itself has passed the plugins first."""
     def judged():
         return float(re.search(r'^moonraft_plugin_calls_total{plugin="gate",hook="authz"} (\S+)', scrape(server), re.M)[1])
     raised = dict(memberID=client.call("Maintenance.Status").header.member_id, alarm=alarm)
@@ -396,7 +396,7 @@ def test_audit_records_and_their_chain(server, client):
     assert audit_files(server)[0].stat().st_mode & 0o077 == 0
 
 
-def test_a_request_without_its_record_is_refused_and_logged(server, client):
+def test_a_request_without_its_record_is_rejected_and_logged(server, client):
     with refused("FAILED_PRECONDITION", "plugin auditor: the audit record cannot be written"):
         client.put(b"/unaudited", b"v")
     assert client.get(b"/unaudited") is None

@@ -82,7 +82,7 @@ def asleep(follower, change, *requests):
     return [(error.code().name, error.details()) if error else None for error in errors]
 
 
-def test_a_member_that_slept_judges_by_what_it_missed(guarded):
+def test_a_member_that_slept_evaluates_by_what_it_missed(guarded):
     leader, (follower, _) = leader_and_followers(guarded)
     leader.client.delete(b"/freeze")
     lease = leader.client.grant(60).ID

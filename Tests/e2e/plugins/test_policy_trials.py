@@ -148,7 +148,7 @@ def test_replay_and_scan(server, client, plugins, tmp_path):
     run([moonctl_binary(), "--endpoints", server.address, "snapshot", "save", tmp_path / "backup.db"])
     text = trial("scan", plugins.next, tmp_path / "backup.db", "--show=0").stdout
     assert 'put "/shadow/a": refused by small: larger than 4 bytes' in text and "/names/" not in text
-    # A running node's data folder is locked.
+    # A running node's data directory is locked.
     busy = trial("scan", plugins.next, server.data, check=False)
     assert busy.returncode == 1 and "is using this data directory; stop the node, or name a backup" in busy.stderr
 
@@ -199,7 +199,7 @@ def test_each_write_meets_the_state_before_it(plugins, tmp_path):
 
 
 def test_wrong_calls_say_what_is_missing(plugins, tmp_path):
-    for arguments, part in (((), "needs the folder of a plugin"), ((plugins.next, tmp_path / "none"), "cannot open"),
+    for arguments, part in (((), "needs the directory of a plugin"), ((plugins.next, tmp_path / "none"), "cannot open"),
                             ((plugins.next, tmp_path), "contains no member"),
                             ((plugins.next, tmp_path, "--show=x"), "'x' is invalid for '--show")):
         done = trial("replay", *arguments, check=False)
@@ -223,11 +223,11 @@ def test_replay_names_its_binding_and_an_empty_store(plugins, tmp_path):
 def test_audit_query_takes_a_member(tmp_path, binary):
     config = ""
     for number in (1, 2):
-        folder = tmp_path / ("n%d" % number)
-        (folder / "sinks").mkdir(parents=True)
-        (folder / "sinks/audit.jsonl").write_text(json.dumps({**PUT, "id": folder.name}, separators=(",", ":")) + "\n")
+        directory = tmp_path / ("n%d" % number)
+        (directory / "sinks").mkdir(parents=True)
+        (directory / "sinks/audit.jsonl").write_text(json.dumps({**PUT, "id": directory.name}, separators=(",", ":")) + "\n")
         config += ('[[cluster.member]]\nname = "%s"\ndata-dir = "%s"\npeer-urls = ["http://127.0.0.1:%d380"]\n'
-                   'client-urls = ["http://127.0.0.1:%d379"]\n' % (folder.name, folder, number, number))
+                   'client-urls = ["http://127.0.0.1:%d379"]\n' % (directory.name, directory, number, number))
     (tmp_path / "cluster.toml").write_text(config)
     found = run([SERVER_BINARY, "audit", "query", "--config", tmp_path / "cluster.toml", "--member", "n2"]).stdout
     assert "[id n2]" in found and "[id n1]" not in found

@@ -31,7 +31,7 @@ RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for ea
 TESTED_ELSEWHERE = {
     "Only the lock holder writes": ("test_requirements.py", "test_only_the_holder_of_a_lock_writes"),
     "Change feed with reasons": ("test_feeds.py", "test_every_member_has_the_whole_feed"),
-    "A webhook for every change": ("test_outward.py", "test_three_members_send_every_change_once"),
+    "A webhook for every change": ("test_remote_sinks.py", "test_three_members_send_every_change_once"),
 }
 
 
@@ -228,7 +228,7 @@ def test_a_number_within_limits(cluster):
 def test_the_cache_of_the_quota_recipe_ends_at_64_mebibytes(cluster):
     """It comes last, because so much data can cost a busy cluster its leader."""
     def put(member, key, size):
-        """Writes `size` bytes, with those of the key. Returns "done", the refusal, or None if the outcome is unknown."""
+        """Writes `size` bytes, with those of the key. Returns "done", the rejection, or None if the outcome is unknown."""
         try:
             member.client.put(key, b"x" * (size - len(key)), timeout=30)
             return "done"

@@ -75,7 +75,7 @@ def test_who_changed_which_key(cluster, login):
 
 
 def test_no_write_without_its_record(cluster, login):
-    """A folder in place of the audit file keeps the member from writing it."""
+    """A directory in place of the audit file keeps the member from writing it."""
     member = cluster.list()[0]
     alice, file = login(member, "alice"), member.data / "sinks/audit/audit.jsonl"
 

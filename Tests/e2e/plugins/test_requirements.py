@@ -158,7 +158,7 @@ def test_a_transaction_is_counted_as_a_whole(guarded):
     assert client.txn([compare(b"/none", "VERSION", "EQUAL", 0)], success=[put_op(b"/other")], failure=two).succeeded
 
 
-def test_a_refusal_without_a_record_has_no_id(guarded):
+def test_a_rejection_without_a_record_has_no_id(guarded):
     with pytest.raises(grpc.RpcError) as caught:
         guarded.list()[0].client.txn(success=[put_op(b"/teams/none/%d" % number) for number in range(101)])
     assert caught.value.details() == FULL + "/teams/none/"
@@ -211,7 +211,7 @@ def test_no_bulk_delete_unless_a_key_says_so(guarded):
     leader.client.delete(b"/allow-bulk-delete")
 
 
-def test_a_refusal_is_logged_counted_and_audited(guarded):
+def test_a_rejection_is_logged_counted_and_audited(guarded):
     member = guarded.list()[0]
     for number in range(100):
         member.client.put(b"/teams/audited/%d" % number)

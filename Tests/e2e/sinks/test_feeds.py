@@ -1,6 +1,6 @@
-"""A change feed loses nothing: large values, refusals, kills, reloads, changes of leader, and what it says when it must.
+"""A change feed loses nothing: large values, rejections, kills, reloads, changes of leader, and what it says when it must.
 
-Method: the recipe of docs/plugins/cookbook.md as printed, with a switch that makes it refuse; a reader that compares the
+Method: the recipe of docs/plugins/cookbook.md as printed, with a switch that makes it reject; a reader that compares the
 feed's files with what was acknowledged.
 """
 
@@ -21,7 +21,7 @@ from harness import ROOT, Client, Server, eventually, put_op
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
-#: The feed refuses while the key /closed exists, and its hook fails on the value "poison".
+#: The feed rejects while the key /closed exists, and its hook fails on the value "poison".
 SWITCH = """function M.on_event(batch)
   if kv.get("/closed") then return false, "the sink is closed" end
   for _, event in ipairs(batch) do
@@ -144,8 +144,8 @@ def test_nothing_is_lost_by_kill_9(feed):
     assert not [r for r in lines(feed.data) if r["type"] == "gap"]
 
 
-def test_a_refusal_delays_and_loses_nothing(feed):
-    """Over the refusal the feed falls behind the bus, is restarted and reloaded."""
+def test_a_rejection_delays_and_loses_nothing(feed):
+    """Over the rejection the feed falls behind the bus, is restarted and reloaded."""
     with feed.client() as client:
         client.put(b"/closed", b"")
         keys = [b"/shop/%04d" % number for number in range(5_000)]

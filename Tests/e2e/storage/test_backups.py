@@ -1,6 +1,6 @@
 """Backups that a cluster makes by itself.
 
-Method: backups every second into a folder, read back with the commands that an operator would use.
+Method: backups every second into a directory, read back with the commands that an operator would use.
 """
 
 import json
@@ -20,12 +20,12 @@ from harness import SERVER_BINARY, Server, eventually, run
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
 
-def flags(folder, keep=3, interval="1s", *others):
-    return ["--backup.folder", str(folder), "--backup.interval", interval, "--backup.keep", str(keep), *others]
+def flags(directory, keep=3, interval="1s", *others):
+    return ["--backup.folder", str(directory), "--backup.interval", interval, "--backup.keep", str(keep), *others]
 
 
-def backups(folder):
-    return sorted(Path(folder).glob("moonraft-*.db"))
+def backups(directory):
+    return sorted(Path(directory).glob("moonraft-*.db"))
 
 
 def metric(server, name):
@@ -39,15 +39,15 @@ def lines(server, message):
             if line["msg"] == message]
 
 
-def end_between_backups(server, folder, condition=lambda kept: True):
+def end_between_backups(server, directory, condition=lambda kept: True):
     """Ends the server when it has three backups that meet the condition, and no other one is under way. Returns them.
 
     The server is paused for each look, or it would replace the files while they are read.
     """
     def look():
         server.signal(signal.SIGSTOP)
-        kept = backups(folder)
-        if len(kept) == 3 and not list(folder.glob("*.part")) and condition(kept):
+        kept = backups(directory)
+        if len(kept) == 3 and not list(directory.glob("*.part")) and condition(kept):
             server.kill()
             return kept
         server.signal(signal.SIGCONT)
@@ -68,8 +68,8 @@ def start(tmp_path):
 
 
 def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
-    folder = tmp_path / "backups"
-    server = start(*flags(folder))
+    directory = tmp_path / "backups"
+    server = start(*flags(directory))
     client = server.client()
     client.put(b"first", b"1")
     eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
@@ -77,7 +77,7 @@ def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
     made = metric(server, "moonraft_backup_successes_total")
     eventually(lambda: metric(server, "moonraft_backup_successes_total") >= made + 2, 20)
 
-    kept = end_between_backups(server, folder, lambda kept: str(kept[-1]) in server.log_text())
+    kept = end_between_backups(server, directory, lambda kept: str(kept[-1]) in server.log_text())
     assert all(file.stat().st_mode & 0o777 == 0o600 for file in kept)
     assert "2 keys" in run([SERVER_BINARY, "snapshot", "verify", str(kept[-1])]).stdout
     saved = lines(server, "backup saved")
@@ -85,15 +85,15 @@ def test_backups_follow_each_other_and_the_last_ones_stay(start, tmp_path):
 
 
 def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
-    """Members and clusters can share a folder, and another one may be writing its file just now."""
-    folder = tmp_path / "backups"
-    server = start(*flags(folder, 3, "1h"))
-    saved = eventually(lambda: backups(folder), 30)[0]
+    """Members and clusters can share a directory, and another one may be writing its file just now."""
+    directory = tmp_path / "backups"
+    server = start(*flags(directory, 3, "1h"))
+    saved = eventually(lambda: backups(directory), 30)[0]
     server.stop()
     _, cluster, made, revision, history, writer = saved.stem.split("-")
 
     def unfinished(cluster, writer):
-        path = folder / ("-".join(["moonraft", cluster, made, revision, history, writer]) + ".db.part")
+        path = directory / ("-".join(["moonraft", cluster, made, revision, history, writer]) + ".db.part")
         path.touch()
         return path
     own, foreign = unfinished(cluster, writer), [unfinished(cluster, "1"), unfinished("1", writer)]
@@ -104,37 +104,37 @@ def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
 
 
 def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):
-    folder = tmp_path / "backups"
-    server = start(*flags(folder, 3, "1h"))
-    eventually(lambda: len(backups(folder)) == 1, 30)
+    directory = tmp_path / "backups"
+    server = start(*flags(directory, 3, "1h"))
+    eventually(lambda: len(backups(directory)) == 1, 30)
     server.terminate()
     server.start()
     eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds") > time.time() - 60)
     time.sleep(1)
-    assert len(backups(folder)) == 1 and metric(server, "moonraft_backup_successes_total") == 0
+    assert len(backups(directory)) == 1 and metric(server, "moonraft_backup_successes_total") == 0
 
 
 def test_a_failure_is_told_and_costs_no_good_backup(start, tmp_path):
-    folder = tmp_path / "mount/backups"
-    server = start(*flags(folder, 1))
+    directory = tmp_path / "mount/backups"
+    server = start(*flags(directory, 1))
     eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 1)
     assert "No such file or directory" in eventually(lambda: lines(server, "backup failed"))[0]["reason"]
     assert metric(server, "moonraft_backup_last_success_timestamp_seconds") == 0
-    folder.parent.mkdir()
-    eventually(lambda: backups(folder), 30)
+    directory.parent.mkdir()
+    eventually(lambda: backups(directory), 30)
     server.stop()
 
-    good = backups(folder)
-    folder.rename(tmp_path / "kept")
-    folder.write_text("a file where the folder was")
+    good = backups(directory)
+    directory.rename(tmp_path / "kept")
+    directory.write_text("a file where the folder was")
     server.start()
     eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 1)
     assert (tmp_path / "kept" / good[0].name).exists()
 
 
 def test_what_was_saved_can_be_restored(start, tmp_path):
-    folder = tmp_path / "backups"
-    server = start(*flags(folder, 2))
+    directory = tmp_path / "backups"
+    server = start(*flags(directory, 2))
     for number in range(300):
         server.client().put(b"key/%d" % number, b"value %d" % number)
     now = metric(server, "moonraft_backup_successes_total")
@@ -143,7 +143,7 @@ def test_what_was_saved_can_be_restored(start, tmp_path):
     target = tmp_path / "again"
     target.mkdir()
     other = Server(target)
-    run([SERVER_BINARY, "snapshot", "restore", str(backups(folder)[-1]), *other.command()[1:]])
+    run([SERVER_BINARY, "snapshot", "restore", str(backups(directory)[-1]), *other.command()[1:]])
     other.start()
     try:
         assert other.client().get(b"key/299").value == b"value 299"
@@ -157,11 +157,11 @@ def revision(file):
 
 
 def test_a_cluster_that_lost_its_data_keeps_its_old_backups(start, tmp_path):
-    folder = tmp_path / "backups"
-    server = start(*flags(folder))
+    directory = tmp_path / "backups"
+    server = start(*flags(directory))
     for number in range(5):
         server.client().put(b"key/%d" % number, b"precious")
-    old = end_between_backups(server, folder, lambda kept: revision(kept[0]) == 6)
+    old = end_between_backups(server, directory, lambda kept: revision(kept[0]) == 6)
 
     server.data.rename(tmp_path / "lost")
     server.start()
@@ -169,44 +169,44 @@ def test_a_cluster_that_lost_its_data_keeps_its_old_backups(start, tmp_path):
     for _ in range(9):
         server.client().put(b"other")
     eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
-    eventually(lambda: len(backups(folder)) == 6)
-    assert set(old) < set(backups(folder))
+    eventually(lambda: len(backups(directory)) == 6)
+    assert set(old) < set(backups(directory))
     warned = lines(server, "backups of other data")
     assert len(warned) == 1 and warned[0]["count"] == 3 and warned[0]["newest"] in {file.name for file in old}
 
 
 def test_a_cluster_on_an_old_copy_of_its_disk_keeps_its_newer_backups(start, tmp_path):
-    folder = tmp_path / "backups"
-    server = start(*flags(folder))
+    directory = tmp_path / "backups"
+    server = start(*flags(directory))
     server.client().put(b"early")
     server.terminate()
     shutil.copytree(server.data, tmp_path / "copy")
     server.start()
     for _ in range(9):
         server.client().put(b"late")
-    newer = set(end_between_backups(server, folder, lambda kept: revision(kept[0]) == 11))
+    newer = set(end_between_backups(server, directory, lambda kept: revision(kept[0]) == 11))
 
     server.data.rename(tmp_path / "lost")
     (tmp_path / "copy").rename(server.data)
     server.start()
     eventually(lambda: metric(server, "moonraft_backup_successes_total") >= 5, 20)
-    eventually(lambda: len(backups(folder)) == 6)
-    assert newer < set(backups(folder)) and lines(server, "backups of other data")
+    eventually(lambda: len(backups(directory)) == 6)
+    assert newer < set(backups(directory)) and lines(server, "backups of other data")
 
 
 def test_a_member_that_was_away_saves_no_old_data(tmp_path):
     """It needs a snapshot that takes seconds to arrive. Until then it has only what it knew before."""
     few = ["--snapshot-count", "50", "--snapshot-catchup-entries", "10", "--peers.snapshot-rate", "1MiB"]
     with Cluster(tmp_path, 3, few) as cluster:
-        folders = {member: member.directory / "backups" for member in cluster.list()}
-        for member, folder in folders.items():
-            member.flags = flags(folder, 100, "1s", "--backup.every-member=true")
+        directories = {member: member.directory / "backups" for member in cluster.list()}
+        for member, directory in directories.items():
+            member.flags = flags(directory, 100, "1s", "--backup.every-member=true")
             member.spawn()
         leader = cluster.wait_leader()
-        eventually(lambda: all(backups(folder) for folder in folders.values()), 30)
+        eventually(lambda: all(backups(directory) for directory in directories.values()), 30)
         away = next(member for member in cluster.list() if member is not leader)
         away.kill()
-        old = set(backups(folders[away]))
+        old = set(backups(directories[away]))
         for _ in range(4):
             leader.client.put(b"large", os.urandom(1 << 20))
         for number in range(100):
@@ -214,8 +214,8 @@ def test_a_member_that_was_away_saves_no_old_data(tmp_path):
         expected = leader.client.revision()
 
         away.spawn()
-        eventually(lambda: set(backups(folders[away])) - old, 60)
-        assert all(revision(file) >= expected for file in set(backups(folders[away])) - old)
+        eventually(lambda: set(backups(directories[away])) - old, 60)
+        assert all(revision(file) >= expected for file in set(backups(directories[away])) - old)
 
         for member in cluster.list():
             if member is not away:
@@ -224,25 +224,25 @@ def test_a_member_that_was_away_saves_no_old_data(tmp_path):
 
 
 def test_one_member_works_for_all_and_others_take_over(tmp_path):
-    """Each member has a folder of its own, so the files show who did it."""
+    """Each member has a directory of its own, so the files show who did it."""
     with Cluster(tmp_path, 3) as cluster:
-        folders = {}
+        directories = {}
         for member in cluster.list():
-            folders[member] = member.directory / "backups"
-            member.flags = flags(folders[member], 100)
+            directories[member] = member.directory / "backups"
+            member.flags = flags(directories[member], 100)
             member.spawn()
         leader = cluster.wait_leader()
-        eventually(lambda: sum(len(backups(folder)) for folder in folders.values()) >= 3, 30)
-        [busy] = [member for member in folders if backups(folders[member])]
+        eventually(lambda: sum(len(backups(directory)) for directory in directories.values()) >= 3, 30)
+        [busy] = [member for member in directories if backups(directories[member])]
         assert busy is not leader
 
-        # Its disk is gone, but it still answers the others. The pause keeps it from making the folder again.
+        # Its disk is gone, but it still answers the others. The pause keeps it from making the directory again.
         busy.freeze()
-        folders[busy].rename(tmp_path / "kept")
-        folders[busy].write_text("a file where the folder was")
+        directories[busy].rename(tmp_path / "kept")
+        directories[busy].write_text("a file where the folder was")
         busy.wake()
-        third = next(member for member in folders if member not in (leader, busy))
-        eventually(lambda: backups(folders[third]), 30)
+        third = next(member for member in directories if member not in (leader, busy))
+        eventually(lambda: backups(directories[third]), 30)
 
         third.kill()
-        eventually(lambda: backups(folders[leader]), 30)
+        eventually(lambda: backups(directories[leader]), 30)

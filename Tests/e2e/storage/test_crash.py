@@ -211,7 +211,7 @@ def test_history_is_readable_after_restart(tmp_path, binary):
 
 @pytest.mark.moonraft
 def test_sigterm_drains_and_exits_with_zero(tmp_path, binary):
-    """Under load: calls in flight are answered or refused as unavailable, streams are ended, the status is zero, and
+    """Under load: calls in flight are answered or rejected as unavailable, streams are ended, the status is zero, and
     everything acknowledged is there afterwards."""
     member = Server(tmp_path).start()
     writers = [Writer(member.address, b"drain/%d/" % n, n, seed=n) for n in range(4)]

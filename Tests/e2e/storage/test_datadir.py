@@ -1,6 +1,6 @@
 """The data directory is private, held by one process, and believed only when its bytes are whole.
 
-Method: start, kill, damage files on disk, start again; what must be refused ends with a status other than zero and a
+Method: start, kill, damage files on disk, start again; what must be rejected ends with a status other than zero and a
 message that says what and where.
 """
 
@@ -58,7 +58,7 @@ def test_directory_is_made_private(tmp_path, binary):
 
 
 @pytest.mark.parametrize("mode", [0o777, 0o703])
-def test_directory_that_others_can_write_to_is_refused(tmp_path, binary, mode):
+def test_directory_that_others_can_write_to_is_rejected(tmp_path, binary, mode):
     member = Server(tmp_path)
     member.data.mkdir(mode=0o700)
     member.data.chmod(mode)
@@ -67,7 +67,7 @@ def test_directory_that_others_can_write_to_is_refused(tmp_path, binary, mode):
     assert str(member.data) in output and "%o" % mode in output, output
 
 
-def test_second_process_on_the_same_directory_is_refused(tmp_path, binary):
+def test_second_process_on_the_same_directory_is_rejected(tmp_path, binary):
     first = Server(tmp_path).start()
     try:
         second = Server(tmp_path / "other")
@@ -83,7 +83,7 @@ def test_second_process_on_the_same_directory_is_refused(tmp_path, binary):
         first.stop()
 
 
-def test_port_in_use_is_refused_with_its_address(tmp_path, binary):
+def test_port_in_use_is_rejected_with_its_address(tmp_path, binary):
     first = Server(tmp_path / "a")
     first.directory.mkdir()
     first.start()
@@ -108,7 +108,7 @@ def test_a_lock_file_left_behind_does_not_matter(tmp_path, binary):
 # -- Damage in the log
 
 
-def test_damage_in_the_middle_of_the_log_is_refused(tmp_path, binary):
+def test_damage_in_the_middle_of_the_log_is_rejected(tmp_path, binary):
     member, known = filled(tmp_path)
     segment = segments(member)[0]
     original = segment.read_bytes()
@@ -125,7 +125,7 @@ def test_damage_in_the_middle_of_the_log_is_refused(tmp_path, binary):
     member.stop()
 
 
-def test_damaged_segment_header_is_refused(tmp_path, binary):
+def test_damaged_segment_header_is_rejected(tmp_path, binary):
     member, _ = filled(tmp_path, writes=20)
     segment = segments(member)[0]
     damaged = bytearray(segment.read_bytes())
@@ -135,7 +135,7 @@ def test_damaged_segment_header_is_refused(tmp_path, binary):
     assert status not in (0, None) and segment.name in output, output
 
 
-def test_log_of_a_newer_format_is_refused(tmp_path, binary):
+def test_log_of_a_newer_format_is_rejected(tmp_path, binary):
     member, _ = filled(tmp_path, writes=5)
     segment = segments(member)[0]
     damaged = bytearray(segment.read_bytes())
@@ -145,7 +145,7 @@ def test_log_of_a_newer_format_is_refused(tmp_path, binary):
     assert status not in (0, None) and segment.name in output, output
 
 
-def test_missing_middle_segment_is_refused(tmp_path, binary):
+def test_missing_middle_segment_is_rejected(tmp_path, binary):
     flags = ["--storage.wal-segment-size", "2MiB"]
     member = Server(tmp_path, flags=flags).start()
     with member.client() as client:
@@ -203,7 +203,7 @@ def test_torn_last_record_is_cut(tmp_path, binary):
 # -- Damage in the backend
 
 
-def test_a_damaged_database_is_refused_with_a_message(tmp_path, binary):
+def test_a_damaged_database_is_rejected_with_a_message(tmp_path, binary):
     """BackendFileTests damages every kind of page. Here the server must name the file and exit."""
     member, known = filled(tmp_path, writes=60)
     database = member.data / "member/db/data.mdb"

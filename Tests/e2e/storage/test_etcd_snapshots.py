@@ -404,11 +404,11 @@ def test_both_formats_of_moonraft(tmp_path):
         member.stop()
 
 
-# -- From a data folder
+# -- From a data directory
 
 
 def printed_command(server):
-    """What a node prints that is started on a folder of etcd: (everything, the command, the new folder)."""
+    """What a node prints that is started on a directory of etcd: (everything, the command, the new directory)."""
     code, said = run_to_end(server)
     assert code == 1
     lines = said.splitlines()
@@ -417,7 +417,7 @@ def printed_command(server):
     return said, [SERVER_BINARY, *words[1:]], Path(words[words.index("--data-dir") + 1])
 
 
-def test_a_killed_etcd_is_imported_from_its_folder(tmp_path):
+def test_a_killed_etcd_is_imported_from_its_directory(tmp_path):
     """The database of a killed etcd lacks its last writes. They are in its log, and Moonraft repeats them as etcd does."""
     old = etcd(tmp_path / "old", "n1")
     # By default etcd writes its database ten times a second, and so sometimes just before the kill.
@@ -443,7 +443,7 @@ def test_a_killed_etcd_is_imported_from_its_folder(tmp_path):
     new = moonraft(tmp_path / "new", "n1", flags=accounts.FLAGS)
     new.data = old.data
     said, command, target = printed_command(new)
-    assert re.search(r'"%s" is a data folder of etcd \(version 3\.\d\.0; members n1; database at revision \d+\)' % old.data, said)
+    assert re.search(r'"%s" is a data directory of etcd \(version 3\.\d\.0; members n1; database at revision \d+\)' % old.data, said)
     assert "etcd is running" not in said
     told = run(command).stdout
     assert "later entries of etcd's log" in told, told
@@ -468,7 +468,7 @@ def test_a_killed_etcd_is_imported_from_its_folder(tmp_path):
     new.stop()
 
 
-def test_a_stopped_etcd_is_imported_from_its_folder(tmp_path):
+def test_a_stopped_etcd_is_imported_from_its_directory(tmp_path):
     old = etcd(tmp_path / "old").start()
     with old.client() as client:
         fill(client)
@@ -485,20 +485,20 @@ def test_a_stopped_etcd_is_imported_from_its_folder(tmp_path):
     new.stop()
 
 
-def test_members_from_different_folders_refuse_each_other(tmp_path):
-    """The folders of a stopped cluster are not equal, so members made of them would not be either."""
-    folders = []
+def test_members_from_different_directories_reject_each_other(tmp_path):
+    """The directories of a stopped cluster are not equal, so members made of them would not be either."""
+    directories = []
     for name in ("one", "two"):
         old = etcd(tmp_path / name).start()
         with old.client() as client:
             client.put(b"from", name.encode())
         old.terminate()
-        folders.append(old.data)
+        directories.append(old.data)
     members = [moonraft(tmp_path / name, name) for name in ("a", "b")]
     cluster = ",".join("%s=http://127.0.0.1:%d" % (member.name, member.peer_port) for member in members)
-    told = [offline("restore", folder, *flags_for(member, cluster)).stdout for folder, member in zip(folders, members)]
+    told = [offline("restore", directory, *flags_for(member, cluster)).stdout for directory, member in zip(directories, members)]
     ids = [line.split()[1] for text in told for line in text.splitlines() if line.startswith("cluster")]
     assert len(set(ids)) == 2
     again = moonraft(tmp_path / "again", "a")
     again.peer_port = members[0].peer_port
-    assert "cluster  " + ids[0] in offline("restore", folders[0], *flags_for(again, cluster)).stdout
+    assert "cluster  " + ids[0] in offline("restore", directories[0], *flags_for(again, cluster)).stdout

@@ -63,7 +63,7 @@ def is_level(old, new, connect=Client):
 
 
 def wait_served(member, connect=Client):
-    """A member refuses clients until it has learned of the cut-over."""
+    """A member rejects clients until it has learned of the cut-over."""
     def serves():
         try:
             with connect(member.address) as client:
@@ -74,12 +74,12 @@ def wait_served(member, connect=Client):
 
 
 def closed(client):
-    """Whether etcd refuses writes because of a cut-over."""
+    """Whether etcd rejects writes because of a cut-over."""
     return any(alarm.memberID == MOONRAFT for alarm in client.call("Maintenance.Alarm").alarms)
 
 
 class Writers:
-    """Clients that write to etcd until it refuses them. `acked` holds the revision of each answered write."""
+    """Clients that write to etcd until it rejects them. `acked` holds the revision of each answered write."""
 
     def __init__(self, address, count=3):
         self.acked, self.ends = {}, []
@@ -373,7 +373,7 @@ def test_only_etcd_fills_the_cluster(tmp_path):
 
 
 def test_scheduled_backups_wait_for_the_cut_over(tmp_path):
-    folder = tmp_path / "backups"
+    directory = tmp_path / "backups"
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
     with old.client() as client:
         client.put(b"k", b"v")
@@ -383,9 +383,9 @@ def test_scheduled_backups_wait_for_the_cut_over(tmp_path):
     tool.wait()
     # Backups are switched on only now, so that none is under way when the migration begins.
     new.terminate()
-    new.flags += ["--backup.folder", str(folder), "--backup.interval", "1s"]
+    new.flags += ["--backup.folder", str(directory), "--backup.interval", "1s"]
     new.spawn()
-    eventually(folder.exists, 20)
+    eventually(directory.exists, 20)
     migrate(new.address, old.address, "--cut-over")
     eventually(lambda: "backup saved" in new.log_text(), 30)
     assert "backup failed" not in new.log_text()
@@ -435,7 +435,7 @@ def test_data_that_does_not_fit(tmp_path):
 
 
 def test_a_name_that_is_too_long(tmp_path):
-    """The new cluster refuses it and keeps running. Without the name, the migration goes on."""
+    """The new cluster rejects it and keeps running. Without the name, the migration goes on."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
     with old.client() as client:
         client.call("Auth.RoleAdd", name="r" * 512)
@@ -478,7 +478,7 @@ def make_cut_over_slow(old):
 
 
 def when_closed(old, strike):
-    """Strikes as soon as etcd refuses writes."""
+    """Strikes as soon as etcd rejects writes."""
     with old.client() as client:
         deadline = time.monotonic() + 60
         while not closed(client):

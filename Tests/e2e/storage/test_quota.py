@@ -63,7 +63,7 @@ def test_a_write_waits_only_a_short_time_for_a_compaction_and_raises_no_alarm(tm
         assert alarms(cluster) == ""
 
 
-def test_a_member_that_missed_the_disarm_does_not_refuse_writes(tmp_path):
+def test_a_member_that_missed_the_disarm_does_not_reject_writes(tmp_path):
     with full_cluster(tmp_path) as cluster:
         behind = frozen_follower(cluster)
         free_space(cluster, tmp_path)

@@ -1,4 +1,4 @@
-"""A backup holds everything acknowledged before it was asked for; a damaged one is refused; what is restored from it is a
+"""A backup holds everything acknowledged before it was asked for; a damaged one is rejected; what is restored from it is a
 new cluster whose revisions lie above all that clients have seen; a member can go on alone.
 
 Method: etcdctl 3.4.23 and 3.5.1, moonctl and raw gRPC against real servers, writers at work meanwhile, and the offline verbs
@@ -58,7 +58,7 @@ def save_raw(client, path):
 # -- The stream
 
 
-def test_stream_of_pieces_then_a_digest(client):
+def test_stream_of_chunks_then_a_digest(client):
     fill(client, 40, 20_000)
     replies = stream(client)
     *pieces, digest = replies
@@ -85,7 +85,8 @@ def test_contains_what_was_acknowledged(client, tmp_path):
 
 @pytest.mark.moonraft
 def test_a_client_that_stops_reading_costs_little_and_harms_nobody(server, client, tmp_path):
-    """Five streams are opened and not read: four hold a copy each, the fifth is refused; all end with their clients."""
+    """Five streams are opened and not read: four hold a copy each, the fifth is rejected; all end with their
+    clients."""
     fill(client, 150, 60_000, b"slow/")
     before = server.anonymous_bytes()
     calls = []
@@ -136,7 +137,7 @@ def test_saved_by_every_tool(server, client, tmp_path, who):
 
 @pytest.mark.moonraft
 def test_moonctl_speaks_as_etcdctl(server, tmp_path):
-    """Refusals in etcdctl 3.5.1's words, with its exit codes, and nothing left behind."""
+    """Rejections in etcdctl 3.5.1's words, with its exit codes, and nothing left behind."""
     for arguments in [[], ["a", "b"]]:
         both = [run([SAVERS[who][0], "snapshot", "save", *arguments], check=False) for who in ("moonctl", "etcdctl-3.5")]
         assert [(b.returncode, b.stderr) for b in both] == \
@@ -301,7 +302,7 @@ def test_without_the_bump_history_stays(server, client, tmp_path):
 
 
 @pytest.mark.moonraft
-def test_restore_refuses(client, tmp_path):
+def test_restore_rejects(client, tmp_path):
     path = save_raw(client, tmp_path / "b.db")
     peer = "http://127.0.0.1:%d" % free_port()
     here = ["--name", "a", "--initial-cluster", "a=" + peer, "--initial-advertise-peer-urls", peer]

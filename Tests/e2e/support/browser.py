@@ -70,9 +70,9 @@ class Browser:
         os.close(to_browser)
         os.close(from_browser)
         self._buffer, self._number, self._session = b"", 0, None
-        #: Errors of scripts, refusals by the Content-Security-Policy, and failed requests.
+        #: Errors of scripts, rejections by the Content-Security-Policy, and failed requests.
         self.complaints = []
-        #: Answers requests whose address has this text from a folder, to try pages without a build.
+        #: Answers requests whose address has this text from a directory, to try pages without a build.
         self.pages = None
         target = self.send("Target.createTarget", url="about:blank")["targetId"]
         self._session = self.send("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
@@ -116,9 +116,9 @@ class Browser:
 
     # -- Pages
 
-    def serve_from(self, folder, mark="/console/"):
-        """Takes the pages from a folder instead of the server."""
-        self.pages = Path(folder)
+    def serve_from(self, directory, mark="/console/"):
+        """Takes the pages from a directory instead of the server."""
+        self.pages = Path(directory)
         self.send("Fetch.enable", patterns=[{"urlPattern": "*%s*" % mark, "requestStage": "Response"}])
 
     def _answer(self, paused):

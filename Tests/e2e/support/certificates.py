@@ -28,10 +28,10 @@ HOSTS = "DNS:localhost,IP:127.0.0.1"
 
 
 class Authority:
-    """Issues certificates in a folder of its own; `path` names their files."""
+    """Issues certificates in a directory of its own; `path` names their files."""
 
-    def __init__(self, folder, name="test authority"):
-        self.folder = Path(folder)
+    def __init__(self, directory, name="test authority"):
+        self.folder = Path(directory)
         self.folder.mkdir(parents=True, exist_ok=True)
         (self.folder / "conf").write_text(CONFIGURATION)
         (self.folder / "index").write_text("")

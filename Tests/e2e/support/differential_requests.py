@@ -42,7 +42,7 @@ class Generator:
     def __init__(self, seed, pair):
         self.random = random.Random(seed)
         self.pair = pair
-        #: While a transaction is made that is meant to succeed; any wrong part would refuse all of it.
+        #: While a transaction is made that is meant to succeed; any wrong part would reject all of it.
         self.careful = False
 
     def chance(self, probability):

@@ -206,7 +206,7 @@ class Server:
 
 
 def run_to_end(server, timeout=15):
-    """Starts a server that is expected to refuse; returns (exit status, all it said). A server that stays is killed."""
+    """Starts a server that is expected to reject; returns (exit status, all it said). A server that stays is killed."""
     process = subprocess.Popen(server.command(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=server.env,
                                cwd=str(server.directory), start_new_session=True)
     try:

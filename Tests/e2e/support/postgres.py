@@ -15,7 +15,7 @@ import psycopg2
 from harness import free_port
 
 BINARIES = sorted(glob.glob("/usr/lib/postgresql/*/bin"))
-#: PostgreSQL does not run as root. The capability lets its user reach this Python and the folders of the test.
+#: PostgreSQL does not run as root. The capability lets its user reach this Python and the directories of the test.
 AS_POSTGRES = [] if os.getuid() else [
     "setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "--inh-caps=+dac_override",
     "--ambient-caps=+dac_override"]

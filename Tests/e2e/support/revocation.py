@@ -71,7 +71,7 @@ class User:
             client.range(self.key, self.end, serializable=True)
 
     def ask(self, member, timeout=10):
-        """Sends every kind of request at once; returns a function that tells which were not refused."""
+        """Sends every kind of request at once; returns a function that tells which were not rejected."""
         client, key = self.clients[member], self.key + b"a"
         kinds = {
             "read": ("KV.Range", {"key": key}),

@@ -226,7 +226,7 @@ def test_a_head_in_too_many_frames(strict):
 
 @pytest.mark.moonraft
 def test_header_list_over_the_limit(strict):
-    """Beyond 4 KiB the call is refused, beyond twice that the connection ends."""
+    """Beyond 4 KiB the call is rejected, beyond twice that the connection ends."""
     with h2raw.Connection(strict.address) as connection:
         for size, status in ((1000, "0"), (6000, "8")):
             assert connection.unary(RANGE, b"\x0a\x01k", [(b"x", b"y" * size)])["grpc-status"] == status

@@ -32,9 +32,9 @@ control-frame-rate = 50
 @pytest.fixture(scope="module")
 def strict(tmp_path_factory):
     """A server that forgives next to nothing."""
-    folder = tmp_path_factory.mktemp("strict")
-    (folder / "few.toml").write_text(FEW)
-    member = Server(folder, config=folder / "few.toml").start()
+    directory = tmp_path_factory.mktemp("strict")
+    (directory / "few.toml").write_text(FEW)
+    member = Server(directory, config=directory / "few.toml").start()
     yield member
     member.stop()
 
@@ -146,7 +146,7 @@ def test_a_proxy_with_thousands_of_streams(server, prefix):
 
 
 def test_requests_that_are_too_large_cost_no_connection(strict, prefix):
-    """Most of such a request is on its way when its first bytes have been refused."""
+    """Most of such a request is on its way when its first bytes have been rejected."""
     with strict.client() as client, client.watch() as watch:
         watch.open(prefix)
         calls = [client.future("KV.Put", key=prefix, value=b"x" * 4_000_000) for _ in range(30)]

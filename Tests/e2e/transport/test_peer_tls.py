@@ -207,28 +207,28 @@ def secure(tmp_path_factory, authority, binary):
         member.stop()
 
 
-def stranger(authority, folder):
-    return identity(Authority(folder, "another authority"), "m3")
+def stranger(authority, directory):
+    return identity(Authority(directory, "another authority"), "m3")
 
 
-def expired(authority, folder):
+def expired(authority, directory):
     files = identity(authority, "m3")
     authority.openssl("ca", "-config", "conf", "-batch", "-notext", "-in", "m3.csr", "-out", "m3.crt", "-extfile",
                       "extensions", "-startdate", "20240101000000Z", "-enddate", "20240201000000Z")
     return files
 
 
-def revoked(authority, folder):
+def revoked(authority, directory):
     files = identity(authority, "m3")
     authority.revoke("m3")
     return files
 
 
-def wrong_name(authority, folder):
+def wrong_name(authority, directory):
     return identity(authority, "somebody")
 
 
-def other_host(authority, folder):
+def other_host(authority, directory):
     return identity(authority, "m3", "DNS:other.test")
 
 

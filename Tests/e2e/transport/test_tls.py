@@ -154,7 +154,7 @@ def test_only_clients_with_a_certificate_are_let_in(start, authority):
 
 
 @moonraft
-def test_certificates_for_other_hosts_are_refused(start, authority):
+def test_certificates_for_other_hosts_are_rejected(start, authority):
     good = authority.issue("good", hosts="DNS:a.test")
     bad = authority.issue("bad", hosts="DNS:b.test")
     server = start("--trusted-ca-file", authority.path("ca.crt"), "--client-cert-allowed-hostname", "c.test,a.test",
@@ -243,7 +243,7 @@ def test_certificates_are_replaced_under_load(start, tmp_path):
     ("--key-file", "nonsense", "it holds no private key in PEM format without a password"),
     ("--trusted-ca-file", "nonsense", "it holds no certificate in PEM format"),
 ])
-def test_mistakes_name_the_flag_and_the_file(tmp_path, authority, flag, content, said):
+def test_errors_name_the_flag_and_the_file(tmp_path, authority, flag, content, said):
     path = tmp_path / "file"
     if content:
         path.write_text(content)
@@ -253,7 +253,7 @@ def test_mistakes_name_the_flag_and_the_file(tmp_path, authority, flag, content,
 
 
 @moonraft
-def test_unknown_cipher_suites_are_refused(tmp_path, authority):
+def test_unknown_cipher_suites_are_rejected(tmp_path, authority):
     status, output = run_to_end(SecureServer(tmp_path, authority, ["--cipher-suites", "TLS_RSA_WITH_RC4_128_SHA"]))
     assert status == 1 and '--cipher-suites: unexpected TLS cipher suite "TLS_RSA_WITH_RC4_128_SHA"' in output
 

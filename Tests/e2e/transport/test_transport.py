@@ -55,7 +55,7 @@ def test_request_larger_than_the_receive_limit(client):
     assert client.revision() > 0
 
 
-def test_large_replies_have_no_limit(client, prefix):
+def test_large_responses_have_no_limit(client, prefix):
     for number in range(6):
         client.put(prefix + b"%d" % number, b"x" * 1_000_000)
     reply = client.prefix(prefix)
@@ -197,7 +197,7 @@ def test_client_keepalive_of_grpc_core(server, prefix):
         assert stream.events(1)
 
 
-def test_flow_control_of_a_large_reply(server, client, prefix):
+def test_flow_control_of_a_large_response(server, client, prefix):
     """A reader that opens its window byte by byte gets the whole reply; the server waits for each opening."""
     client.put(prefix, b"x" * 300_000)
     request = M.RangeRequest(key=prefix).SerializeToString()

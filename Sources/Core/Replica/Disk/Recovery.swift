@@ -24,14 +24,14 @@ package protocol RecoveryHost {
 /// The settings and identity with which a member starts.
 package struct RecoveryOptions {
     /// What to do when the data directory has no log.
-    package enum Beginning {
+    package enum StartMode {
         /// Bootstrap a cluster with these members. All initial members get the same list.
         case found([Member])
         /// Join a running cluster to which this member was added. It gets its state from there.
         case join
     }
 
-    package var beginning: Beginning
+    package var beginning: StartMode
     package var clusterID: UInt64
     /// Used only when there is no log yet. After that, the ids in the log are used.
     package var memberID: NodeID
@@ -50,7 +50,7 @@ package struct RecoveryOptions {
     package var now: UInt64
 
     package init(
-        beginning: Beginning, clusterID: UInt64, memberID: NodeID, member: Member,
+        beginning: StartMode, clusterID: UInt64, memberID: NodeID, member: Member,
         walDirectory: String, raft: RaftConfiguration, salt: UInt64, randomSeed: UInt64,
         run: UInt64, now: UInt64
     ) {
@@ -71,7 +71,7 @@ package struct RecoveryOptions {
 package struct Recovered {
     package let replica: Replica
     package let wal: WAL
-    package let rosterStore: RosterStore
+    package let incarnationStore: IncarnationStore
     /// Where an incomplete last write was cut off the log.
     package let tornTail: WALPosition?
     package let replayedEntries: Int
@@ -83,7 +83,7 @@ package struct Recovered {
         machine: StateMachine, host: some RecoveryHost, disk: any Disk, options: RecoveryOptions,
         contents: StoreContents? = nil
     ) throws {
-        rosterStore = RosterStore(disk: disk, directory: options.memberDirectory)
+        incarnationStore = IncarnationStore(disk: disk, directory: options.memberDirectory)
         try machine.restore(from: try host.stateReader(), contents: contents)
         var kept = KeptEntries(options)
         if try WAL.exists(disk: disk, directory: options.walDirectory) {
@@ -104,11 +104,11 @@ package struct Recovered {
             tornTail = nil
         }
         replayedEntries = kept.entries.count { $0.index > machine.appliedIndex }
-        var standing = Standing()
-        standing.instance = Standing.instance(ofLog: wal.metadata.salt)
-        standing.roster = try rosterStore.load()
+        var peerInfo = PeerInfo()
+        peerInfo.incarnation = PeerInfo.incarnation(ofLog: wal.metadata.salt)
+        peerInfo.incarnations = try incarnationStore.load()
         replica = try Self.makeReplica(
-            machine, wal: wal, kept: kept, standing: standing, options: options)
+            machine, wal: wal, kept: kept, peerInfo: peerInfo, options: options)
     }
 
     /// Handles a log that begins after the state in the backend.
@@ -116,7 +116,7 @@ package struct Recovered {
         _ machine: StateMachine, with marker: WALSnapshot, host: some RecoveryHost,
         options: RecoveryOptions
     ) throws {
-        let base = RaftLog.founding
+        let base = RaftLog.bootstrap
         if machine.appliedIndex == 0, marker.index == base.snapshotIndex,
             case .found(let members) = options.beginning
         {
@@ -125,7 +125,7 @@ package struct Recovered {
                 throw RecoveryError(
                     description: """
                         the log in "\(options.walDirectory)" belongs to an initial member, but the backend is \
-                        empty; remove the data folder and add the member again
+                        empty; remove the data directory and add the member again
                         """)
             }
             return try found(machine, members, host: host)
@@ -151,7 +151,7 @@ package struct Recovered {
     private static func begin(
         _ machine: StateMachine, host: some RecoveryHost, disk: any Disk, options: RecoveryOptions
     ) throws -> WAL {
-        let base = RaftLog.founding
+        let base = RaftLog.bootstrap
         guard machine.appliedIndex <= base.snapshotIndex else {
             throw RecoveryError(
                 description: """
@@ -180,12 +180,12 @@ package struct Recovered {
             base: start)
     }
 
-    /// Stores the initial membership at index 1, as if it came from a snapshot (`RaftLog.founding`). A member that
+    /// Stores the initial membership at index 1, as if it came from a snapshot (`RaftLog.bootstrap`). A member that
     /// joins later therefore gets it in its own snapshot. The backend holds this state before the log exists.
     private static func found(
         _ machine: StateMachine, _ members: [Member], host: some RecoveryHost
     ) throws {
-        let base = RaftLog.founding
+        let base = RaftLog.bootstrap
         machine.found(members: members, index: base.snapshotIndex, term: base.snapshotTerm)
         machine.confState = ConfState(voters: members.map(\.id)).encoded()
         if let pending = machine.freeze() {
@@ -195,7 +195,7 @@ package struct Recovered {
     }
 
     private static func makeReplica(
-        _ machine: StateMachine, wal: WAL, kept: KeptEntries, standing: Standing,
+        _ machine: StateMachine, wal: WAL, kept: KeptEntries, peerInfo: PeerInfo,
         options: RecoveryOptions
     ) throws -> Replica {
         let id = wal.metadata.memberID
@@ -228,7 +228,7 @@ package struct Recovered {
         var member = options.member
         member.id = id
         return Replica(
-            raft: raft, machine: machine, member: member, run: options.run, standing: standing,
+            raft: raft, machine: machine, member: member, run: options.run, peerInfo: peerInfo,
             configuration: options.replica, now: options.now)
     }
 }

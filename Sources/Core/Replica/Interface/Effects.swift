@@ -35,12 +35,12 @@ package struct Effects: Sendable {
     /// Entries applied since the last call, in log order, for the event bus and the counters. Entries without a
     /// command are left out, for example the first entry of a new leader.
     package var applied: [AppliedEntry] = []
-    package var answers: [PendingAnswer] = []
+    package var responses: [PendingResponse] = []
     /// Set when role, term or leader changed.
     package var softState: SoftState?
     /// All members, for the transport. Set at first and whenever the membership has changed.
     package var peers: [Member]?
-    /// Removed members whose connections the transport must refuse. Set together with `peers`.
+    /// Removed members whose connections the transport must reject. Set together with `peers`.
     package var removedPeers: [NodeID] = []
     /// Commit this to the backend in one transaction, then report `ReplicaInput.backendCommitted`. At most one commit
     /// is in progress.
@@ -67,7 +67,7 @@ package struct Effects: Sendable {
     /// Compute the hash of the store at this compaction and report `compactionHashed`.
     package var hashCompaction: Int64?
     /// Log events for the operator, in the order in which they happened.
-    package var facts: [NodeFact] = []
+    package var logEvents: [NodeLogEvent] = []
     /// How far the followers are behind, while this member is the leader. Set when it has changed; empty after this
     /// member stops leading.
     package var followerLag: [FollowerLag]?
@@ -85,11 +85,12 @@ package struct Effects: Sendable {
     /// Whether there is anything to do. It is `mutating` only to avoid copying all effects.
     var hasAny: Bool {
         mutating get {
-            !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !answers.isEmpty
+            !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !responses.isEmpty
                 || softState != nil || peers != nil || commit != nil || release != nil
                 || !snapshots.isEmpty || !hurriedSnapshots.isEmpty || unusedSnapshot != nil || install != nil
                 || restoredRevision != nil || hashCompaction != nil || followerLag != nil || complaint != nil
-                || !facts.isEmpty || fatal != nil || isStopped || isRemoved || defragment || interruptDefragmentation
+                || !logEvents.isEmpty || fatal != nil || isStopped || isRemoved || defragment
+                || interruptDefragmentation
         }
     }
 }

@@ -1,6 +1,6 @@
 import MoonraftStateMachine
 
-/// Why the node refused a request. The API turns each case into etcd's message and code (etcd
+/// Why the node rejected a request. The API turns each case into etcd's message and code (etcd
 /// api/v3rpc/rpctypes/error.go). The raw values are part of the peer protocol.
 package enum NodeError: UInt8, Error, Sendable, Equatable, CaseIterable {
     case noLeader = 1

@@ -7,30 +7,30 @@ import MoonraftStateMachine
 /// One input of the replica.
 package enum ReplicaInput: Sendable {
     case propose(Proposal)
-    case read(any ReplyWaiter)
-    case leaseRenew(Int64, any ReplyWaiter)
-    case leaseTimeToLive(Int64, withKeys: Bool, any ReplyWaiter)
+    case read(any ResponseWaiter)
+    case leaseRenew(Int64, any ResponseWaiter)
+    case leaseTimeToLive(Int64, withKeys: Bool, any ResponseWaiter)
     /// The keys of a lease, according to the entries applied on this member.
-    case leaseKeys(Int64, atMost: Int, any ReplyWaiter)
+    case leaseKeys(Int64, atMost: Int, any ResponseWaiter)
     /// Whether a user may use a lease (`StateMachine.mayUse`), according to the entries applied on this member.
-    case leaseAccess(Int64, user: AuthName, any ReplyWaiter)
+    case leaseAccess(Int64, user: AuthName, any ResponseWaiter)
     /// The ids of all leases. The user is nil while authentication is off.
-    case leases(for: AuthName?, any ReplyWaiter)
+    case leases(for: AuthName?, any ResponseWaiter)
     /// The leases that expire next, as this member knows them.
-    case nextLeases(Int, any ReplyWaiter)
-    case members(any ReplyWaiter)
-    case alarms(any ReplyWaiter)
+    case nextLeases(Int, any ResponseWaiter)
+    case members(any ResponseWaiter)
+    case alarms(any ResponseWaiter)
     /// The changes take effect together, through a joint configuration, or not at all.
-    case changeMembership([MembershipChange], any ReplyWaiter)
-    case transferLeadership(to: NodeID, any ReplyWaiter)
+    case changeMembership([MembershipChange], any ResponseWaiter)
+    case transferLeadership(to: NodeID, any ResponseWaiter)
     /// Completes once everything applied is in the backend (etcd server/storage/backend, ForceCommit).
-    case commitToBackend(any ReplyWaiter)
+    case commitToBackend(any ResponseWaiter)
     /// Completes once the backend's free pages have been returned to the file system.
-    case defragment(any ReplyWaiter)
+    case defragment(any ResponseWaiter)
     /// A message from a peer. The transport has authenticated the sender.
     case received(PeerMessage)
     /// A peer has sent its Hello, or has responded to this member's Hello.
-    case greeted(PeerGreeting)
+    case receivedHello(PeerHello)
     /// A peer can be reached again.
     case reachable(NodeID)
     /// The connection to a peer failed. The last messages to it are probably lost.
@@ -77,9 +77,9 @@ package struct Proposal: Sendable {
     /// An encoded `Command`.
     package let entry: [UInt8]
     /// Nil when no client waits, as for the core's own commands.
-    package let waiter: (any ReplyWaiter)?
+    package let waiter: (any ResponseWaiter)?
 
-    package init(entry: [UInt8], waiter: (any ReplyWaiter)?) {
+    package init(entry: [UInt8], waiter: (any ResponseWaiter)?) {
         self.entry = entry
         self.waiter = waiter
     }

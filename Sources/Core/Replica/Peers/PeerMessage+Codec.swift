@@ -33,7 +33,7 @@
 //   19 lease time to live n id, b withKeys
 //
 //   Responses begin with n run, n number, n count:
-//   24 refused            byte error (NodeError)
+//   24 rejected            byte error (NodeError)
 //   25 lease renewed      b isKnown, n time to live in seconds when known
 //   26 lease time to live b isKnown; when known: n granted, b isPrimary, n remaining when primary, data* keys
 //
@@ -67,8 +67,8 @@ extension PeerMessage {
             case .changeMembership(let change): bound += change.count
             case .renewLease, .leaseTimeToLive: break
             }
-        case .reply(let reply):
-            if case .leaseTimeToLive(let status?) = reply.body { bound += Self.bound(status.keys) }
+        case .response(let response):
+            if case .leaseTimeToLive(let status?) = response.body { bound += Self.bound(status.keys) }
         case .report: break
         }
         return bound
@@ -91,7 +91,7 @@ extension PeerMessage {
             writer.varint(message.term)
             Self.encode(message.body, &writer)
         case .request(let request): Self.encode(request, &writer)
-        case .reply(let reply): Self.encode(reply, &writer)
+        case .response(let response): Self.encode(response, &writer)
         case .report(let report):
             writer.signed(report.compactRevision)
             writer.varint(UInt64(report.hash))
@@ -120,7 +120,7 @@ extension PeerMessage {
             let body = try Self.raftBody(kind, &reader)
             self = .raft(Message(from: from, to: to, term: term, body: body))
         case .request: self = .request(try Self.request(kind, from, to, &reader))
-        case .reply: self = .reply(try Self.reply(kind, from, to, &reader))
+        case .response: self = .response(try Self.response(kind, from, to, &reader))
         case .report:
             let revision = try reader.signed()
             guard let hash = UInt32(exactly: try reader.varint()) else { throw .numberTooLarge }
@@ -132,22 +132,22 @@ extension PeerMessage {
 
     // MARK: Kinds
 
-    enum Family { case raft, request, reply, report }
+    enum Family { case raft, request, response, report }
 
     enum Kind: UInt8 {
-        case voteRequest = 1, voteResponse, append, accepted, rejected, heartbeat
+        case voteRequest = 1, voteResponse, append, appendAccepted, appendRejected, heartbeat
         case heartbeatResponse, snapshot, newerTerm, timeoutNow, readRequest, readResponse
         case propose = 16, changeMembership, renewLease, leaseTimeToLive
-        case refused = 24, leaseRenewed, leaseStatus
+        case rejected = 24, leaseRenewed, leaseStatus
         case report = 32
 
         var family: Family {
             switch self {
-            case .voteRequest, .voteResponse, .append, .accepted, .rejected, .heartbeat,
+            case .voteRequest, .voteResponse, .append, .appendAccepted, .appendRejected, .heartbeat,
                 .heartbeatResponse, .snapshot, .newerTerm, .timeoutNow, .readRequest, .readResponse:
                 .raft
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
-            case .refused, .leaseRenewed, .leaseStatus: .reply
+            case .rejected, .leaseRenewed, .leaseStatus: .response
             case .report: .report
             }
         }
@@ -160,8 +160,8 @@ extension PeerMessage {
             case .voteRequest: .voteRequest
             case .voteResponse: .voteResponse
             case .append: .append
-            case .appendResponse(.accepted): .accepted
-            case .appendResponse(.rejected): .rejected
+            case .appendResponse(.accepted): .appendAccepted
+            case .appendResponse(.rejected): .appendRejected
             case .heartbeat: .heartbeat
             case .heartbeatResponse: .heartbeatResponse
             case .snapshot: .snapshot
@@ -177,9 +177,9 @@ extension PeerMessage {
             case .renewLease: .renewLease
             case .leaseTimeToLive: .leaseTimeToLive
             }
-        case .reply(let reply):
-            switch reply.body {
-            case .refused: .refused
+        case .response(let response):
+            switch response.body {
+            case .rejected: .rejected
             case .leaseRenewed: .leaseRenewed
             case .leaseTimeToLive: .leaseStatus
             }

@@ -78,9 +78,9 @@ extension PeerMessage {
                     known: .init(index: try reader.varint(), term: try reader.varint())))
         case .append:
             return .append(try append(&reader))
-        case .accepted:
+        case .appendAccepted:
             return .appendResponse(.accepted(match: try reader.varint()))
-        case .rejected:
+        case .appendRejected:
             return .appendResponse(
                 .rejected(
                     previous: try reader.varint(), hintIndex: try reader.varint(),

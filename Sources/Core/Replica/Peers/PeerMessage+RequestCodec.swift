@@ -36,12 +36,12 @@ extension PeerMessage {
         return PeerRequest(from: from, to: to, term: term, run: run, number: number, body: body)
     }
 
-    static func encode(_ reply: PeerReply, _ writer: inout PeerWriter) {
-        writer.varint(reply.run)
-        writer.varint(reply.number)
-        writer.varint(reply.count)
-        switch reply.body {
-        case .refused(let error): writer.byte(error.rawValue)
+    static func encode(_ response: PeerResponse, _ writer: inout PeerWriter) {
+        writer.varint(response.run)
+        writer.varint(response.number)
+        writer.varint(response.count)
+        switch response.body {
+        case .rejected(let error): writer.byte(error.rawValue)
         case .leaseRenewed(let seconds):
             writer.bool(seconds != nil)
             if let seconds { writer.signed(seconds) }
@@ -55,18 +55,18 @@ extension PeerMessage {
         }
     }
 
-    static func reply(
+    static func response(
         _ kind: Kind, _ from: NodeID, _ to: NodeID, _ reader: inout PeerReader
-    ) throws(PeerMessageError) -> PeerReply {
+    ) throws(PeerMessageError) -> PeerResponse {
         let run = try reader.varint()
         let number = try reader.varint()
         let count = try reader.varint()
-        let body: PeerReply.Body
+        let body: PeerResponse.Body
         switch kind {
-        case .refused:
+        case .rejected:
             let byte = try reader.byte()
             guard let error = NodeError(rawValue: byte) else { throw .invalidValue(byte) }
-            body = .refused(error)
+            body = .rejected(error)
         case .leaseRenewed:
             let isKnown = try reader.bool()
             body = .leaseRenewed(timeToLiveSeconds: isKnown ? try reader.signed() : nil)
@@ -83,7 +83,7 @@ extension PeerMessage {
                     keys: try list(&reader)))
         default: throw .unknownKind(kind.rawValue)
         }
-        return PeerReply(from: from, to: to, run: run, number: number, count: count, body: body)
+        return PeerResponse(from: from, to: to, run: run, number: number, count: count, body: body)
     }
 
     private static func encode(_ list: [[UInt8]], _ writer: inout PeerWriter) {

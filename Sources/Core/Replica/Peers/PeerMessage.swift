@@ -12,14 +12,14 @@ import MoonraftStateMachine
 package enum PeerMessage: Sendable, Equatable {
     case raft(Message)
     case request(PeerRequest)
-    case reply(PeerReply)
+    case response(PeerResponse)
     case report(CompactionReport)
 
     package var from: NodeID {
         switch self {
         case .raft(let message): message.from
         case .request(let request): request.from
-        case .reply(let reply): reply.from
+        case .response(let response): response.from
         case .report(let report): report.from
         }
     }
@@ -28,7 +28,7 @@ package enum PeerMessage: Sendable, Equatable {
         switch self {
         case .raft(let message): message.to
         case .request(let request): request.to
-        case .reply(let reply): reply.to
+        case .response(let response): response.to
         case .report(let report): report.to
         }
     }
@@ -38,7 +38,7 @@ package enum PeerMessage: Sendable, Equatable {
 package struct PeerRequest: Sendable, Equatable {
     package var from: NodeID
     package var to: NodeID
-    /// The term in which the sender believes that `to` is the leader. A leader of another term refuses the request.
+    /// The term in which the sender believes that `to` is the leader. A leader of another term rejects the request.
     package var term: Term
     /// The sender's run; different in every run.
     package var run: UInt64
@@ -68,7 +68,7 @@ package struct PeerRequest: Sendable, Equatable {
 }
 
 /// The leader's response to requests `number ..< number + count` of `run`.
-package struct PeerReply: Sendable, Equatable {
+package struct PeerResponse: Sendable, Equatable {
     package var from: NodeID
     package var to: NodeID
     package var run: UInt64
@@ -78,7 +78,7 @@ package struct PeerReply: Sendable, Equatable {
 
     package enum Body: Sendable, Equatable {
         /// The request was not appended to the log and never will be.
-        case refused(NodeError)
+        case rejected(NodeError)
         /// Nil when there is no such lease.
         case leaseRenewed(timeToLiveSeconds: Int64?)
         case leaseTimeToLive(LeaseStatus?)

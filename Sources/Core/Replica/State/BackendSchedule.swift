@@ -16,14 +16,14 @@ struct BackendSchedule {
 
     var isCompacting = false
     /// The compaction that is reported to the operator once its records are deleted.
-    var compaction: CompactionUnderWay?
+    var compaction: ActiveCompaction?
     var nextCompactionStep: UInt64 = 0
     /// Waiters for a physical compaction whose records are not all deleted yet.
-    var compactionWaiters: [PendingAnswer] = []
+    var compactionWaiters: [PendingResponse] = []
     /// Waiters that need everything applied so far in the backend.
-    var commitWaiters: [PendingAnswer] = []
+    var commitWaiters: [PendingResponse] = []
     /// Waiters whose deletions or state are in the commit in progress.
-    var committingWaiters: [PendingAnswer] = []
+    var committingWaiters: [PendingResponse] = []
 
     init(releasedIndex: LogIndex) { self.releasedIndex = releasedIndex }
 
@@ -58,9 +58,9 @@ struct BackendSchedule {
 }
 
 /// A compaction whose records are not all deleted from the backend yet.
-struct CompactionUnderWay {
+struct ActiveCompaction {
     var revision: Int64
-    var by: Asker
+    var by: Requester
     var since: UInt64
     /// How many compactions this one stands for. A later compaction replaces an unfinished earlier one.
     var requests = 1

@@ -4,7 +4,7 @@ import DequeModule
 struct ChangeQueue {
     struct Queued {
         var list: ChangeList
-        var requester: Requester
+        var requester: RequestOrigin
         var since: UInt64
     }
 

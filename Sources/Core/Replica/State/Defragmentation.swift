@@ -1,7 +1,7 @@
 /// The requests that wait for a rebuild.
 struct Defragmentation {
     /// Completed after the next rebuild.
-    var waiting: [any ReplyWaiter] = []
+    var waiting: [any ResponseWaiter] = []
     /// Completed after the running rebuild; nil when none is running.
-    var underWay: [any ReplyWaiter]?
+    var underWay: [any ResponseWaiter]?
 }

@@ -46,10 +46,10 @@ struct DivergenceCheck {
         }
         if compactions[position].hashes.contains(where: { $0.member == member }) { return [] }
         compactions[position].hashes.append((member, hash))
-        return judge(position, voters)
+        return evaluate(position, voters)
     }
 
-    private mutating func judge(_ position: Int, _ voters: [NodeID]) -> [NodeID] {
+    private mutating func evaluate(_ position: Int, _ voters: [NodeID]) -> [NodeID] {
         let hashes = compactions[position].hashes
         let votes = hashes.filter { voters.contains($0.member) }
         let needed = voters.count / 2 + 1

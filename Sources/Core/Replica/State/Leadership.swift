@@ -29,7 +29,7 @@ struct Leadership {
     mutating func changed(
         to soft: SoftState, own: NodeID, isMember: Bool, now: UInt64, electionNanoseconds: UInt64,
         heard: (NodeID) -> UInt64?, name: (NodeID) -> MemberName
-    ) -> [NodeFact] {
+    ) -> [NodeLogEvent] {
         defer {
             if leader != nil, soft.leader == nil { leaderlessSince = now }
             if soft.leader != leader { heardAt = nil }
@@ -39,7 +39,7 @@ struct Leadership {
             stalled = nil
         }
         if soft.leader == leader, soft.term == term || leader == nil { return [] }
-        var facts: [NodeFact] = []
+        var logEvents: [NodeLogEvent] = []
         if let old = leader, soft.leader == nil || old == own {
             let loss: LeaderLoss
             if let stalled {
@@ -61,14 +61,14 @@ struct Leadership {
                     loss = .silent(silence)
                 }
             }
-            facts.append(.leaderLost(name(old), term: term, loss))
+            logEvents.append(.leaderLost(name(old), term: term, loss))
         }
         if let new = soft.leader {
-            facts.append(
+            logEvents.append(
                 .leaderElected(
                     name(new), term: soft.term, previous: leader.map(name),
                     withoutLeader: leader == nil ? now &- min(now, leaderlessSince) : 0))
         }
-        return facts
+        return logEvents
     }
 }

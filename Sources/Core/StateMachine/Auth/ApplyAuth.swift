@@ -3,13 +3,13 @@
 import MoonraftKVCodec
 
 /// A user whose command is applied, or who asks about a lease.
-struct Requester {
+struct AuthorizedUser {
     let name: AuthName
-    let rights: UserRights
+    let permissions: UserPermissions
 }
 
 extension StateMachine {
-    /// Refuses a client's command while authentication is on if its caller lacks permission. Commands of members and
+    /// Rejects a client's command while authentication is on if its caller lacks permission. Commands of members and
     /// plugins always pass.
     ///
     /// The permissions are only checked again if users or roles have changed since the caller was checked. Leases are
@@ -17,18 +17,18 @@ extension StateMachine {
     ///
     /// - Returns: the caller, for the lease checks; nil when nothing needs to be checked.
     /// - Throws: `userNameEmpty` without a caller, `sessionEnded`, `permissionDenied`.
-    func admit(_ command: Command.Parts) throws(ApplyError) -> Requester? {
-        guard auth.isEnabled, command.origin == .client, command.kind.neededRight != .none else { return nil }
+    func admit(_ command: Command.Parts) throws(ApplyError) -> AuthorizedUser? {
+        guard auth.isEnabled, command.origin == .client, command.kind.requiredPermission != .none else { return nil }
         if command.caller.isEmpty { throw .userNameEmpty }
         let caller = try Caller(command.caller)
         if caller.user.isEmpty { throw .userNameEmpty }
-        guard let user = auth.users[caller.user], let rights = auth.rights(of: caller.user) else {
+        guard let user = auth.users[caller.user], let permissions = auth.permissions(of: caller.user) else {
             throw .permissionDenied
         }
         // The member that proposed it did not know yet that the session had ended.
         if caller.revision < user.sessionsSince { throw .sessionEnded }
-        if caller.revision != auth.revision { try rights.check(command.kind, command.body) }
-        return Requester(name: caller.user, rights: rights)
+        if caller.revision != auth.revision { try permissions.check(command.kind, command.body) }
+        return AuthorizedUser(name: caller.user, permissions: permissions)
     }
 
     // MARK: Leases
@@ -38,18 +38,18 @@ extension StateMachine {
     /// the request itself then returns the correct error.
     package func mayUse(lease id: Int64, by user: AuthName) -> Bool {
         guard auth.isEnabled else { return true }
-        guard let rights = auth.rights(of: user) else { return false }
-        return mayUse(id, Requester(name: user, rights: rights))
+        guard let permissions = auth.permissions(of: user) else { return false }
+        return mayUse(id, AuthorizedUser(name: user, permissions: permissions))
     }
 
-    private func mayUse(_ id: Int64, _ requester: Requester) -> Bool {
-        if id == 0 || requester.rights.isRoot { return true }
+    private func mayUse(_ id: Int64, _ requester: AuthorizedUser) -> Bool {
+        if id == 0 || requester.permissions.isRoot { return true }
         guard let lease = lessor.lease(id), lease.owner != requester.name else { return true }
         if let writer = lease.writer, writer.authRevision == auth.revision, writer.user == requester.name {
             return true
         }
         let mayWriteAll = lease.keys.allSatisfy { key in
-            key.bytes.withUnsafeBytes { requester.rights.allows(.write, key: $0) }
+            key.bytes.withUnsafeBytes { requester.permissions.allows(.write, key: $0) }
         }
         if mayWriteAll { lease.writer = (requester.name, auth.revision) }
         return mayWriteAll
@@ -58,14 +58,14 @@ extension StateMachine {
     /// Checks the lease of a revocation.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLease(_ id: Int64, _ requester: Requester?) throws(ApplyError) {
+    func checkLease(_ id: Int64, _ requester: AuthorizedUser?) throws(ApplyError) {
         if let requester, !mayUse(id, requester) { throw .permissionDenied }
     }
 
     /// Checks the lease to which a put adds its key.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLease(of put: PutRequestView, _ requester: Requester?) throws(ApplyError) {
+    func checkLease(of put: PutRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
         if put.lease == 0 || !auth.isEnabled { return }
         try checkLease(put.lease, requester)
         // The new key may be one that the other user may not write.
@@ -75,7 +75,7 @@ extension StateMachine {
     /// Checks the leases of all puts, whichever branch will run.
     ///
     /// - Throws: `permissionDenied`.
-    func checkLeases(_ txn: TxnRequestView, _ requester: Requester?) throws(ApplyError) {
+    func checkLeases(_ txn: TxnRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
         if !auth.isEnabled { return }
         for operations in [txn.success, txn.failure] {
             for operation in operations {
@@ -102,9 +102,9 @@ extension StateMachine {
     /// The response is AuthenticateResponse {2 token}.
     func applyAuthenticate(_ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let (user, token) = try auth.authenticate(body)
-        var reply = ByteWriter(capacity: 64)
-        reply.string(2, token)
+        var response = ByteWriter(capacity: 64)
+        response.string(2, token)
         return ApplyResult(
-            revision: store.currentRevision, body: reply.bytes, effect: .authenticated(user: user, token: token))
+            revision: store.currentRevision, body: response.bytes, effect: .authenticated(user: user, token: token))
     }
 }

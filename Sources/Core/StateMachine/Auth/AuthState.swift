@@ -16,7 +16,7 @@ package struct AuthState: Sendable, Equatable {
     package private(set) var users: [AuthName: AuthUser] = [:]
     package private(set) var roles: [AuthName: AuthRole] = [:]
     /// The permissions that follow from `users` and `roles`.
-    private var rightsByUser: [AuthName: UserRights] = [:]
+    private var permissionsByUser: [AuthName: UserPermissions] = [:]
 
     package init() {}
 
@@ -25,7 +25,7 @@ package struct AuthState: Sendable, Equatable {
     package var activeRevision: UInt64 { isEnabled ? revision : 0 }
 
     /// Nil when there is no such user.
-    package func rights(of user: AuthName) -> UserRights? { rightsByUser[user] }
+    package func permissions(of user: AuthName) -> UserPermissions? { permissionsByUser[user] }
 
     package var sortedUsers: [AuthUser] { users.values.sorted { $0.name < $1.name } }
     package var sortedRoles: [AuthRole] { roles.values.sorted { $0.name < $1.name } }
@@ -41,13 +41,13 @@ package struct AuthState: Sendable, Equatable {
     /// Adds or replaces a user.
     mutating func set(_ user: AuthUser) {
         users[user.name] = user
-        rightsByUser[user.name] = UserRights(
+        permissionsByUser[user.name] = UserPermissions(
             isRoot: user.isRoot, permissions: user.roles.flatMap { roles[$0]?.permissions ?? [] })
     }
 
     mutating func removeUser(_ name: AuthName) {
         users[name] = nil
-        rightsByUser[name] = nil
+        permissionsByUser[name] = nil
     }
 
     /// Adds or replaces a role, with its effect on the users who have it.

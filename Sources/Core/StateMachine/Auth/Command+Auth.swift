@@ -73,7 +73,7 @@ extension Command {
     }
 
     /// Gives a user a token that all members accept. The password must have been checked against the users of auth
-    /// revision `revision`. If the sessions of this user have ended since, the command is refused with `authRevisionOld`, and
+    /// revision `revision`. If the sessions of this user have ended since, the command is rejected with `authRevisionOld`, and
     /// the password must be checked again.
     package static func authenticate(_ user: String, token: String, revision: UInt64) -> [UInt8] {
         build(.authenticate, .client) { writer in

@@ -35,14 +35,14 @@ extension StateMachine {
 
     /// The position, for the sender.
     private func importResult(_ effect: ApplyEffect = .none) -> ApplyResult {
-        var reply = ByteWriter(capacity: 32)
+        var response = ByteWriter(capacity: 32)
         if let importing {
-            reply.int64(2, importing.last.main)
-            reply.int64(3, importing.last.sub)
-            reply.uint64(4, importing.source)
-            reply.int64(5, Int64(store.liveKeyCount))
+            response.int64(2, importing.last.main)
+            response.int64(3, importing.last.sub)
+            response.uint64(4, importing.source)
+            response.int64(5, Int64(store.liveKeyCount))
         }
-        return ApplyResult(revision: store.currentRevision, body: reply.bytes, effect: effect)
+        return ApplyResult(revision: store.currentRevision, body: response.bytes, effect: effect)
     }
 
     private func begin(_ step: ImportStep) throws(ApplyError) {

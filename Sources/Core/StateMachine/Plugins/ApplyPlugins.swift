@@ -15,7 +15,7 @@ extension Command.Kind {
 }
 
 extension StateMachine {
-    /// Refuses a client's request that was evaluated by plugins other than the active ones.
+    /// Rejects a client's request that was evaluated by plugins other than the active ones.
     ///
     /// - Throws: `pluginsChanged`.
     func checkActivation(_ command: Command.Parts) throws(ApplyError) {
@@ -24,30 +24,30 @@ extension StateMachine {
 
     func applyPlugins(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {
         let request = try PluginCommand(kind, body)
-        var reply = ByteWriter(capacity: 16)
+        var response = ByteWriter(capacity: 16)
         var effect = ApplyEffect.pluginsStored
         switch kind {
-        case .pluginPiece:
-            try refuseGrowth(cost: Int64(request.data.count))
-            try plugins.add(piece: request.data, request.index, of: request.count, digest: request.digest)
+        case .pluginChunk:
+            try rejectGrowth(cost: Int64(request.data.count))
+            try plugins.add(chunk: request.data, request.index, of: request.count, digest: request.digest)
         case .pluginSet:
             guard let set = request.set else { throw .malformed }
-            reply.uint64(2, try plugins.add(set, base: request.isAnyBase ? nil : request.base))
+            response.uint64(2, try plugins.add(set, base: request.isAnyBase ? nil : request.base))
         case .pluginActivate:
             let activation = try plugins.activate(request.target)
-            reply.nested(2) { activation.encode(into: &$0) }
+            response.nested(2) { activation.encode(into: &$0) }
             if plugins.pending != nil { effect = .pluginsProposed(activation) }
         case .pluginVote:
-            let ended = try plugins.vote(request.activation, by: request.member, refusal: request.refusal)
+            let ended = try plugins.vote(request.activation, by: request.member, rejection: request.rejection)
             if let ended { effect = .pluginsDecided(ended) }
         case .pluginConclude:
             let ended = plugins.conclude(
                 request.activation, members: memberByID.keys.sorted(), absent: request.absent, by: request.member,
-                refusal: request.refusal, revision: store.currentRevision)
+                rejection: request.rejection, revision: store.currentRevision)
             if let ended { effect = .pluginsDecided(ended) }
         default: throw .unknownCommand
         }
-        return ApplyResult(revision: store.currentRevision, body: reply.bytes, effect: effect)
+        return ApplyResult(revision: store.currentRevision, body: response.bytes, effect: effect)
     }
 }
 
@@ -64,17 +64,17 @@ private struct PluginCommand {
     var activation: UInt64 = 0
     var member: UInt64 = 0
     var absent: [UInt64] = []
-    var refusal = ""
+    var rejection = ""
 
     init(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) {
         var number: UInt64 = 0
         var targetKind: UInt64 = 0
         try readFields(body) { (reader, tag) throws(DecodeError) in
             switch (kind, tag.field) {
-            case (.pluginPiece, 1): digest = try reader.text(tag)
-            case (.pluginPiece, 2): index = Int(clamping: try reader.uint64(tag))
-            case (.pluginPiece, 3): count = Int(clamping: try reader.uint64(tag))
-            case (.pluginPiece, 4): data = try reader.slice(tag).array
+            case (.pluginChunk, 1): digest = try reader.text(tag)
+            case (.pluginChunk, 2): index = Int(clamping: try reader.uint64(tag))
+            case (.pluginChunk, 3): count = Int(clamping: try reader.uint64(tag))
+            case (.pluginChunk, 4): data = try reader.slice(tag).array
             case (.pluginSet, 1):
                 guard let set = try? PluginSetRecord(try reader.slice(tag)) else { throw .truncated }
                 self.set = set
@@ -84,7 +84,7 @@ private struct PluginCommand {
             case (.pluginActivate, 2): targetKind = try reader.uint64(tag)
             case (.pluginVote, 1), (.pluginConclude, 1): activation = try reader.uint64(tag)
             case (.pluginVote, 2), (.pluginConclude, 3): member = try reader.uint64(tag)
-            case (.pluginVote, 3), (.pluginConclude, 4): refusal = try reader.text(tag)
+            case (.pluginVote, 3), (.pluginConclude, 4): rejection = try reader.text(tag)
             case (.pluginConclude, 2): absent.append(try reader.uint64(tag))
             default: try reader.skip(tag)
             }
@@ -99,10 +99,10 @@ private struct PluginCommand {
 }
 
 extension Command {
-    package static func pluginPiece(
+    package static func pluginChunk(
         _ data: [UInt8], _ index: Int, of count: Int, digest: String, caller: Caller? = nil
     ) -> [UInt8] {
-        build(.pluginPiece, .client, caller) { writer in
+        build(.pluginChunk, .client, caller) { writer in
             writer.string(1, digest)
             writer.uint64(2, UInt64(index))
             writer.uint64(3, UInt64(count))
@@ -132,12 +132,12 @@ extension Command {
 
     /// A member's response to an activation.
     ///
-    /// - Parameter refusal: why the member cannot load the set; empty if it has.
-    package static func pluginVote(_ activation: UInt64, by member: UInt64, refusal: String = "") -> [UInt8] {
+    /// - Parameter rejection: why the member cannot load the set; empty if it has.
+    package static func pluginVote(_ activation: UInt64, by member: UInt64, rejection: String = "") -> [UInt8] {
         build(.pluginVote, .core) { writer in
             writer.uint64(1, activation)
             writer.uint64(2, member)
-            writer.string(3, refusal)
+            writer.string(3, rejection)
         }
     }
 
@@ -145,15 +145,15 @@ extension Command {
     ///
     /// - Parameters:
     ///   - absent: members that cannot be reached. The set takes effect without their response.
-    ///   - refusal: why the activation fails, because of `member`; empty if the set takes effect.
+    ///   - rejection: why the activation fails, because of `member`; empty if the set takes effect.
     package static func pluginConclude(
-        _ activation: UInt64, absent: [UInt64], member: UInt64 = 0, refusal: String = ""
+        _ activation: UInt64, absent: [UInt64], member: UInt64 = 0, rejection: String = ""
     ) -> [UInt8] {
         build(.pluginConclude, .core) { writer in
             writer.uint64(1, activation)
             for id in absent { writer.uint64(2, id) }
             writer.uint64(3, member)
-            writer.string(4, refusal)
+            writer.string(4, rejection)
         }
     }
 }

@@ -78,15 +78,15 @@ package struct PluginSetRecord: Hashable, Sendable {
 /// The files of a package. They arrive in chunks, because a package can be larger than a request.
 package struct StoredPackage: Sendable {
     /// Nil where a chunk has not arrived yet.
-    package internal(set) var pieces: [[UInt8]?]
+    package internal(set) var chunks: [[UInt8]?]
     /// Grows with every new package, to find the oldest.
     var order: UInt64
 
-    package var isComplete: Bool { pieces.allSatisfy { $0 != nil } }
-    var size: Int { pieces.reduce(0) { $0 + ($1?.count ?? 0) } }
+    package var isComplete: Bool { chunks.allSatisfy { $0 != nil } }
+    var size: Int { chunks.reduce(0) { $0 + ($1?.count ?? 0) } }
 
     /// All chunks joined; nil while some are missing.
-    package var bytes: [UInt8]? { isComplete ? pieces.flatMap { $0 ?? [] } : nil }
+    package var bytes: [UInt8]? { isComplete ? chunks.flatMap { $0 ?? [] } : nil }
 }
 
 /// An attempt to activate a set: moonraftpb.PluginActivation {1 id, 2 set, 3 rollback, 4 agreed*, 5 member, 6 reason, 7
@@ -99,7 +99,7 @@ package struct PluginActivation: Hashable, Sendable {
     package internal(set) var isRollback = false
     /// The members that have checked and loaded the set, sorted.
     package internal(set) var agreed: [UInt64] = []
-    /// The member that refused, and why. The reason is empty unless the activation has failed.
+    /// The member that rejected, and why. The reason is empty unless the activation has failed.
     package internal(set) var member: UInt64 = 0
     package internal(set) var reason = ""
     /// The store's revision when the set took effect; 0 before.

@@ -10,7 +10,7 @@ import MoonraftKVCodec
 extension PluginState {
     private static let numbersKey = "numbers"
     private static let setPrefix = "set/"
-    private static let piecePrefix = "piece/"
+    private static let chunkPrefix = "piece/"
 
     /// The changes of the backend that lead from `old` to this state, in key order.
     func changes(since old: PluginState) -> [BucketChange] {
@@ -31,14 +31,14 @@ extension PluginState {
             let known = was.map { Self.keys(of: $0, digest) } ?? [:]
             let wanted = now.map { Self.keys(of: $0, digest) } ?? [:]
             for key in Set(known.keys).union(wanted.keys).sorted() {
-                guard let now, let index = wanted[key], let piece = now.pieces[index] else {
+                guard let now, let index = wanted[key], let chunk = now.chunks[index] else {
                     add(key, nil)
                     continue
                 }
                 if was?.order == now.order, known[key] != nil { continue }
                 add(key) {
                     $0.uint64(1, now.order)
-                    $0.data(2, piece)
+                    $0.data(2, chunk)
                 }
             }
         }
@@ -51,8 +51,8 @@ extension PluginState {
     /// The keys of the chunks that have arrived, with their indexes.
     private static func keys(of package: StoredPackage, _ digest: String) -> [String: Int] {
         var keys: [String: Int] = [:]
-        for (index, piece) in package.pieces.enumerated() where piece != nil {
-            keys["\(piecePrefix)\(digest)/\(hex(UInt64(index), 2))/\(hex(UInt64(package.pieces.count), 2))"] = index
+        for (index, chunk) in package.chunks.enumerated() where chunk != nil {
+            keys["\(chunkPrefix)\(digest)/\(hex(UInt64(index), 2))/\(hex(UInt64(package.chunks.count), 2))"] = index
         }
         return keys
     }
@@ -73,10 +73,10 @@ extension PluginState {
                 return false
             }
             restore(set)
-        } else if name.hasPrefix(Self.piecePrefix) {
-            let parts = name.dropFirst(Self.piecePrefix.count).split(separator: "/")
+        } else if name.hasPrefix(Self.chunkPrefix) {
+            let parts = name.dropFirst(Self.chunkPrefix.count).split(separator: "/")
             guard parts.count == 3, let index = Int(parts[1], radix: 16), let count = Int(parts[2], radix: 16),
-                (1...Self.maximumPieces).contains(count), (0..<count).contains(index)
+                (1...Self.maximumChunks).contains(count), (0..<count).contains(index)
             else { return false }
             var order: UInt64 = 0
             var data: [UInt8] = []
@@ -90,9 +90,9 @@ extension PluginState {
             guard isSound != nil else { return false }
             let digest = String(parts[0])
             var package =
-                packages[digest] ?? StoredPackage(pieces: Array(repeating: nil, count: count), order: order)
-            guard package.pieces.count == count, package.order == order else { return false }
-            package.pieces[index] = data
+                packages[digest] ?? StoredPackage(chunks: Array(repeating: nil, count: count), order: order)
+            guard package.chunks.count == count, package.order == order else { return false }
+            package.chunks[index] = data
             restore(package, digest: digest)
         }
         return true
@@ -104,7 +104,7 @@ extension PluginState {
         for set in sortedSets { writer.nested(2) { set.encode(into: &$0) } }
         for digest in packages.keys.sorted() {
             writer.string(3, digest)
-            for piece in packages[digest]?.pieces ?? [] { writer.message(4, piece ?? []) }
+            for chunk in packages[digest]?.chunks ?? [] { writer.message(4, chunk ?? []) }
         }
     }
 }

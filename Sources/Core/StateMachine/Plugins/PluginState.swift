@@ -2,7 +2,7 @@
 //
 // A set takes effect at one position in the log. Every activation has an id, and a client's write carries the id of the
 // activation whose plugins evaluated it. When the write is applied and another one is active by then, all members
-// refuse it alike, and the member that proposed it evaluates it again.
+// reject it alike, and the member that proposed it evaluates it again.
 
 import DequeModule
 import MoonraftKVCodec
@@ -13,8 +13,8 @@ package struct PluginState: Sendable {
     /// The maximum number of bytes of all packages together.
     package static let maximumBytes = 32 << 20
     /// The maximum number of bytes in one chunk of a package.
-    package static let maximumPieceBytes = 1 << 20
-    package static let maximumPieces = 64
+    package static let maximumChunkBytes = 1 << 20
+    package static let maximumChunks = 64
     package static let maximumBindingBytes = 256 << 10
     package static let maximumPackages = 64
     /// Older sets are deleted, except those in use.
@@ -54,11 +54,11 @@ package struct PluginState: Sendable {
     // MARK: Commands. An error changes nothing.
 
     /// Stores a chunk of a package. A chunk that is there already stays as it is.
-    mutating func add(piece data: [UInt8], _ index: Int, of count: Int, digest: String) throws(ApplyError) {
-        guard Self.isDigest(digest), (1...Self.maximumPieces).contains(count), (0..<count).contains(index),
-            (1...Self.maximumPieceBytes).contains(data.count)
+    mutating func add(chunk data: [UInt8], _ index: Int, of count: Int, digest: String) throws(ApplyError) {
+        guard Self.isDigest(digest), (1...Self.maximumChunks).contains(count), (0..<count).contains(index),
+            (1...Self.maximumChunkBytes).contains(data.count)
         else { throw .malformed }
-        if let known = packages[digest], known.pieces.count == count, known.pieces[index] != nil { return }
+        if let known = packages[digest], known.chunks.count == count, known.chunks[index] != nil { return }
         var room = Self.maximumBytes - data.count
         for package in packages.values { room -= package.size }
         // An upload that was abandoned, or whose sets are gone, makes room for a new one.
@@ -73,11 +73,11 @@ package struct PluginState: Sendable {
         if room < 0 || packages.count - dropped.count >= 2 * Self.maximumPackages { throw .pluginsTooLarge }
         for key in dropped { packages[key] = nil }
         // A different count means that another client splits the same files differently.
-        if packages[digest]?.pieces.count != count {
+        if packages[digest]?.chunks.count != count {
             lastOrder += 1
-            packages[digest] = StoredPackage(pieces: Array(repeating: nil, count: count), order: lastOrder)
+            packages[digest] = StoredPackage(chunks: Array(repeating: nil, count: count), order: lastOrder)
         }
-        packages[digest]?.pieces[index] = data
+        packages[digest]?.chunks[index] = data
         changes += 1
     }
 
@@ -141,9 +141,9 @@ package struct PluginState: Sendable {
     /// Counts the response of a member. A reason ends the activation.
     ///
     /// - Returns: the activation if it has ended.
-    mutating func vote(_ id: UInt64, by member: UInt64, refusal: String) throws(ApplyError) -> PluginActivation? {
+    mutating func vote(_ id: UInt64, by member: UInt64, rejection: String) throws(ApplyError) -> PluginActivation? {
         guard var vote = pending, vote.id == id else { return nil }
-        if !refusal.isEmpty { return fail(member, refusal) }
+        if !rejection.isEmpty { return fail(member, rejection) }
         if vote.agreed.contains(member) { return nil }
         vote.agreed.append(member)
         vote.agreed.sort()
@@ -156,11 +156,11 @@ package struct PluginState: Sendable {
     ///
     /// - Returns: the activation if it has ended.
     mutating func conclude(
-        _ id: UInt64, members: some Sequence<UInt64>, absent: [UInt64], by member: UInt64, refusal: String,
+        _ id: UInt64, members: some Sequence<UInt64>, absent: [UInt64], by member: UInt64, rejection: String,
         revision: Int64
     ) -> PluginActivation? {
         guard var vote = pending, vote.id == id else { return nil }
-        if !refusal.isEmpty { return fail(member, refusal) }
+        if !rejection.isEmpty { return fail(member, rejection) }
         guard members.allSatisfy({ vote.agreed.contains($0) || absent.contains($0) }) else { return nil }
         if vote.isRollback {
             _ = history.popLast()

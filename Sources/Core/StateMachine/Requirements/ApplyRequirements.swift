@@ -9,7 +9,7 @@ extension StateMachine {
     /// - Returns: which requirements are not met, as in `ApplyResult.unmet`, and whether one of them forbids the
     ///   command.
     /// - Throws: `malformed`.
-    package func judge(
+    package func evaluate(
         _ requirements: UnsafeRawBufferPointer, of kind: Command.Kind, _ body: UnsafeRawBufferPointer
     ) throws(ApplyError) -> (unmet: [Int], forbids: Bool) {
         store.begin(reader: reader)
@@ -21,7 +21,7 @@ extension StateMachine {
         try readFields(requirements) { (fields, tag) throws(DecodeError) in
             guard tag.field == 1 else { return try fields.skip(tag) }
             let bytes = try fields.slice(tag)
-            let result = Result { () throws(ApplyError) in try self.judge(bytes, kind, body, &forecast) }
+            let result = Result { () throws(ApplyError) in try self.evaluate(bytes, kind, body, &forecast) }
             guard case .success(let (isMet, isAdvisory)) = result, position < Requirement.maximumCount else {
                 throw .truncated
             }
@@ -34,7 +34,7 @@ extension StateMachine {
         return (unmet, forbids)
     }
 
-    private func judge(
+    private func evaluate(
         _ requirement: UnsafeRawBufferPointer, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer,
         _ forecast: inout WriteForecast?
     ) throws(ApplyError) -> (isMet: Bool, isAdvisory: Bool) {
@@ -111,7 +111,7 @@ extension StateMachine {
         case .txn:
             let request = try decode(body) { (bytes) throws(DecodeError) in try TxnRequestView(bytes) }
             var path: [Bool] = []
-            judge(request, &path)
+            evaluate(request, &path)
             var rest = path[...]
             Self.add(request, &rest, to: &forecast)
         case .leaseRevoke:

@@ -33,7 +33,7 @@ package final class Backend: Sendable {
 
     var environment: BackendEnvironment { environments.current }
 
-    /// Opens the backend in a directory, and creates that directory with mode 0700 if it is missing. Refuses a
+    /// Opens the backend in a directory, and creates that directory with mode 0700 if it is missing. Rejects a
     /// directory that any user can write to.
     ///
     /// - Parameter checksRecords: false leaves the pages of the records to a ``BackendCheck``.
@@ -86,7 +86,7 @@ package final class Backend: Sendable {
         let size = try onBackendDisk { () throws(DiskError) in try disk.size(file) }
         // A crash right after the creation leaves an empty file, which LMDB treats as new.
         if size == 0 { return }
-        do throws(BackendFileFault) {
+        do throws(BackendFileError) {
             try BackendFile(disk: disk, file: file, byteCount: size, isLive: true).checkStructure { includesRecords }
         } catch {
             throw .corrupt(path: path, detail: error.description)

@@ -19,7 +19,7 @@ package final class BackendCheck: @unchecked Sendable {
         let snapshot = try BackendSnapshot(backend.environment, configuration)
         let size = try onBackendDisk { () throws(DiskError) in try PosixDisk().size(snapshot.file) }
         let path = BackendFiles.data(backend.path)
-        do throws(BackendFileFault) {
+        do throws(BackendFileError) {
             file = try BackendFile(disk: PosixDisk(), file: snapshot.file, byteCount: size, isLive: true)
         } catch {
             throw .corrupt(path: path, detail: error.description)
@@ -33,7 +33,7 @@ package final class BackendCheck: @unchecked Sendable {
     /// - Throws: `.corrupt` with the first error.
     package func run(while isWanted: @escaping () -> Bool = { true }) throws(BackendError) {
         var pages = 0
-        do throws(BackendFileFault) {
+        do throws(BackendFileError) {
             try file.checkStructure { [snapshot] in
                 defer { pages += 1 }
                 return pages % Self.pagesPerStep != 0 || (isWanted() && !snapshot.isTooOld)

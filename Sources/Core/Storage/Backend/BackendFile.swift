@@ -17,7 +17,7 @@
 //             overflow page, 2: the data is a named database
 
 /// The first error found in a data file.
-package struct BackendFileFault: Error, Equatable, Sendable, CustomStringConvertible {
+package struct BackendFileError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The page, bucket or key, as far as it is known.
     package let place: String
     package let reason: String
@@ -81,33 +81,33 @@ package struct BackendFile {
     ///     end, and may end within a page if a crash interrupted a write that nothing refers to.
     package init(
         disk: any Disk, file: DiskFile, byteCount: UInt64, isLive: Bool = false
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         self.disk = disk
         self.file = file
         let first = try Self.read(disk, file, at: 0, count: Self.metaBytes, limit: byteCount, page: 0)
         let size = Int(first.u32(16 + 24))
         guard Self.pageSizes.contains(size), size & (size - 1) == 0 else {
-            throw BackendFileFault("page 0", "page size \(size) is not valid in LMDB")
+            throw BackendFileError("page 0", "page size \(size) is not valid in LMDB")
         }
         pageBytes = size
         filePages = byteCount / UInt64(size)
         guard isLive || byteCount % UInt64(size) == 0 else {
-            throw BackendFileFault("file", "is cut short: it ends within a page, at byte \(byteCount)")
+            throw BackendFileError("file", "is cut short: it ends within a page, at byte \(byteCount)")
         }
         let second = try Self.read(
             disk, file, at: UInt64(size), count: Self.metaBytes, limit: byteCount, page: 1)
         for (number, meta) in [first, second].enumerated() {
             guard meta.u16(10) & 8 != 0, meta.u64(0) == UInt64(number) else {
-                throw BackendFileFault("page \(number)", "is not a meta page")
+                throw BackendFileError("page \(number)", "is not a meta page")
             }
             guard meta.u32(16) == Self.magic else {
-                throw BackendFileFault("page \(number)", "does not begin like an LMDB file")
+                throw BackendFileError("page \(number)", "does not begin like an LMDB file")
             }
             guard meta.u32(20) == Self.dataVersion else {
-                throw BackendFileFault("page \(number)", "has data version \(meta.u32(20)), not 1")
+                throw BackendFileError("page \(number)", "has data version \(meta.u32(20)), not 1")
             }
             guard Int(meta.u32(16 + 24)) == size else {
-                throw BackendFileFault("page \(number)", "has another page size than page 0")
+                throw BackendFileError("page \(number)", "has another page size than page 0")
             }
         }
         let meta = first.u64(16 + 128) < second.u64(16 + 128) ? second : first
@@ -115,7 +115,7 @@ package struct BackendFile {
         main = Database(meta, at: 16 + 72)
         lastPage = meta.u64(16 + 120)
         guard lastPage >= 1, isLive || lastPage < filePages else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "file", "is cut short: \(byteCount) bytes, but the last page is page \(lastPage)")
         }
     }
@@ -127,8 +127,8 @@ package struct BackendFile {
     package func walk(
         _ body: (
             _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-        ) throws(BackendFileFault) -> Void
-    ) throws(BackendFileFault) {
+        ) throws(BackendFileError) -> Void
+    ) throws(BackendFileError) {
         let walker = BackendFileWalker(self)
         try walker.walkFree()
         try walker.walkMain(body)
@@ -140,10 +140,10 @@ package struct BackendFile {
     ///
     /// - Parameter includesRecords: called before each page of the bucket of records. Once it returns false, the check
     ///   skips the rest of that bucket.
-    package func checkStructure(includesRecords: @escaping () -> Bool = { true }) throws(BackendFileFault) {
+    package func checkStructure(includesRecords: @escaping () -> Bool = { true }) throws(BackendFileError) {
         // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
         guard lastPage < filePages &+ Self.maxMissingPages else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "file", "is cut short: it holds \(filePages) pages, but the last page is page \(lastPage)")
         }
         let walker = BackendFileWalker(self, includesRecords: includesRecords)
@@ -153,14 +153,14 @@ package struct BackendFile {
     }
 
     /// Reads `count` pages starting at page `number`. The caller must have checked that they exist.
-    func read(_ number: UInt64, count: Int = 1) throws(BackendFileFault) -> PageBytes {
+    func read(_ number: UInt64, count: Int = 1) throws(BackendFileError) -> PageBytes {
         try Self.read(
             disk, file, at: number * UInt64(pageBytes), count: count * pageBytes,
             limit: (lastPage + 1) * UInt64(pageBytes), page: number)
     }
 
     /// Fills `buffer` from the start of page `number`. The caller must have checked that the page exists.
-    func read(_ number: UInt64, into buffer: UnsafeMutableRawBufferPointer) throws(BackendFileFault) {
+    func read(_ number: UInt64, into buffer: UnsafeMutableRawBufferPointer) throws(BackendFileError) {
         try Self.read(
             disk, file, at: number * UInt64(pageBytes), into: buffer, limit: (lastPage + 1) * UInt64(pageBytes),
             page: number)
@@ -169,12 +169,12 @@ package struct BackendFile {
     private static func read(
         _ disk: any Disk, _ file: DiskFile, at offset: UInt64, count: Int, limit: UInt64,
         page: UInt64
-    ) throws(BackendFileFault) -> PageBytes {
+    ) throws(BackendFileError) -> PageBytes {
         guard offset <= limit, UInt64(count) <= limit - offset else {
-            throw BackendFileFault("page \(page)", "lies beyond the end of the file")
+            throw BackendFileError("page \(page)", "lies beyond the end of the file")
         }
         var bytes = [UInt8](repeating: 0, count: count)
-        try bytes.withUnsafeMutableBufferPointer { buffer throws(BackendFileFault) in
+        try bytes.withUnsafeMutableBufferPointer { buffer throws(BackendFileError) in
             try read(disk, file, at: offset, into: UnsafeMutableRawBufferPointer(buffer), limit: limit, page: page)
         }
         return PageBytes(bytes: bytes)
@@ -183,18 +183,18 @@ package struct BackendFile {
     private static func read(
         _ disk: any Disk, _ file: DiskFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer,
         limit: UInt64, page: UInt64
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         guard offset <= limit, UInt64(buffer.count) <= limit - offset else {
-            throw BackendFileFault("page \(page)", "lies beyond the end of the file")
+            throw BackendFileError("page \(page)", "lies beyond the end of the file")
         }
         let got: Int
         do throws(DiskError) {
             got = try disk.read(file, at: offset, into: buffer)
         } catch {
-            throw BackendFileFault("page \(page)", "\(error)")
+            throw BackendFileError("page \(page)", "\(error)")
         }
         guard got == buffer.count else {
-            throw BackendFileFault("page \(page)", "lies beyond the end of the file")
+            throw BackendFileError("page \(page)", "lies beyond the end of the file")
         }
     }
 }

@@ -12,9 +12,9 @@ extension BackendFileWalker {
     /// Checks a leaf page without reading its values. All keys must be in `from ..< below`.
     func checkLeaf(
         _ tree: Tree, page number: UInt64, from: ArraySlice<UInt8>?, below: ArraySlice<UInt8>?
-    ) throws(BackendFileFault) {
-        func fault(_ reason: String) -> BackendFileFault {
-            BackendFileFault("page \(number) (\(tree.name))", reason)
+    ) throws(BackendFileError) {
+        func fault(_ reason: String) -> BackendFileError {
+            BackendFileError("page \(number) (\(tree.name))", reason)
         }
         try file.read(number, into: leafPage)
         let page = UnsafeRawBufferPointer(leafPage)
@@ -64,27 +64,27 @@ extension BackendFileWalker {
 
     /// Checks the pages of a value that is too long for a leaf page.
     private func checkLongValue(
-        _ tree: Tree, first: UInt64, byteCount: UInt64, _ fault: (String) -> BackendFileFault
-    ) throws(BackendFileFault) {
+        _ tree: Tree, first: UInt64, byteCount: UInt64, _ fault: (String) -> BackendFileError
+    ) throws(BackendFileError) {
         let needed = (byteCount + 15) / UInt64(file.pageBytes) + 1
         guard first <= file.lastPage, needed <= file.lastPage - first + 1 else {
             throw fault("a value of \(byteCount) bytes lies beyond the last page")
         }
         for number in first..<(first + needed) { try visit(number, from: tree.name) }
         var head: (UInt64, UInt64) = (0, 0)
-        var caught: BackendFileFault?
+        var caught: BackendFileError?
         withUnsafeMutableBytes(of: &head) { head in
-            do throws(BackendFileFault) { try file.read(first, into: head) } catch { caught = error }
+            do throws(BackendFileError) { try file.read(first, into: head) } catch { caught = error }
         }
         if let caught { throw caught }
         // The page number; then the flags in bytes 2 and 3 and the number of pages in bytes 4 to 7.
         guard head.0.littleEndian == first, head.1.littleEndian >> 16 & 0xFFFF == 4,
             head.1.littleEndian >> 32 == needed
-        else { throw BackendFileFault("page \(first) (\(tree.name))", "does not begin a long value") }
+        else { throw BackendFileError("page \(first) (\(tree.name))", "does not begin a long value") }
         tree.overflowPages += needed
         // The file must also contain the last page of the value.
         if first + needed > file.filePages {
-            throw BackendFileFault("page \(first + needed - 1) (\(tree.name))", "lies beyond the end of the file")
+            throw BackendFileError("page \(first + needed - 1) (\(tree.name))", "lies beyond the end of the file")
         }
     }
 

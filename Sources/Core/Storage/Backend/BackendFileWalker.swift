@@ -4,7 +4,7 @@
 final class BackendFileWalker {
     typealias Leaf = (
         _ key: ArraySlice<UInt8>, _ flags: Int, _ value: UnsafeRawBufferPointer
-    ) throws(BackendFileFault) -> Void
+    ) throws(BackendFileError) -> Void
 
     /// LMDB's own limit on the depth of a tree.
     private static let maxDepth = 32
@@ -34,24 +34,24 @@ final class BackendFileWalker {
 
     /// Walks the free list. Each entry maps a transaction number to the pages that the transaction freed: first
     /// their count, then their numbers in descending order.
-    func walkFree() throws(BackendFileFault) {
+    func walkFree() throws(BackendFileError) {
         let tree = Tree(file.free, name: "free list", hasIntegerKeys: true)
         guard file.free.flags & ~Self.integerKeys == 0 else {
-            throw BackendFileFault("free list", "has flags \(file.free.flags)")
+            throw BackendFileError("free list", "has flags \(file.free.flags)")
         }
-        try walk(tree) { [self] key, flags, value throws(BackendFileFault) in
+        try walk(tree) { [self] key, flags, value throws(BackendFileError) in
             guard flags & Self.namedDatabase == 0, key.count == 8, value.count >= 8 else {
-                throw BackendFileFault("free list", "holds an entry of another kind")
+                throw BackendFileError("free list", "holds an entry of another kind")
             }
             let count = value.loadUnaligned(as: UInt64.self)
             guard count <= UInt64(value.count / 8 - 1) else {
-                throw BackendFileFault("free list", "an entry is shorter than its count")
+                throw BackendFileError("free list", "an entry is shorter than its count")
             }
             var previous = UInt64.max
             for position in 0..<Int(count) {
                 let page = value.loadUnaligned(fromByteOffset: 8 + 8 * position, as: UInt64.self)
                 guard page < previous else {
-                    throw BackendFileFault("free list", "page numbers do not descend")
+                    throw BackendFileError("free list", "page numbers do not descend")
                 }
                 previous = page
                 try visit(page, from: "free list")
@@ -60,11 +60,11 @@ final class BackendFileWalker {
     }
 
     /// Checks that all pages missing at the end of the file are free. Call it after `walkFree`.
-    func checkEnd() throws(BackendFileFault) {
+    func checkEnd() throws(BackendFileError) {
         var page = file.filePages
         while page <= file.lastPage {
             guard isVisited(page) else {
-                throw BackendFileFault(
+                throw BackendFileError(
                     "file",
                     "is cut short: it holds \(file.filePages) pages, but page \(page) is in use")
             }
@@ -77,31 +77,31 @@ final class BackendFileWalker {
         skippingValues: Bool = false,
         _ body: (
             _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-        ) throws(BackendFileFault) -> Void
-    ) throws(BackendFileFault) {
+        ) throws(BackendFileError) -> Void
+    ) throws(BackendFileError) {
         guard file.main.flags == 0 else {
-            throw BackendFileFault("bucket list", "has flags \(file.main.flags)")
+            throw BackendFileError("bucket list", "has flags \(file.main.flags)")
         }
-        try walk(Tree(file.main, name: "bucket list")) { [self] name, flags, value throws(BackendFileFault) in
+        try walk(Tree(file.main, name: "bucket list")) { [self] name, flags, value throws(BackendFileError) in
             let name = Array(name)
             let label = "bucket " + String(decoding: name, as: UTF8.self)
             guard flags == Self.namedDatabase, value.count == BackendFile.Database.byteCount else {
-                throw BackendFileFault("bucket list", "contains an entry that is not a bucket")
+                throw BackendFileError("bucket list", "contains an entry that is not a bucket")
             }
             guard BackendBucket.allCases.contains(where: { $0.name.utf8.elementsEqual(name) }) else {
-                throw BackendFileFault(label, "is not known to this version")
+                throw BackendFileError(label, "is not known to this version")
             }
             let database = BackendFile.Database(PageBytes(bytes: [UInt8](value)), at: 0)
             guard database.flags == 0 else {
-                throw BackendFileFault(label, "has flags \(database.flags)")
+                throw BackendFileError(label, "has flags \(database.flags)")
             }
             let tree = Tree(database, name: label, skipsValues: skippingValues)
             tree.holdsRecords = BackendBucket.key.name.utf8.elementsEqual(name)
-            try walk(tree) { key, flags, value throws(BackendFileFault) in
+            try walk(tree) { key, flags, value throws(BackendFileError) in
                 guard flags & Self.namedDatabase == 0 else {
-                    throw BackendFileFault(label, "holds a bucket")
+                    throw BackendFileError(label, "holds a bucket")
                 }
-                try Self.with(key) { key throws(BackendFileFault) in try body(name, key, value) }
+                try Self.with(key) { key throws(BackendFileError) in try body(name, key, value) }
             }
         }
     }
@@ -142,15 +142,15 @@ final class BackendFileWalker {
         }
     }
 
-    private func walk(_ tree: Tree, _ leaf: Leaf) throws(BackendFileFault) {
+    private func walk(_ tree: Tree, _ leaf: Leaf) throws(BackendFileError) {
         let claimed = tree.claimed
         if claimed.root == BackendFile.Database.noPage {
             guard claimed.depth == 0 else {
-                throw BackendFileFault(tree.name, "has depth \(claimed.depth) and no pages")
+                throw BackendFileError(tree.name, "has depth \(claimed.depth) and no pages")
             }
         } else {
             guard (1...Self.maxDepth).contains(claimed.depth) else {
-                throw BackendFileFault(tree.name, "has depth \(claimed.depth)")
+                throw BackendFileError(tree.name, "has depth \(claimed.depth)")
             }
             try walk(tree, page: claimed.root, level: 1, from: nil, below: nil, leaf)
         }
@@ -162,7 +162,7 @@ final class BackendFileWalker {
             ("overflow pages", claimed.overflowPages, tree.overflowPages),
         ]
         for (what, expected, found) in pairs where expected != found {
-            throw BackendFileFault(tree.name, "should hold \(expected) \(what), holds \(found)")
+            throw BackendFileError(tree.name, "should hold \(expected) \(what), holds \(found)")
         }
     }
 
@@ -170,7 +170,7 @@ final class BackendFileWalker {
     private func walk(
         _ tree: Tree, page number: UInt64, level: Int, from: ArraySlice<UInt8>?,
         below: ArraySlice<UInt8>?, _ leaf: Leaf
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         if tree.holdsRecords && !tree.isLeft { tree.isLeft = !includesRecords() }
         if tree.isLeft { return }
         try visit(number, from: tree.name)
@@ -179,12 +179,12 @@ final class BackendFileWalker {
         let place = "page \(number) (\(tree.name))"
         let page = try file.read(number)
         guard page.u64(0) == number, page.u16(10) == (isLeaf ? 2 : 1) else {
-            throw BackendFileFault(place, "is not the \(isLeaf ? "leaf" : "branch") page \(number)")
+            throw BackendFileError(place, "is not the \(isLeaf ? "leaf" : "branch") page \(number)")
         }
         let lower = page.u16(12)
         let upper = page.u16(14)
         guard lower >= 18, lower % 2 == 0, lower <= upper, upper <= file.pageBytes else {
-            throw BackendFileFault(place, "has its free space from \(lower) to \(upper)")
+            throw BackendFileError(place, "has its free space from \(lower) to \(upper)")
         }
         if isLeaf { tree.leafPages += 1 } else { tree.branchPages += 1 }
         var nodes: [Node] = []
@@ -196,11 +196,11 @@ final class BackendFileWalker {
                 let isBelow = below.map { tree.isAscending(node.key, $0) } ?? true
                 let isAbove = from.map { !tree.isAscending(node.key, $0) } ?? true
                 guard isBelow, isAbove else {
-                    throw BackendFileFault(place, "a key lies outside of the page's range")
+                    throw BackendFileError(place, "a key lies outside of the page's range")
                 }
             }
             if position > (isLeaf ? 0 : 1), let last = nodes.last, !tree.isAscending(last.key, node.key) {
-                throw BackendFileFault(place, "keys do not ascend")
+                throw BackendFileError(place, "keys do not ascend")
             }
             nodes.append(node)
         }
@@ -214,7 +214,7 @@ final class BackendFileWalker {
         }
         for node in nodes {
             if let last = tree.lastKey, !tree.isAscending(last, node.key) {
-                throw BackendFileFault(place, "keys do not ascend from page to page")
+                throw BackendFileError(place, "keys do not ascend from page to page")
             }
             tree.lastKey = node.key
             tree.entries += 1
@@ -232,14 +232,14 @@ final class BackendFileWalker {
 
     private func node(
         _ page: PageBytes, at offset: Int, upper: Int, isLeaf: Bool, _ place: String
-    ) throws(BackendFileFault) -> Node {
+    ) throws(BackendFileError) -> Node {
         guard offset >= upper, offset % 2 == 0, offset + 8 <= file.pageBytes else {
-            throw BackendFileFault(place, "a node lies at \(offset)")
+            throw BackendFileError(place, "a node lies at \(offset)")
         }
         let keySize = page.u16(offset + 6)
         let dataOffset = offset + 8 + keySize
         guard dataOffset <= file.pageBytes else {
-            throw BackendFileFault(place, "the key at \(offset) runs over the page's end")
+            throw BackendFileError(place, "the key at \(offset) runs over the page's end")
         }
         let flags = page.u16(offset + 4)
         var word = page.u32(offset)
@@ -247,11 +247,11 @@ final class BackendFileWalker {
             word |= UInt64(flags) << 32
         } else {
             guard flags == 0 || flags == Self.bigData || flags == Self.namedDatabase else {
-                throw BackendFileFault(place, "the node at \(offset) has flags \(flags)")
+                throw BackendFileError(place, "the node at \(offset) has flags \(flags)")
             }
             let inline = flags == Self.bigData ? 8 : word
             guard inline <= UInt64(file.pageBytes - dataOffset) else {
-                throw BackendFileFault(place, "the value at \(offset) runs over the page's end")
+                throw BackendFileError(place, "the value at \(offset) runs over the page's end")
             }
         }
         return Node(
@@ -261,34 +261,34 @@ final class BackendFileWalker {
 
     private func give(
         _ node: Node, _ page: PageBytes, _ tree: Tree, _ place: String, _ leaf: Leaf
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         guard node.flags == Self.bigData else {
             let end = node.dataOffset + Int(node.word)
-            return try Self.with(page.bytes[node.dataOffset..<end]) { value throws(BackendFileFault) in
+            return try Self.with(page.bytes[node.dataOffset..<end]) { value throws(BackendFileError) in
                 try leaf(node.key, node.flags, value)
             }
         }
         let first = page.u64(node.dataOffset)
         let needed = (node.word + 15) / UInt64(file.pageBytes) + 1
         guard first <= file.lastPage, needed <= file.lastPage - first + 1 else {
-            throw BackendFileFault(place, "a value of \(node.word) bytes lies beyond the last page")
+            throw BackendFileError(place, "a value of \(node.word) bytes lies beyond the last page")
         }
         for number in first..<(first + needed) { try visit(number, from: tree.name) }
         let pages = try file.read(first, count: Int(needed))
         guard pages.u64(0) == first, pages.u16(10) == 4, pages.u32(12) == needed else {
-            throw BackendFileFault("page \(first) (\(tree.name))", "does not begin a long value")
+            throw BackendFileError("page \(first) (\(tree.name))", "does not begin a long value")
         }
         tree.overflowPages += needed
-        try Self.with(pages.bytes[16..<(16 + Int(node.word))]) { value throws(BackendFileFault) in
+        try Self.with(pages.bytes[16..<(16 + Int(node.word))]) { value throws(BackendFileError) in
             try leaf(node.key, node.flags, value)
         }
     }
 
     private static func with(
         _ bytes: ArraySlice<UInt8>,
-        _ body: (UnsafeRawBufferPointer) throws(BackendFileFault) -> Void
-    ) throws(BackendFileFault) {
-        try bytes.withUnsafeBufferPointer { buffer throws(BackendFileFault) in
+        _ body: (UnsafeRawBufferPointer) throws(BackendFileError) -> Void
+    ) throws(BackendFileError) {
+        try bytes.withUnsafeBufferPointer { buffer throws(BackendFileError) in
             try body(UnsafeRawBufferPointer(buffer))
         }
     }
@@ -296,12 +296,12 @@ final class BackendFileWalker {
     private func isVisited(_ page: UInt64) -> Bool { visited[Int(page / 64)] & 1 << (page % 64) != 0 }
 
     /// Marks a page as used. Throws when the page does not exist or is already in use.
-    func visit(_ page: UInt64, from place: String) throws(BackendFileFault) {
+    func visit(_ page: UInt64, from place: String) throws(BackendFileError) {
         guard page >= 2, page <= file.lastPage else {
-            throw BackendFileFault(place, "names page \(page), which does not exist")
+            throw BackendFileError(place, "names page \(page), which does not exist")
         }
         guard !isVisited(page) else {
-            throw BackendFileFault("page \(page)", "is used twice; the second time in \(place)")
+            throw BackendFileError("page \(page)", "is used twice; the second time in \(place)")
         }
         visited[Int(page / 64)] |= 1 << (page % 64)
     }

@@ -1,7 +1,7 @@
 /// The directories of one member, locked against use by a second process.
 ///
 /// ```
-/// DATA/                 created with mode 0700; refused when any user can write to it
+/// DATA/                 created with mode 0700; rejected when any user can write to it
 /// DATA/member/lock      locked while the process lives
 /// DATA/member/wal/      the write-ahead log
 /// DATA/member/db/       the backend
@@ -31,7 +31,7 @@ package struct DataDirectory {
         self.disk = disk
         try disk.createDirectory(root)
         try disk.createDirectory(root + "/member")
-        try Self.refuseEtcd(root, disk)
+        try Self.rejectEtcd(root, disk)
         lock = try disk.lock(root + "/member/lock")
         do throws(DiskError) {
             guard try !disk.list(root + "/member").contains(Self.restoreMarker) else {
@@ -47,7 +47,7 @@ package struct DataDirectory {
     }
 
     /// etcd's database is `member/snap/db`. Moonraft has no file with that name.
-    private static func refuseEtcd(_ root: String, _ disk: any Disk) throws(DiskError) {
+    private static func rejectEtcd(_ root: String, _ disk: any Disk) throws(DiskError) {
         guard try disk.list(root + "/member").contains("snap"),
             try disk.list(root + "/member/snap").contains("db")
         else { return }

@@ -11,7 +11,7 @@
 ///
 /// One thread at a time may use a file.
 package protocol Disk: AnyObject {
-    /// Creates a directory with mode 0700 and its missing parents. Refuses an existing one if any user can write to
+    /// Creates a directory with mode 0700 and its missing parents. Rejects an existing one if any user can write to
     /// it.
     func createDirectory(_ path: String) throws(DiskError)
 

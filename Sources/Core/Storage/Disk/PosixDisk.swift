@@ -54,7 +54,7 @@ package final class PosixDisk: Disk, Sendable {
         }
     }
 
-    /// Whether the file system stores permissions. On SMB shares, FAT and some folders shared between a host and
+    /// Whether the file system stores permissions. On SMB shares, FAT and some directories shared between a host and
     /// its virtual machines or containers, every file has the same mode, and chmod has no effect.
     private static func keepsModes(_ directory: String) -> Bool {
         let probe = "\(directory)/.mode-\(getpid())"

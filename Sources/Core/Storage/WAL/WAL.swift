@@ -1,6 +1,6 @@
 // The write-ahead log. It makes entries durable before the node responds. WALFormat.swift defines the files;
 // WALRecovery.swift reads and repairs them. docs/internals/storage-format.md explains why a crash loses nothing that
-// `flush` has returned for, and why a damaged log is refused instead of being cut.
+// `flush` has returned for, and why a damaged log is rejected instead of being cut.
 
 import DequeModule
 

@@ -1,4 +1,4 @@
-// Reads a log back and repairs its end. An incomplete last write is cut off; a damaged log is refused.
+// Reads a log back and repairs its end. An incomplete last write is cut off; a damaged log is rejected.
 // docs/internals/storage-format.md, "Recovery", explains how the two are distinguished.
 
 /// One pass over all segments, oldest first. It changes nothing on disk until all checks have passed.
@@ -297,7 +297,7 @@ struct WALRecovery {
     /// Bytes that may never have been synced are written again. After a failed fdatasync the kernel may treat their
     /// pages as clean although the disk does not have them, so another fdatasync alone would not write them.
     private mutating func repair(
-        _ tail: Scan, _ remains: WALSegmentReader.Remains, untouched: Scan?, before: Scan?
+        _ tail: Scan, _ remains: WALSegmentReader.TrailingBytes, untouched: Scan?, before: Scan?
     ) throws(DiskError) {
         if let untouched {
             try disk.close(untouched.reader.file)
@@ -317,9 +317,9 @@ struct WALRecovery {
     }
 
     private func erase(_ scan: Scan, to end: UInt64) throws(DiskError) {
-        let pieceBytes = 32 << 10
-        for at in stride(from: scan.position, to: end, by: pieceBytes) {
-            try disk.write(scan.reader.file, at: at, [UInt8](repeating: 0, count: min(Int(end - at), pieceBytes)))
+        let chunkBytes = 32 << 10
+        for at in stride(from: scan.position, to: end, by: chunkBytes) {
+            try disk.write(scan.reader.file, at: at, [UInt8](repeating: 0, count: min(Int(end - at), chunkBytes)))
         }
     }
 
@@ -350,7 +350,7 @@ struct WALRecovery {
             reader: reader, header: header, tag: tag, position: start, previous: tag, durable: start)
     }
 
-    private func remains(of scan: Scan) throws(WALError) -> WALSegmentReader.Remains {
+    private func remains(of scan: Scan) throws(WALError) -> WALSegmentReader.TrailingBytes {
         try onDisk { () throws(DiskError) in
             try scan.reader.remains(after: scan.position, tag: scan.tag)
         }

@@ -104,7 +104,7 @@ final class WALSegmentReader {
     }
 
     /// What follows the last record of the chain.
-    struct Remains {
+    struct TrailingBytes {
         /// The first valid record that was encoded when everything up to the end of the chain was already durable.
         /// It proves that the chain is damaged.
         var witness: UInt64?
@@ -113,8 +113,8 @@ final class WALSegmentReader {
     }
 
     /// Searches for records of this segment from `offset` on.
-    func remains(after offset: UInt64, tag: UInt32) throws(DiskError) -> Remains {
-        var remains = Remains()
+    func remains(after offset: UInt64, tag: UInt32) throws(DiskError) -> TrailingBytes {
+        var remains = TrailingBytes()
         var candidates: [UInt64] = []
         let step = Self.windowBytes / 2
         var start = offset
@@ -141,7 +141,7 @@ final class WALSegmentReader {
     }
 
     private func examine(
-        _ candidate: UInt64, tag: UInt32, place: UInt64, _ remains: inout Remains
+        _ candidate: UInt64, tag: UInt32, place: UInt64, _ remains: inout TrailingBytes
     ) throws(DiskError) {
         let header = try bytes(at: candidate, count: WALFormat.recordHeaderBytes)
         let length = header.map { header in

@@ -77,9 +77,9 @@ final class WALSegmentWriter {
         defer { zeros.deallocate() }
         zeros.initializeMemory(as: UInt8.self, repeating: 0)
         while rest.lowerBound < end {
-            let piece = zeros.prefix(Int(end - rest.lowerBound))
-            try disk.write(file, at: rest.lowerBound, UnsafeRawBufferPointer(rebasing: piece))
-            rest = rest.dropFirst(piece.count)
+            let chunk = zeros.prefix(Int(end - rest.lowerBound))
+            try disk.write(file, at: rest.lowerBound, UnsafeRawBufferPointer(rebasing: chunk))
+            rest = rest.dropFirst(chunk.count)
         }
         return rest
     }

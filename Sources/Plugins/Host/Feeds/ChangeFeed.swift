@@ -36,10 +36,10 @@ struct ChangeFeed {
     /// A revision that becomes durable when other systems have received the lines for all earlier revisions.
     var underway: (revision: Int64, ticket: SinkTicket)?
     /// The number of the next event without a revision.
-    var fact: UInt64
+    var clusterEvent: UInt64
     /// A notice about events that the plugin will not get. It is delivered before anything else.
     var record: HookEvent?
-    var pace = FeedPace()
+    var pace = FeedPacer()
     var behindSince: UInt64?
     var isStopLogged = false
 

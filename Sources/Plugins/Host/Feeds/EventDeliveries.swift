@@ -25,19 +25,20 @@ final class EventDeliveries {
     private var isLeader = false
     private let logger: Logger
     private var feeds: [ChangeFeed] = []
-    /// Events without a revision, oldest first. History does not contain them. When there are more than ``maxFacts``,
-    /// the oldest are dropped.
-    private var facts: Deque<HookEvent> = []
-    /// The numbers of the first event in `facts` and of the next event to come, counted from the start of the process.
-    private var firstFact: UInt64 = 0
-    private var nextFact: UInt64 = 0
-    private(set) var droppedFacts: UInt64 = 0
+    /// Events without a revision, oldest first. History does not contain them. When there are more than
+    /// ``maxClusterEvents``, the oldest are dropped.
+    private var clusterEvents: Deque<HookEvent> = []
+    /// The numbers of the first event in `clusterEvents` and of the next event to come, counted from the start of the
+    /// process.
+    private var firstClusterEvent: UInt64 = 0
+    private var nextClusterEvent: UInt64 = 0
+    private(set) var droppedEvents: UInt64 = 0
     /// Positions of feeds that are not running, by the id of their binding.
     private var parked: [String: Int64] = [:]
     private var origins: FeedOrigins
     private var isStored = false
     private var isStoreBroken = false
-    private static let maxFacts = 1_024
+    private static let maxClusterEvents = 1_024
     /// The maximum number of removed bindings whose positions are kept.
     private static let maxRemoved = 64
 
@@ -94,7 +95,8 @@ final class EventDeliveries {
                         id: subscriber.id, isCritical: plugins.set.plugins[subscriber.index].manifest.isCritical),
                 position: FeedPosition(revision: start), durable: start,
                 remotes: plugins.deliveries(subscriber.index),
-                isShared: plugins.set.plugins[subscriber.index].match.leader ?? false, fact: old?.fact ?? nextFact)
+                isShared: plugins.set.plugins[subscriber.index].match.leader ?? false,
+                clusterEvent: old?.clusterEvent ?? nextClusterEvent)
         }
         // A feed may have run only while this member was down. If it returns, it must not skip the changes since then.
         for (id, origin) in activated where parked[id] == nil {
@@ -124,16 +126,16 @@ final class EventDeliveries {
         for event in delivery.events {
             if case .revision(let batch) = event {
                 source.take(batch)
-            } else if let fact = source.fact(event, number: nextFact) {
-                facts.append(fact)
-                nextFact += 1
+            } else if let clusterEvent = source.clusterEvent(event, number: nextClusterEvent) {
+                clusterEvents.append(clusterEvent)
+                nextClusterEvent += 1
             }
         }
         if let gap = delivery.gap { source.skip(through: gap.upperBound) }
-        let surplus = max(0, facts.count - Self.maxFacts)
-        facts.removeFirst(surplus)
-        firstFact += UInt64(surplus)
-        droppedFacts += UInt64(surplus + delivery.droppedFacts)
+        let surplus = max(0, clusterEvents.count - Self.maxClusterEvents)
+        clusterEvents.removeFirst(surplus)
+        firstClusterEvent += UInt64(surplus)
+        droppedEvents += UInt64(surplus + delivery.droppedEvents)
     }
 
     /// The time of the next delivery, in monotonic nanoseconds; `.max` if all feeds are up to date or wait for their
@@ -145,7 +147,7 @@ final class EventDeliveries {
     }
 
     private func hasMore(_ feed: ChangeFeed) -> Bool {
-        feed.record != nil || feed.fact < nextFact || feed.position.revision <= source.published
+        feed.record != nil || feed.clusterEvent < nextClusterEvent || feed.position.revision <= source.published
     }
 
     /// Delivers at most one batch to each feed that is due, because requests may wait for audit records on this thread.
@@ -161,9 +163,9 @@ final class EventDeliveries {
             note(&feeds[i], now)
         }
         source.forget(before: feeds.map(\.position.revision).min() ?? .max)
-        let wanted = max(firstFact, feeds.map(\.fact).min() ?? nextFact)
-        facts.removeFirst(Int(wanted - firstFact))
-        firstFact = wanted
+        let wanted = max(firstClusterEvent, feeds.map(\.clusterEvent).min() ?? nextClusterEvent)
+        clusterEvents.removeFirst(Int(wanted - firstClusterEvent))
+        firstClusterEvent = wanted
         return true
     }
 
@@ -182,7 +184,7 @@ final class EventDeliveries {
         }
         let reached = shared.positions(of: leader, term: node.status.term.load(ordering: .relaxed))
         for i in feeds.indices where feeds[i].isShared {
-            feeds[i].fact = nextFact
+            feeds[i].clusterEvent = nextClusterEvent
             guard let revision = reached[feeds[i].statistics.id], revision != feeds[i].position.revision else {
                 continue
             }
@@ -203,17 +205,17 @@ final class EventDeliveries {
             feed.record = nil
             return
         }
-        feed.fact = max(feed.fact, firstFact)
-        if feed.fact < nextFact {
-            let start = Int(feed.fact - firstFact)
-            let batch = Array(facts[start..<min(facts.count, start + feed.pace.events)])
+        feed.clusterEvent = max(feed.clusterEvent, firstClusterEvent)
+        if feed.clusterEvent < nextClusterEvent {
+            let start = Int(feed.clusterEvent - firstClusterEvent)
+            let batch = Array(clusterEvents[start..<min(clusterEvents.count, start + feed.pace.events)])
             switch next(&feed, plugins.deliver(batch, to: feed.index), batch.count) {
             case .again: return
-            case .goOn: feed.fact += UInt64(batch.count)
+            case .goOn: feed.clusterEvent += UInt64(batch.count)
             case .skip:
                 log(feed, "skipped an event because the plugin's hook fails on it", batch[0])
                 feed.statistics.skipped += 1
-                feed.fact += 1
+                feed.clusterEvent += 1
             }
             return
         }
@@ -241,7 +243,7 @@ final class EventDeliveries {
     }
 
     private func next(_ feed: inout ChangeFeed, _ outcome: FeedOutcome, _ count: Int, isRecord: Bool = false)
-        -> FeedPace.Step
+        -> FeedPacer.Step
     {
         let step = feed.pace.next(after: outcome, of: count, isRecord: isRecord, now: monotonicNanoseconds())
         if step == .again { feed.statistics.retries += 1 }

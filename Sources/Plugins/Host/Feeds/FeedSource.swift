@@ -80,7 +80,7 @@ final class FeedSource {
         recent.removeFirst(taken.count)
     }
 
-    /// Returns the next wanted events: at most `limit`, and about ``FeedPace/mostBytes``. The batch can be empty
+    /// Returns the next wanted events: at most `limit`, and about ``FeedPacer/mostBytes``. The batch can be empty
     /// although more events follow, because one call reads only a part of the history.
     func read(
         from position: FeedPosition, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
@@ -117,13 +117,13 @@ final class FeedSource {
     ) -> Bool {
         let first = changes.revision == batch.next.revision ? batch.next.taken : 0
         for sub in changes.events.indices.dropFirst(first) where changes.with(changes.events[sub].key, wants) {
-            if batch.events.count >= limit || batch.bytes >= FeedPace.mostBytes {
+            if batch.events.count >= limit || batch.bytes >= FeedPacer.mostBytes {
                 batch.next = FeedPosition(revision: changes.revision, taken: sub)
                 return false
             }
             let event = changes.events[sub]
             // A large event does not join others. It gets a batch of its own.
-            if !batch.events.isEmpty && batch.bytes + event.record.count > FeedPace.mostBytes {
+            if !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.mostBytes {
                 batch.next = FeedPosition(revision: changes.revision, taken: sub)
                 return false
             }
@@ -166,7 +166,7 @@ final class FeedSource {
     }
 
     /// Converts an event without a revision. Returns nil for key changes.
-    func fact(_ event: NodeEvent, number: UInt64) -> HookEvent? {
+    func clusterEvent(_ event: NodeEvent, number: UInt64) -> HookEvent? {
         var hook = HookEvent(
             type: "", id: "\(node.status.term.load(ordering: .relaxed)).\(number)", revision: 0, sub: 0,
             time: Double(wallClockNanoseconds()) / 1e9, source: source)

@@ -14,7 +14,7 @@ package final class SharedFeeds: Sendable {
 
     private let reports = Mutex([UInt64: Report]())
     private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
-    private let told = Mutex([String]())
+    private let reported = Mutex([String]())
 
     package init() {}
 
@@ -46,9 +46,9 @@ package final class SharedFeeds: Sendable {
     /// Reports the positions to the other members if they have changed.
     func share(_ positions: [(id: String, revision: Int64)], term: UInt64) {
         let lines = positions.map { "\(term) \($0.id) \($0.revision)" }
-        let isNew = told.withLock { told in
-            defer { told = lines }
-            return told != lines
+        let isNew = reported.withLock { reported in
+            defer { reported = lines }
+            return reported != lines
         }
         if isNew { sender.withLock { $0 }?(lines) }
     }

@@ -30,7 +30,7 @@ package struct AuditJSONOptions: Sendable {
 }
 
 /// The forms of a record, from the longest to the shortest. A record gets the first one that fits into its size limit.
-enum RecordForm: CaseIterable, Comparable {
+enum RecordFormat: CaseIterable, Comparable {
     case whole
     /// Keys and values are base64 where that is shorter than their escapes.
     case dense

@@ -32,7 +32,7 @@ package struct AuditRecord: Sendable {
     /// Details of calls without keys, such as the digests of a plugin set.
     package var details: Details = []
     /// An unauthenticated caller was rejected. Such a record has a smaller size limit.
-    package var isOfStranger = false
+    package var isOfUnauthenticatedClient = false
     /// A plugin may get no other record of this request, so `match.stages` must not drop it.
     package var ignoresStages = false
     package var resultRevision: Int64 = 0

@@ -4,11 +4,11 @@ import MoonraftText
 /// Writes records as lines of JSON. The fields have a fixed order, and empty ones are omitted: first the outcome, then
 /// the caller, and last the operations. So the beginning of a line says the most.
 ///
-/// A line never exceeds its size limit, whatever the request contains (``RecordForm``). One writer serves many records,
-/// because creating the hash key costs more than using it.
+/// A line never exceeds its size limit, whatever the request contains (``RecordFormat``). One writer serves many
+/// records, because creating the hash key costs more than using it.
 package final class AuditRecordJSON {
     /// The longest line for a rejected unauthenticated caller.
-    private static let strangerBytes = 2 << 10
+    private static let unauthenticatedBytes = 2 << 10
     /// Memory kept for the next records.
     private static let keptBytes = 256 << 10
 
@@ -18,7 +18,7 @@ package final class AuditRecordJSON {
     /// `"extra":{…}` with its comma, or nothing: the same for all records.
     private let extra: [UInt8]
     /// The form of the current line, and whether the line lacks something that its level asks for.
-    private(set) var form = RecordForm.whole
+    private(set) var form = RecordFormat.whole
     var isTruncated = false
 
     package init(options: AuditJSONOptions) {
@@ -54,10 +54,10 @@ package final class AuditRecordJSON {
 
     private func add(_ record: AuditRecord, _ choice: AuditLevels.Choice) {
         let start = out.count
-        let end = start + min(options.maximumBytes, record.isOfStranger ? Self.strangerBytes : .max)
-        var attempt = RecordForm.whole
+        let end = start + min(options.maximumBytes, record.isOfUnauthenticatedClient ? Self.unauthenticatedBytes : .max)
+        var attempt = RecordFormat.whole
         while !add(record, choice, as: attempt, before: end),
-            let shorter = RecordForm.allCases.first(where: { $0 > attempt })
+            let shorter = RecordFormat.allCases.first(where: { $0 > attempt })
         {
             out.remove(from: start)
             attempt = shorter
@@ -65,7 +65,8 @@ package final class AuditRecordJSON {
     }
 
     /// - Returns: whether the line fits.
-    private func add(_ record: AuditRecord, _ choice: AuditLevels.Choice, as form: RecordForm, before end: Int) -> Bool
+    private func add(_ record: AuditRecord, _ choice: AuditLevels.Choice, as form: RecordFormat, before end: Int)
+        -> Bool
     {
         self.form = form
         isTruncated = form > .dense

@@ -1,7 +1,7 @@
 // The requests and records that a binding applies to.
 
 extension LoadedPlugin {
-    /// Whether a request is refused if this plugin cannot write its audit record.
+    /// Whether a request is rejected if this plugin cannot write its audit record.
     var needsRecord: Bool { mode == .enforce && failurePolicy(.audit) == .closed }
 
     /// Whether the binding applies only to certain keys or callers.

@@ -37,7 +37,7 @@ package final class LoadedPlugin: @unchecked Sendable {
     /// records.
     static let skippable: HookSet = [.authz, .admitMutate, .admitValidate]
     /// The hooks that `hook.pure` accepts.
-    static let recallable: HookSet = [.authz, .admitValidate]
+    static let cacheable: HookSet = [.authz, .admitValidate]
     private let openHooks: HookSet
     /// What the node does with the plugin's audit records without Lua; nil if the plugin thread must see them.
     private(set) var recordPlan: RecordPlan?

@@ -11,7 +11,7 @@ package enum PluginMode: String, CaseIterable, Sendable {
 package struct PluginBinding: Sendable {
     package let id: String
     package let name: String
-    /// The package's folder; nil: `name` below the plugin folder.
+    /// The package's directory; nil: `name` below the plugin directory.
     package var path: String?
     /// The digest the package must have, or nil.
     package var digest: String?

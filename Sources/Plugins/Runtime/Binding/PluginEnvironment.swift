@@ -20,11 +20,11 @@ package struct PluginClock: Sendable {
         monotonic: { Double(moonraft_monotonic_nanoseconds()) / 1e9 })
 }
 
-/// What plugins need from the node: folders, clock, log and limits.
+/// What plugins need from the node: directories, clock, log and limits.
 package struct PluginEnvironment: Sendable {
-    /// The folder of relative paths in configuration keys of type `file`.
+    /// The directory of relative paths in configuration keys of type `file`.
     package var configurationDirectory: String
-    /// The folder of the sinks.
+    /// The directory of the sinks.
     package var sinkDirectory: String
     /// Whether the values of `state` are kept in files, next to the sinks.
     package var keepsState = false

@@ -11,7 +11,7 @@ package final class PluginRates: Sendable {
     /// The maximum number of keys. All further keys share one count.
     package static let maximumKeys = 8192
     /// The maximum number of keys in a report. The busiest keys are reported.
-    static let maximumTold = 128
+    static let maximumReported = 128
     /// Seconds after which a silent member counts as idle.
     static let memory = 3.0
 
@@ -34,7 +34,7 @@ package final class PluginRates: Sendable {
         /// The reports of other members, and their times in monotonic seconds.
         var others: [UInt64: (time: Double, taken: [[UInt8]: Int64])] = [:]
         var members = 1
-        var told: [String] = []
+        var reported: [String] = []
     }
 
     private let state = Mutex(State())
@@ -81,7 +81,7 @@ package final class PluginRates: Sendable {
     /// Takes the lines of another member: `COUNT KEY`, with the key in hexadecimal.
     package func received(_ lines: [String], from member: UInt64, _ clock: PluginClock = .system) {
         var taken: [[UInt8]: Int64] = [:]
-        for line in lines.prefix(Self.maximumTold) {
+        for line in lines.prefix(Self.maximumReported) {
             let parts = line.split(separator: " ")
             guard parts.count == 2, let count = Int64(parts[0]), count > 0, let key = Self.bytes(parts[1]) else {
                 continue
@@ -103,15 +103,15 @@ package final class PluginRates: Sendable {
     package func share(_ clock: PluginClock = .system) {
         let now = Int64(clock.now())
         let lines = state.withLock { state -> [String]? in
-            if state.counts.isEmpty && state.told.isEmpty { return nil }
+            if state.counts.isEmpty && state.reported.isEmpty { return nil }
             state.counts = state.counts.filter { $0.value.second >= now - 1 }
             guard state.members > 1 else { return nil }
             let last = state.counts.map { ($0.key, $0.value.second == now ? $0.value.before : $0.value.taken) }
-            let lines = last.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }.prefix(Self.maximumTold)
+            let lines = last.filter { $0.1 > 0 }.sorted { $0.1 > $1.1 }.prefix(Self.maximumReported)
                 .map { "\($0.1) \(Hex.encode($0.0))" }
             // Unchanged counts are reported again, because old reports expire.
-            if lines.isEmpty && state.told.isEmpty { return nil }
-            state.told = lines
+            if lines.isEmpty && state.reported.isEmpty { return nil }
+            state.reported = lines
             return lines
         }
         if let lines { sender.withLock { $0 }?(lines) }

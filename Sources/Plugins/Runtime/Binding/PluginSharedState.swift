@@ -71,7 +71,7 @@ package final class PluginSharedState: Sendable {
         }
     }
 
-    /// Records why a request would have been refused. `now` is in monotonic seconds.
+    /// Records why a request would have been rejected. `now` is in monotonic seconds.
     func warned(_ text: String, now: Double) { statistics.withLock { $0.lastWarning = (text, now) } }
 
     /// The last warning, if it is not older than ``warningSeconds``.

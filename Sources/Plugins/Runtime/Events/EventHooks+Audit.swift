@@ -5,7 +5,7 @@ extension EventHooks {
     /// Whether every required plugin has written a record.
     package enum AuditOutcome: Sendable, Equatable {
         case written
-        /// A required record was not written. In the stage *decided*, refuse the request with FailedPrecondition and
+        /// A required record was not written. In the stage *decided*, reject the request with FailedPrecondition and
         /// this message. In *completed*, count a gap.
         case failed(text: String)
     }
@@ -14,7 +14,7 @@ extension EventHooks {
     package struct AuditReceipt: Sendable {
         /// The required plugins that received it, one bit each, and those of them that did not write it.
         fileprivate var takers: UInt64 = 0
-        fileprivate var refusers: UInt64 = 0
+        fileprivate var rejectingPlugins: UInt64 = 0
         /// The plugins that wrote a line for it. A failed flush does not affect the others.
         fileprivate var writers: UInt64 = 0
         fileprivate var problem: String?
@@ -30,16 +30,16 @@ extension EventHooks {
         fileprivate init(_ rule: NodeConfiguration.Plugins.AuditRule) { self.rule = rule }
 
         package func outcome(_ receipt: AuditReceipt) -> AuditOutcome {
-            let failed = failures.reduce(receipt.refusers) { $0 | ($1.taker & receipt.writers) }
+            let failed = failures.reduce(receipt.rejectingPlugins) { $0 | ($1.taker & receipt.writers) }
             if failed == 0 || (rule == .any && failed != receipt.takers) { return .written }
-            let failure = failures.last { $0.taker & (receipt.writers | receipt.refusers) != 0 }
+            let failure = failures.last { $0.taker & (receipt.writers | receipt.rejectingPlugins) != 0 }
             return .failed(text: failure?.text ?? receipt.problem ?? "the audit record cannot be written")
         }
     }
 
     /// Runs the `audit` hooks on a record.
     ///
-    /// - Parameter isSeen: whether a ``RecordScribe`` has seen the record.
+    /// - Parameter isSeen: whether a ``AuditEncoder`` has seen the record.
     package func audit(_ record: AuditRecord, isSeen: Bool = false) -> AuditReceipt {
         var receipt = AuditReceipt()
         var isShown = false
@@ -61,7 +61,7 @@ extension EventHooks {
             receipt.takers |= 1 << UInt64(a)
             if auditors[a].vm.functions.sinks.attempts != attempts { receipt.writers |= 1 << UInt64(a) }
             if let problem {
-                receipt.refusers |= 1 << UInt64(a)
+                receipt.rejectingPlugins |= 1 << UInt64(a)
                 receipt.problem = "plugin \(auditors[a].plugin.id): \(problem)"
             }
         }
@@ -77,9 +77,9 @@ extension EventHooks {
             // A plugin that was removed in the meantime has closed its file.
             guard let auditor = auditors.first(where: { $0.plugin.id == part.plugin }) else { continue }
             do {
-                if let problem = try auditor.vm.write(part) { _ = refused(auditor.plugin, auditor.vm, problem) }
+                if let problem = try auditor.vm.write(part) { _ = rejected(auditor.plugin, auditor.vm, problem) }
             } catch {
-                auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.text)])
+                auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.message)])
             }
         }
     }
@@ -140,8 +140,9 @@ extension EventHooks {
     /// Returns why the record was not written, or nil.
     private func auditOne(_ plugin: LoadedPlugin, _ vm: PluginVM) -> String? {
         do {
-            guard case .refused = try vm.call(.audit, MOONRAFT_HANDLE_REC) else { return nil }
-            return refused(plugin, vm, vm.refusalText.isEmpty ? "not written" : scope.withoutValues(vm.refusalText))
+            guard case .rejected = try vm.call(.audit, MOONRAFT_HANDLE_REC) else { return nil }
+            return rejected(
+                plugin, vm, vm.rejectionMessage.isEmpty ? "not written" : scope.withoutValues(vm.rejectionMessage))
         } catch {
             return Self.notWritten
         }
@@ -150,14 +151,14 @@ extension EventHooks {
     /// The same for a plugin that leaves its records to the node.
     private func take(_ record: AuditRecord, _ auditor: Auditor) -> String? {
         do {
-            return try auditor.vm.take(record).map { refused(auditor.plugin, auditor.vm, $0) }
+            return try auditor.vm.take(record).map { rejected(auditor.plugin, auditor.vm, $0) }
         } catch {
-            auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.text)])
+            auditor.plugin.logBounded(.error, "hook failed", [("hook", "audit"), ("error", error.message)])
             return Self.notWritten
         }
     }
 
-    private func refused(_ plugin: LoadedPlugin, _ vm: PluginVM, _ text: String) -> String {
+    private func rejected(_ plugin: LoadedPlugin, _ vm: PluginVM, _ text: String) -> String {
         vm.counters.denied(.audit)
         plugin.logBounded(.error, "audit record not written", [("error", text)])
         return Self.notWritten

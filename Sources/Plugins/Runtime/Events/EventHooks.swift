@@ -22,7 +22,7 @@ package final class EventHooks {
     struct Auditor {
         let plugin: LoadedPlugin
         let vm: PluginVM
-        /// Whether a request is refused if this plugin cannot write its record.
+        /// Whether a request is rejected if this plugin cannot write its record.
         let isRequired: Bool
         /// Whether event loops write its records.
         let isRelieved: Bool
@@ -65,7 +65,7 @@ package final class EventHooks {
             do {
                 try vm.build()
             } catch {
-                throw Self.doesNotStart(plugin, error.text)
+                throw Self.doesNotStart(plugin, error.message)
             }
             vms.append(vm)
         }
@@ -121,17 +121,17 @@ package final class EventHooks {
         defer { scope.eventValues = [] }
         do throws(PluginVM.Failure) {
             let verdict = try vm.call(.onEvent, data: LuaEncoder.encode(.array(wanted.map(shown))))
-            if let problem = flush(vm) { return .refused(problem) }
-            if case .refused = verdict {
-                return .refused(vm.refusalText.isEmpty ? "refused" : scope.withoutValues(vm.refusalText))
+            if let problem = flush(vm) { return .rejected(problem) }
+            if case .rejected = verdict {
+                return .rejected(vm.rejectionMessage.isEmpty ? "refused" : scope.withoutValues(vm.rejectionMessage))
             }
             return .taken(
                 load: max(
                     Double(vm.lastInstructions) / Double(plugin.budget(.onEvent).instructions),
                     Double(vm.lastNanoseconds) / Double(plugin.nanoseconds)))
         } catch {
-            if let problem = flush(vm) { return .refused(problem) }
-            return error.isBuild ? .refused(error.text) : .failed(scope.withoutValues(error.text))
+            if let problem = flush(vm) { return .rejected(problem) }
+            return error.isBuild ? .rejected(error.message) : .failed(scope.withoutValues(error.message))
         }
     }
 
@@ -140,13 +140,13 @@ package final class EventHooks {
         do throws(PluginVM.Failure) {
             try vm.build()
             vm.counters.called(.onEvent, times: 1)
-            let refusal = try vm.take(events)
-            // Flush after a refusal, too. Otherwise the next batch would get the error about these lines.
+            let rejection = try vm.take(events)
+            // Flush after a rejection, too. Otherwise the next batch would get the error about these lines.
             let failure = flush(vm)
-            return (refusal ?? failure).map { .refused($0) } ?? .taken(load: 0)
+            return (rejection ?? failure).map { .rejected($0) } ?? .taken(load: 0)
         } catch {
             _ = flush(vm)
-            return error.isBuild ? .refused(error.text) : .failed(error.text)
+            return error.isBuild ? .rejected(error.message) : .failed(error.message)
         }
     }
 
@@ -183,10 +183,10 @@ package final class EventHooks {
     /// Runs the `metrics_collect` hooks. ``PluginSet/metricFamilies()`` then has their values.
     package func collectMetrics() {
         for index in set.chain(.metricsCollect) {
-            if case .refused? = try? vms[index]?.call(.metricsCollect) {
+            if case .rejected? = try? vms[index]?.call(.metricsCollect) {
                 vms[index]?.counters.denied(.metricsCollect)
                 set.plugins[index].logBounded(
-                    .error, "metrics not collected", [("error", vms[index]?.refusalText ?? "")])
+                    .error, "metrics not collected", [("error", vms[index]?.rejectionMessage ?? "")])
             }
             vms[index]?.reportMemory()
         }
@@ -199,13 +199,13 @@ package final class EventHooks {
             var text = ""
             var healthy = true
             do {
-                if case .refused = try vms[index]?.call(.health) {
+                if case .rejected = try vms[index]?.call(.health) {
                     healthy = false
-                    text = vms[index]?.refusalText ?? ""
+                    text = vms[index]?.rejectionMessage ?? ""
                 }
             } catch {
                 healthy = false
-                text = (error as? PluginVM.Failure)?.text ?? "\(error)"
+                text = (error as? PluginVM.Failure)?.message ?? "\(error)"
             }
             if plugin.shared.note(isHealthy: healthy) {
                 plugin.log(

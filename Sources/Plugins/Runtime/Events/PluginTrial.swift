@@ -6,7 +6,7 @@ import MoonraftPluginSinks
 package enum PluginTrial {
     /// - Throws: why the plugins would not start.
     package static func run(
-        own: [PluginBinding], folder: String, environment: PluginEnvironment, shared: SharedBindings?,
+        own: [PluginBinding], directory: String, environment: PluginEnvironment, shared: SharedBindings?,
         log: @escaping @Sendable (PluginLogEntry) -> Void = { _ in }
     ) throws(PluginError) {
         let sinks = TrialSinks(directory: environment.isOnMember ? environment.sinkDirectory : nil)
@@ -17,7 +17,7 @@ package enum PluginTrial {
             return try sinks.open(options)
         }
         // Without the previous set, so the plugins in use do not share their metrics and stores with the trial.
-        let set = try PluginSet(bindings: own, folder: folder, environment: environment, shared: shared)
+        let set = try PluginSet(bindings: own, directory: directory, environment: environment, shared: shared)
         try EventHooks(set).shutdown()
     }
 }

@@ -1,4 +1,4 @@
-// Log fields of refused requests: the client, its request, the plugin and the reason.
+// Log fields of rejected requests: the client, its request, the plugin and the reason.
 
 extension HookScope {
     /// The request and its caller, for a log line. It contains keys, but never values.
@@ -57,8 +57,8 @@ extension HookScope {
     private func findSecrets(in text: inout SecretText) -> Bool {
         if environment.secrets.isEmpty { return true }
         if secretsRead.bytes > SecretsRead.maximumBytes { return false }
-        for op in request.ops where environment.secrets.cover(op.key, op.rangeEnd) { text.findPieces(of: op.value) }
-        for value in secretsRead.values { text.findPieces(of: value) }
+        for op in request.ops where environment.secrets.cover(op.key, op.rangeEnd) { text.findChunks(of: op.value) }
+        for value in secretsRead.values { text.findChunks(of: value) }
         return true
     }
 }

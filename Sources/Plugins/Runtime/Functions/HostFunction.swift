@@ -74,7 +74,7 @@ package enum HostFunction: Int32, CaseIterable {
 
     /// Whether a hook with access to the store must wait here for a read index: at its first read, or at an earlier
     /// side effect that would be repeated if the hook ran again.
-    var waitsForReadPoint: Bool {
+    var waitsForReadIndex: Bool {
         switch self {
         case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .leaseGet: true
         default: hasEffect

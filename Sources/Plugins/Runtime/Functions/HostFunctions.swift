@@ -42,7 +42,7 @@ final class HostFunctions {
     func call(_ id: Int32, _ arguments: UnsafePointer<moonraft_value>?, _ count: Int32) -> Int32 {
         guard let vm, let function = HostFunction(rawValue: id) else { return 1 }
         let call = HostCall(vm: vm, arguments: arguments, count: Int(count))
-        if mayStop && function.waitsForReadPoint {
+        if mayStop && function.waitsForReadIndex {
             // The node can look up the lease while it waits.
             if function == .leaseGet, let id = try? call.integer(0, "id") { _ = context.scope.replay.want(id) }
             moonraft_vm_stop(vm)
@@ -82,7 +82,7 @@ final class HostFunctions {
         case .hookSkip: try skipHook(try call.string(0, "name"))
         case .hookPure:
             let name = try call.string(0, "name")
-            guard let hook = PluginHook(name: name), LoadedPlugin.recallable.contains(hook) else {
+            guard let hook = PluginHook(name: name), LoadedPlugin.cacheable.contains(hook) else {
                 throw HostError("name must be \"authz\" or \"admit_validate\"")
             }
             moonraft_vm_remember(call.vm, hook.rawValue)

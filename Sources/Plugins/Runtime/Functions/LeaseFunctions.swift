@@ -9,9 +9,9 @@ enum LeaseFunctions {
         call.charge(50)
         // Lease 0 means no lease.
         if id == 0 { return call.pushNil() }
-        var answer = scope.replay.lease(id)
-        if answer == .unknown { answer = store.lease(id) }
-        switch answer {
+        var response = scope.replay.lease(id)
+        if response == .unknown { response = store.lease(id) }
+        switch response {
         case .absent: call.pushNil()
         case .unknown:
             guard scope.replay.want(id) else {

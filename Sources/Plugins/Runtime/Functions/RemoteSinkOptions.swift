@@ -8,7 +8,7 @@ struct RemoteSinkOptions {
 
     init(_ context: VMContext) { self.context = context }
 
-    func read(_ value: LuaValue) throws(HostError) -> (SinkOptions, SinkForm) {
+    func read(_ value: LuaValue) throws(HostError) -> (SinkOptions, SinkFormat) {
         var options = SinkOptions(path: value["url"] == nil ? "syslog" : "webhook")
         options.owner = context.plugin.id
         if let name = value["name"] {
@@ -22,7 +22,7 @@ struct RemoteSinkOptions {
 
     private func webhook(
         _ value: LuaValue, _ options: SinkOptions
-    ) throws(HostError) -> (SinkOptions, SinkForm) {
+    ) throws(HostError) -> (SinkOptions, SinkFormat) {
         let address = try text(value["url"] ?? .null, "url")
         let url: SinkURL
         do throws(SinkURL.Problem) {
@@ -71,24 +71,24 @@ struct RemoteSinkOptions {
         return headers.sorted { $0.name < $1.name }
     }
 
-    private func syslog(_ value: LuaValue, _ options: SinkOptions) throws(HostError) -> (SinkOptions, SinkForm) {
+    private func syslog(_ value: LuaValue, _ options: SinkOptions) throws(HostError) -> (SinkOptions, SinkFormat) {
         var target = SyslogTarget(transport: try Self.transport(value["syslog"]?.string ?? ""))
         var facility: Int64 = 16
         var severity: Int64 = 6
         var program = "moonraft"
-        var maximumBytes = SyslogForm.standardBytes
+        var maximumBytes = SyslogFormat.standardBytes
         for pair in value.pairs ?? [] {
             switch pair.key.string {
             case "syslog", "name": break
-            case "facility": facility = try Self.place(pair, in: SyslogForm.facilities)
-            case "severity": severity = try Self.place(pair, in: SyslogForm.severities)
-            case "max_message": maximumBytes = Int(try Self.number(pair, SyslogForm.sizes))
+            case "facility": facility = try Self.place(pair, in: SyslogFormat.facilities)
+            case "severity": severity = try Self.place(pair, in: SyslogFormat.severities)
+            case "max_message": maximumBytes = Int(try Self.number(pair, SyslogFormat.sizes))
             case "program": program = try Self.string(pair)
             default: try common(pair, &target.delivery)
             }
         }
         let isLocal = if case .unix = target.transport { true } else { false }
-        let form = SyslogForm(
+        let form = SyslogFormat(
             facility: facility, severity: severity, program: program, messageID: context.plugin.id, isLocal: isLocal,
             maximumBytes: maximumBytes)
         var isSecure = false

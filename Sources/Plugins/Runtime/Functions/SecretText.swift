@@ -20,9 +20,9 @@ struct SecretsRead {
 /// longer one.
 struct SecretText {
     /// Shorter substrings also occur in ordinary words.
-    private static let shortestPiece = 4
+    private static let shortestChunk = 4
     /// Messages can be truncated, so the first bytes of a value count as the value.
-    private static let tellingBytes = 16
+    private static let significantBytes = 16
 
     private let text: [UInt8]
     /// Which bytes of the text are secret; empty if none are.
@@ -50,28 +50,28 @@ struct SecretText {
     }
 
     /// Finds every substring of the value, such as one field of a JSON document.
-    mutating func findPieces(of value: [UInt8]) {
-        guard value.count >= Self.shortestPiece, text.count >= Self.shortestPiece else { return }
+    mutating func findChunks(of value: [UInt8]) {
+        guard value.count >= Self.shortestChunk, text.count >= Self.shortestChunk else { return }
         // Values can be long, so most of their substrings are ruled out without a search.
         var mayHave = [Bool](repeating: false, count: 1 << 16)
-        var pieces: Set<UInt32> = []
-        Self.forEachPiece(of: text) { _, piece in
-            mayHave[Self.place(piece)] = true
-            pieces.insert(piece)
+        var chunks: Set<UInt32> = []
+        Self.forEachChunk(of: text) { _, chunk in
+            mayHave[Self.place(chunk)] = true
+            chunks.insert(chunk)
         }
         var found: Set<UInt32> = []
-        Self.forEachPiece(of: value) { _, piece in
-            if mayHave[Self.place(piece)] && pieces.contains(piece) { found.insert(piece) }
+        Self.forEachChunk(of: value) { _, chunk in
+            if mayHave[Self.place(chunk)] && chunks.contains(chunk) { found.insert(chunk) }
         }
         if found.isEmpty { return }
         var ends: [Int] = []
-        Self.forEachPiece(of: text) { end, piece in if found.contains(piece) { ends.append(end) } }
-        for end in ends { mark(end - Self.shortestPiece..<end) }
+        Self.forEachChunk(of: text) { end, chunk in if found.contains(chunk) { ends.append(end) } }
+        for end in ends { mark(end - Self.shortestChunk..<end) }
     }
 
     /// Finds the value as a whole, or its beginning.
     mutating func find(_ value: [UInt8]) {
-        let head = min(value.count, Self.tellingBytes)
+        let head = min(value.count, Self.significantBytes)
         var from = 0
         while let start = Self.position(of: value, head, in: text, from: from) {
             let end = start + zip(text[start...], value).prefix { $0 == $1 }.count
@@ -98,14 +98,14 @@ struct SecretText {
         }
     }
 
-    private static func place(_ piece: UInt32) -> Int { Int((piece ^ piece >> 13) & 0xFFFF) }
+    private static func place(_ chunk: UInt32) -> Int { Int((chunk ^ chunk >> 13) & 0xFFFF) }
 
     /// Calls `body` with each four-byte window and its end offset.
-    private static func forEachPiece(of bytes: [UInt8], _ body: (_ end: Int, UInt32) -> Void) {
-        var piece: UInt32 = 0
+    private static func forEachChunk(of bytes: [UInt8], _ body: (_ end: Int, UInt32) -> Void) {
+        var chunk: UInt32 = 0
         for i in bytes.indices {
-            piece = piece << 8 | UInt32(bytes[i])
-            if i >= shortestPiece - 1 { body(i + 1, piece) }
+            chunk = chunk << 8 | UInt32(bytes[i])
+            if i >= shortestChunk - 1 { body(i + 1, chunk) }
         }
     }
 }

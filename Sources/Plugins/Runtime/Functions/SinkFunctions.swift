@@ -13,7 +13,7 @@ package final class SinkFunctions {
     private let context: VMContext
     private struct Opened {
         let options: SinkOptions
-        let form: SinkForm
+        let form: SinkFormat
         /// Nil if the VM may not open it.
         var sink: (any PluginSink)?
         /// Nil unless it sends audit records to another system.
@@ -96,7 +96,7 @@ package final class SinkFunctions {
     /// The delivery states of this VM's remote sinks.
     var deliveries: [SinkDelivery] { sinks.compactMap { $0.sink?.delivery } }
 
-    private func options(_ value: LuaValue) throws(HostError) -> (SinkOptions, SinkForm) {
+    private func options(_ value: LuaValue) throws(HostError) -> (SinkOptions, SinkFormat) {
         let isRemote = value["url"] != nil || value["syslog"] != nil
         let capability: PluginCapability = isRemote ? .network : .fileAppend
         guard context.plugin.manifest.capabilities.contains(capability) else {
@@ -328,7 +328,7 @@ package final class SinkFunctions {
             case ("subject", .string(let text)): attributes.subject = String(decoding: text, as: UTF8.self)
             case ("time", .number(let time)) where abs(time) < 1e11: attributes.time = time
             case ("time", .integer(let time)) where time.magnitude < 100_000_000_000: attributes.time = Double(time)
-            case ("severity", _): attributes.severity = try RemoteSinkOptions.place(pair, in: SyslogForm.severities)
+            case ("severity", _): attributes.severity = try RemoteSinkOptions.place(pair, in: SyslogFormat.severities)
             default: throw HostError("the line's option \(name) is unknown or has a wrong value")
             }
         }

@@ -1,5 +1,5 @@
 extension PluginEnvironment {
-    /// With `plugins.audit-rule = "any"`, a set without a required audit plugin would refuse every write.
+    /// With `plugins.audit-rule = "any"`, a set without a required audit plugin would reject every write.
     func checkAuditRule(_ plugins: [LoadedPlugin]) throws(PluginError) {
         guard auditRule == .any else { return }
         let isRecorded = plugins.contains { plugin in
@@ -9,6 +9,6 @@ extension PluginEnvironment {
     }
 
     package static let noRequiredAudit =
-        "plugins.audit-rule is \"any\", but no plugin has a required audit record, so every write would be refused; "
+        "plugins.audit-rule is \"any\", but no plugin has a required audit record, so every write would be rejected; "
         + "bind one with failure.audit = \"closed\", for example audit-log"
 }

@@ -36,11 +36,11 @@ extension HookChain {
                 : authenticateWithShadows(link, request, cacheKey)
             if let outcome { return outcome }
         }
-        if let last = links[0].last { logRefusal(last.plugin, request, "no plugin knows it") }
+        if let last = links[0].last { logRejection(last.plugin, request, "no plugin knows it") }
         return .pass
     }
 
-    private func logRefusal(_ plugin: LoadedPlugin, _ request: AuthnRequest, _ reason: String) {
+    private func logRejection(_ plugin: LoadedPlugin, _ request: AuthnRequest, _ reason: String) {
         plugin.logBounded(.warning, "credential refused", described(request, reason))
     }
 
@@ -77,16 +77,16 @@ extension HookChain {
         do throws(PluginVM.Failure) {
             switch try vm.call(.authn, MOONRAFT_HANDLE_CRED, MOONRAFT_HANDLE_PEER) {
             case .accepted: return nil
-            case .stopped: return .needsReadPoint
-            case .refused:
-                let text = vm.refusalText.isEmpty ? "refused" : vm.refusalText
+            case .stopped: return .needsReadIndex
+            case .rejected:
+                let text = vm.rejectionMessage.isEmpty ? "refused" : vm.rejectionMessage
                 note(plugin, .authn, enforced ? .deny : .wouldDeny, vm: vm, text: text)
                 guard enforced else {
                     vm.counters.warned(.authn)
                     return nil
                 }
                 vm.counters.denied(.authn)
-                logRefusal(plugin, request, text)
+                logRejection(plugin, request, text)
                 return .deny(text: "\(plugin.id): \(text)")
             case .table(let value):
                 // The store may change at any moment, so an identity that depends on it is only kept if the plugin asks
@@ -94,7 +94,7 @@ extension HookChain {
                 let (identity, cacheSeconds) = try Self.identity(value, request, cached: scope.hasRead ? 0 : 60)
                 let now = clock.now()
                 if let expires = identity.expires, expires <= now {
-                    throw PluginVM.Failure(kind: .result, text: "the identity has already expired")
+                    throw PluginVM.Failure(kind: .result, message: "the identity has already expired")
                 }
                 note(plugin, .authn, .allow, vm: vm)
                 foundIdentity = identity
@@ -108,18 +108,20 @@ extension HookChain {
                 return .identity(identity)
             }
         } catch {
-            note(plugin, .authn, .error, vm: vm, text: "\(error.kind.name): \(error.text)")
+            note(plugin, .authn, .error, vm: vm, text: "\(error.kind.name): \(error.message)")
             guard enforced else { return nil }
             vm.counters.denied(.authn)
-            logRefusal(plugin, request, error.text)
-            return .deny(text: "\(plugin.id): \(error.text)")
+            logRejection(plugin, request, error.message)
+            return .deny(text: "\(plugin.id): \(error.message)")
         }
     }
 
     private static func identity(
         _ value: LuaValue, _ request: AuthnRequest, cached: Double
     ) throws(PluginVM.Failure) -> (PluginIdentity, cacheSeconds: Double) {
-        func bad(_ text: String) -> PluginVM.Failure { PluginVM.Failure(kind: .result, text: "authn's table: \(text)") }
+        func bad(_ text: String) -> PluginVM.Failure {
+            PluginVM.Failure(kind: .result, message: "authn's table: \(text)")
+        }
         var user = ""
         var roles: [String] = []
         var expires: Double?

@@ -3,7 +3,7 @@
 
 extension HookChain {
     /// Skips the first hooks of a request for as long as their caches allow it, and records their decisions. Call it
-    /// after ``beginRequest(hasReadPoint:)``, for a request without the keys of leases.
+    /// after ``beginRequest(hasReadIndex:)``, for a request without the keys of leases.
     ///
     /// - Returns: whether any hook must still run.
     package func skipCachedHooks(_ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
@@ -24,9 +24,9 @@ extension HookChain {
             if !link.shadows.isEmpty { return index }
             guard isAsked(link, request, identity, isShown: false) else { continue }
             // A circuit breaker must see each call.
-            guard link.vm.hasRecalled, !link.isOpen else { return index }
+            guard link.vm.hasCacheHit, !link.isOpen else { return index }
             if records.isEmpty { scope.show(identity, request) }
-            guard link.vm.recall(hook) else { return index }
+            guard link.vm.lookUpCache(hook) else { return index }
             records.append(
                 DecisionRecord(plugin: link.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil))
         }

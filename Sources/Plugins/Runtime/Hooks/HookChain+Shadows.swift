@@ -5,7 +5,7 @@
 
 extension HookChain {
     /// One version's decision about a request. The wording of a rejection is ignored.
-    private struct Answer {
+    private struct VersionResult {
         enum Kind: String { case agrees, refuses, fails }
 
         var kind = Kind.agrees
@@ -13,12 +13,12 @@ extension HookChain {
         var ops: [PluginOp]
         var reason = ""
 
-        func differs(from other: Answer) -> Bool {
+        func differs(from other: VersionResult) -> Bool {
             kind != other.kind || kind == .agrees && ops != other.ops
         }
 
         /// `refuses (the key is too long)`
-        func described(besides other: Answer) -> String {
+        func described(besides other: VersionResult) -> String {
             if kind == .agrees && other.kind == .agrees { return "makes other changes" }
             return reason.isEmpty ? kind.rawValue : "\(kind.rawValue) (\(reason))"
         }
@@ -47,24 +47,24 @@ extension HookChain {
             records.removeLast(records.count - noted)
             return decision
         }
-        var answers: [(shadow: Link, answer: Answer?)] = []
+        var responses: [(shadow: Link, result: VersionResult?)] = []
         for (i, shadow) in link.shadows.enumerated() {
             guard isAsked(shadow, request, identity, isShown: true) else {
-                answers.append((shadow, Answer(ops: before)))
+                responses.append((shadow, VersionResult(ops: before)))
                 continue
             }
             if let decision = runPart(i, shadow, &warnings) { return decision }
-            answers.append((shadow, lastAnswer()))
+            responses.append((shadow, lastResponse()))
         }
         let decision = runs ? runPart(link.shadows.count, link, &warnings) : nil
         if case .wait? = decision { return decision }
-        guard let own = runs ? lastAnswer() : Answer(ops: before) else { return decision }
-        for (shadow, answer) in answers {
-            guard let answer, answer.differs(from: own) else { continue }
+        guard let own = runs ? lastResponse() : VersionResult(ops: before) else { return decision }
+        for (shadow, result) in responses {
+            guard let result, result.differs(from: own) else { continue }
             shadow.vm.counters.differed(hook)
             let reason =
-                "\(link.plugin.id) \(own.described(besides: answer)), "
-                + "\(shadow.plugin.id) \(answer.described(besides: own))"
+                "\(link.plugin.id) \(own.described(besides: result)), "
+                + "\(shadow.plugin.id) \(result.described(besides: own))"
             shadow.plugin.logBounded(.info, "decision differs", scope.described(hook, reason))
         }
         return decision
@@ -73,21 +73,21 @@ extension HookChain {
     /// The same for a credential.
     func authenticateWithShadows(_ link: Link, _ request: AuthnRequest, _ cacheKey: [UInt8]?) -> AuthnOutcome? {
         let noted = records.count
-        var answers: [(shadow: Link, answer: String)] = []
+        var responses: [(shadow: Link, result: String)] = []
         for shadow in link.shadows where shadow.plugin.hooks.contains(.authn) {
-            let (outcome, answer) = identify(shadow, request, nil)
+            let (outcome, result) = identify(shadow, request, nil)
             // A shadow can wait only for a read index.
             if let outcome { return outcome }
-            answers.append((shadow, answer))
+            responses.append((shadow, result))
         }
         let (outcome, own) = identify(link, request, cacheKey)
-        if case .needsReadPoint? = outcome {
+        if case .needsReadIndex? = outcome {
             records.removeLast(records.count - noted)
             return outcome
         }
-        for (shadow, answer) in answers where answer != own {
+        for (shadow, result) in responses where result != own {
             shadow.vm.counters.differed(.authn)
-            let reason = "\(link.plugin.id) \(own), \(shadow.plugin.id) \(answer)"
+            let reason = "\(link.plugin.id) \(own), \(shadow.plugin.id) \(result)"
             shadow.plugin.logBounded(.info, "decision differs", described(request, reason))
         }
         return outcome
@@ -95,7 +95,7 @@ extension HookChain {
 
     private func identify(
         _ link: Link, _ request: AuthnRequest, _ cacheKey: [UInt8]?
-    ) -> (AuthnOutcome?, answer: String) {
+    ) -> (AuthnOutcome?, result: String) {
         foundIdentity = nil
         let noted = records.count
         let outcome = authenticateOne(link.plugin, link.vm, request, cacheKey)
@@ -107,13 +107,13 @@ extension HookChain {
     }
 
     /// The decision of the hook that ran last; nil if the circuit breaker skipped it.
-    private func lastAnswer() -> Answer? {
+    private func lastResponse() -> VersionResult? {
         guard let record = records.last else { return nil }
         let reason = record.detail?.text ?? ""
         switch record.verdict {
-        case .allow, .changed: return Answer(ops: discardedOps ?? scope.request.ops)
-        case .deny, .wouldDeny: return Answer(kind: .refuses, ops: [], reason: reason)
-        case .error: return Answer(kind: .fails, ops: [], reason: reason)
+        case .allow, .changed: return VersionResult(ops: discardedOps ?? scope.request.ops)
+        case .deny, .wouldDeny: return VersionResult(kind: .refuses, ops: [], reason: reason)
+        case .error: return VersionResult(kind: .fails, ops: [], reason: reason)
         case .skipped: return nil
         }
     }

@@ -4,16 +4,16 @@ import MoonraftRPC
 /// Runs the request hooks of one event loop, or of the worker that checks passwords. It has one VM for each binding and
 /// needs no lock. Confined to its owner's thread.
 ///
-/// For each request call ``beginRequest(hasReadPoint:)``, then the stages in the order of docs/plugins/guide.md.
+/// For each request call ``beginRequest(hasReadIndex:)``, then the stages in the order of docs/plugins/guide.md.
 /// ``records`` then has the decisions for the audit record.
 package final class HookChain {
     package let set: PluginSet
     package let role: VMRole
 
-    /// The decisions since ``beginRequest(hasReadPoint:)``, in order.
+    /// The decisions since ``beginRequest(hasReadIndex:)``, in order.
     package internal(set) var records: [DecisionRecord] = []
 
-    /// What the hooks since ``beginRequest(hasReadPoint:)`` require.
+    /// What the hooks since ``beginRequest(hasReadIndex:)`` require.
     private var requirements: [RequestRequirements.Item] = [] {
         didSet {
             scope.earlierRequirements = requirements.count
@@ -109,7 +109,7 @@ package final class HookChain {
             do throws(PluginVM.Failure) {
                 try vm.build()
             } catch {
-                plugin.log(.error, "plugin VM cannot be built", [("error", error.text)])
+                plugin.log(.error, "plugin VM cannot be built", [("error", error.message)])
             }
             return vm
         }
@@ -135,10 +135,10 @@ package final class HookChain {
 
     /// Starts a request.
     ///
-    /// - Parameter hasReadPoint: whether the store has every write that was acknowledged before the request arrived. If
+    /// - Parameter hasReadIndex: whether the store has every write that was acknowledged before the request arrived. If
     ///   not, the hooks run up to the first one that reads the store.
-    package func beginRequest(hasReadPoint: Bool = true) {
-        scope.hasReadPoint = hasReadPoint
+    package func beginRequest(hasReadIndex: Bool = true) {
+        scope.hasReadIndex = hasReadIndex
         resumed = nil
         start = .first
         records = []
@@ -276,7 +276,7 @@ package final class HookChain {
                 return .wait(for: scope.replay.wantedLease == nil ? .readIndex : .lease)
             }
             if isOpen { link.breaker.succeeded() }
-            guard case .refused = result else {
+            guard case .rejected = result else {
                 restores = plugin.mode != .enforce
                 if plugin.mode != .audit && plugin.mode != .shadow && !scope.warnings.isEmpty {
                     warnings.append(contentsOf: scope.warnings.map { "\(plugin.id): \($0)" })
@@ -290,13 +290,13 @@ package final class HookChain {
                 return nil
             }
             restores = true
-            return try refused(hook, plugin, vm, &warnings)
+            return try rejected(hook, plugin, vm, &warnings)
         } catch {
             restores = true
             // A malformed rejection still rejects. It neither allows the request nor opens the breaker.
-            let isExcused = isOpen && !error.isRefusal
+            let isExcused = isOpen && !error.isRejection
             if isExcused { link.breaker.failed(now: clock.monotonic()) }
-            let text = scope.withoutValues("\(error.kind.name): \(error.text)")
+            let text = scope.withoutValues("\(error.kind.name): \(error.message)")
             note(plugin, hook, .error, vm: vm, text: text)
             guard !isExcused, plugin.mode == .enforce else {
                 if plugin.mode == .warn {
@@ -311,16 +311,16 @@ package final class HookChain {
         }
     }
 
-    private func refused(
+    private func rejected(
         _ hook: PluginHook, _ plugin: LoadedPlugin, _ vm: PluginVM, _ warnings: inout [String]
     ) throws(PluginVM.Failure) -> Decision? {
-        let reason = vm.refusalText.isEmpty ? "denied" : scope.withoutValues(vm.refusalText)
+        let reason = vm.rejectionMessage.isEmpty ? "denied" : scope.withoutValues(vm.rejectionMessage)
         var code = RPCCode.invalidArgument
-        if hook != .authz && !vm.refusalCode.isEmpty {
-            let name = String(decoding: vm.refusalCode, as: UTF8.self)
+        if hook != .authz && !vm.rejectionCode.isEmpty {
+            let name = String(decoding: vm.rejectionCode, as: UTF8.self)
             guard let known = RPCCode.ofAdmissionHooks.first(where: { $0.luaName == name }) else {
                 throw PluginVM.Failure(
-                    kind: .result, text: "\"\(name)\" is not a code that a hook may use", isRefusal: true)
+                    kind: .result, message: "\"\(name)\" is not a code that a hook may use", isRejection: true)
             }
             code = known
         }

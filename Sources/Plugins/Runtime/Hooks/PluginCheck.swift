@@ -4,18 +4,21 @@ import MoonraftSettings
 /// The checks that need Lua: the syntax of every file, the hooks of the entry table, and `init`.
 package enum PluginCheck {
     /// The maximum number of log lines for the lint errors of one plugin.
-    private static let maximumMistakes = 10
+    private static let maximumErrors = 10
 
     /// The log message about an `init` that has failed after it read a placeholder.
     package static let undecided = "init needs a secret or file that only the members have"
 
     package static func run(_ plugin: LoadedPlugin) throws(PluginError) {
         try syntax(plugin.package, tests: false)
-        for mistake in PluginLint.mistakes(plugin.package, plugin.manifest).prefix(maximumMistakes) {
-            // Not an error, because the code may never run. `plugin check` refuses it.
+        for lintError in PluginLint.errors(plugin.package, plugin.manifest).prefix(maximumErrors) {
+            // Not an error, because the code may never run. `plugin check` rejects it.
             plugin.log(
                 .warning, "mistake in a plugin",
-                [("place", "\(plugin.package.directory)/\(mistake.file):\(mistake.line)"), ("reason", mistake.text)])
+                [
+                    ("place", "\(plugin.package.directory)/\(lintError.file):\(lintError.line)"),
+                    ("reason", lintError.message),
+                ])
         }
         guard plugin.mode != .off else { return }
         var roles: [VMRole] = []
@@ -29,13 +32,14 @@ package enum PluginCheck {
             do {
                 try vm.build()
             } catch  where vm.functions.context.hasUsedPlaceholder {
-                plugin.log(.warning, undecided, [("error", error.text)])
+                plugin.log(.warning, undecided, [("error", error.message)])
                 return plugin.skip(.everything)
             } catch {
                 // Lua's messages start with file and line.
                 var problem = PluginError(
-                    location: plugin.binding.location, message: "plugin \"\(plugin.id)\" does not load: \(error.text)")
-                if error.refusesConfiguration { problem.refusal = error.text }
+                    location: plugin.binding.location,
+                    message: "plugin \"\(plugin.id)\" does not load: \(error.message)")
+                if error.rejectsConfiguration { problem.rejection = error.message }
                 throw problem
             }
             if vm.leavesRecords, plugin.hooks.contains(.audit), role == .events {

@@ -78,13 +78,13 @@ package final class PluginSet: Sendable {
     /// Loads and checks every binding: package, manifest, digest, configuration, syntax, declared hooks, `init`.
     ///
     /// - Parameters:
-    ///   - folder: the folder of packages without an explicit path.
+    ///   - directory: the directory of packages without an explicit path.
     ///   - shared: the plugins of the cluster, with their packages. They are listed after the others, but `order`
     ///     determines when they run.
     ///   - previous: the set to be replaced. Bindings with the same id keep their store and metrics.
     /// - Throws: the first error. Nothing outside the new set has changed then.
     package convenience init(
-        bindings own: [PluginBinding], folder: String, environment: PluginEnvironment, shared: SharedBindings? = nil,
+        bindings own: [PluginBinding], directory: String, environment: PluginEnvironment, shared: SharedBindings? = nil,
         previous: PluginSet? = nil
     ) throws(PluginError) {
         let bindings = try shared?.joined(to: own) ?? own
@@ -96,7 +96,7 @@ package final class PluginSet: Sendable {
         var packages: [String: (PluginPackage, PluginManifest)] = [:]
         var plugins: [LoadedPlugin] = []
         for binding in bindings {
-            let path = binding.isShared ? "" : binding.path ?? "\(folder)/\(binding.name)"
+            let path = binding.isShared ? "" : binding.path ?? "\(directory)/\(binding.name)"
             let (package, manifest): (PluginPackage, PluginManifest)
             if binding.isShared, let found = shared?.packages[binding.name] {
                 (package, manifest) = (found, try PluginManifest(found))
@@ -174,7 +174,7 @@ package final class PluginSet: Sendable {
                 for prefix in plugin.prefixes { matcher.add(prefix, own) }
             }
             if environment.auditRule == .any && (rpc == .txn || rpc.changesState) {
-                // A write passes here even if no plugin is bound to it, because it is refused then.
+                // A write passes here even if no plugin is bound to it, because it is rejected then.
                 hooks.insert(.audit)
                 matcher.always.insert(.audit)
             }
@@ -194,7 +194,7 @@ package final class PluginSet: Sendable {
     }
 
     /// A shadow needs decisions to compare with. It must not add `authn` to a node that does not check credentials,
-    /// because that would refuse clients.
+    /// because that would reject clients.
     private static func checkShadows(_ plugins: [LoadedPlugin]) throws(PluginError) {
         for plugin in plugins {
             guard let id = plugin.shadowOf, let original = plugins.first(where: { $0.id == id }) else { continue }
@@ -305,7 +305,7 @@ package final class PluginSet: Sendable {
 
     // MARK: - Statistics
 
-    /// One line for each plugin in mode `warn` that would have refused a request in the last hour. Clients that show the
+    /// One line for each plugin in mode `warn` that would have rejected a request in the last hour. Clients that show the
     /// status of a member show them, too.
     package var recentWarnings: [String] {
         let now = environment.clock.monotonic()

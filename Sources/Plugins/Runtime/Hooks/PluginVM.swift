@@ -8,19 +8,19 @@ import CMoonraftLua
 final class PluginVM {
     struct Failure: Error {
         let kind: HookFailure
-        let text: String
+        let message: String
         /// The hook rejected the request, but in an invalid form. No failure policy turns that into an allow.
-        var isRefusal = false
+        var isRejection = false
         /// The VM could not be created, so the hook did not run. The request or event is not at fault.
         var isBuild = false
         /// `init` has run and does not accept the configuration.
-        var refusesConfiguration = false
+        var rejectsConfiguration = false
     }
 
     /// The return value of a hook.
     enum Return {
         case accepted
-        case refused
+        case rejected
         case table(LuaValue)
         /// The hook was suspended before it read the store, which may not have all acknowledged writes yet. Only its
         /// own variables have changed.
@@ -46,8 +46,8 @@ final class PluginVM {
     private(set) var lastInstructions: UInt64 = 0
     private(set) var lastNanoseconds: UInt64 = 0
     /// The message and code of the last rejection.
-    private(set) var refusalText = ""
-    private(set) var refusalCode: [UInt8] = []
+    private(set) var rejectionMessage = ""
+    private(set) var rejectionCode: [UInt8] = []
 
     /// - Parameter isCheck: whether the VM only serves the check of a set.
     init(_ plugin: LoadedPlugin, role: VMRole, scope: HookScope, isCheck: Bool = false) {
@@ -69,7 +69,7 @@ final class PluginVM {
     /// Creates the VM: loads the libraries and the entry file, and runs `init`.
     func build() throws(Failure) {
         guard handle == nil else { return }
-        guard !isClosed else { throw Failure(kind: .lua, text: "the plugin has been shut down") }
+        guard !isClosed else { throw Failure(kind: .lua, message: "the plugin has been shut down") }
         let now = plugin.environment.clock.monotonic()
         if let buildFailure, now < retryAt { throw buildFailure }
         do {
@@ -108,13 +108,13 @@ final class PluginVM {
             return Unmanaged<HostFunctions>.fromOpaque(context).takeUnretainedValue().context.clock.now()
         }
         guard let created = moonraft_vm_create(&options) else {
-            throw Failure(kind: .memory, text: "the memory budget does not hold Lua's libraries")
+            throw Failure(kind: .memory, message: "the memory budget does not hold Lua's libraries")
         }
         handle = created
         functions.vm = created
         try setGlobals(created)
         guard let record = plugin.package.file(plugin.manifest.entry) else {
-            throw Failure(kind: .lua, text: "no record file")
+            throw Failure(kind: .lua, message: "no record file")
         }
         let budget = plugin.budget(.initialize)
         let status = record.bytes.withUnsafeBufferPointer {
@@ -130,10 +130,11 @@ final class PluginVM {
             }
             if status != MOONRAFT_OK.int32 { throw failure(status) }
             if moonraft_vm_outcome(created).pointee.verdict == 1 {
-                readRefusal(created)
+                readRejection(created)
                 throw Failure(
-                    kind: .lua, text: refusalText.isEmpty ? "init refused the configuration" : refusalText,
-                    refusesConfiguration: true)
+                    kind: .lua,
+                    message: rejectionMessage.isEmpty ? "init rejected the configuration" : rejectionMessage,
+                    rejectsConfiguration: true)
             }
         }
         plugin.shared.memory(moonraft_vm_memory(created), of: counters)
@@ -188,7 +189,7 @@ final class PluginVM {
 
     // MARK: - Calls
 
-    /// Runs a hook. After a refusal, ``refusalText`` and ``refusalCode`` have its message and code.
+    /// Runs a hook. After a rejection, ``rejectionMessage`` and ``rejectionCode`` have its message and code.
     ///
     /// - Throws: why the call failed. The failure is counted, and a VM that exceeded a budget is destroyed.
     func call(
@@ -199,17 +200,17 @@ final class PluginVM {
                 try build()
             } catch {
                 counters.called(hook, nanoseconds: 0, slow: false, failure: error.kind)
-                throw Failure(kind: error.kind, text: error.text, isBuild: true)
+                throw Failure(kind: error.kind, message: error.message, isBuild: true)
             }
         }
-        guard let handle else { throw Failure(kind: .lua, text: "no VM") }
-        if LoadedPlugin.recallable.contains(hook), recall(hook) { return .accepted }
+        guard let handle else { throw Failure(kind: .lua, message: "no VM") }
+        if LoadedPlugin.cacheable.contains(hook), lookUpCache(hook) { return .accepted }
         functions.tokens.beginCall()
         let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC
         let requestBytes = isAboutRequest ? scope.requestBytes : 0
         let budget = plugin.budget(hook, requestBytes: requestBytes)
         let status: Int32
-        functions.mayStop = !scope.hasReadPoint && mayRunAgain && HookSet.request.contains(hook)
+        functions.mayStop = !scope.hasReadIndex && mayRunAgain && HookSet.request.contains(hook)
         defer { functions.mayStop = false }
         if let data {
             status = data.withUnsafeBufferPointer {
@@ -236,8 +237,8 @@ final class PluginVM {
             switch outcome.verdict {
             case 0: return .accepted
             case 1:
-                readRefusal(handle)
-                return .refused
+                readRejection(handle)
+                return .rejected
             default:
                 return .table(LuaDecoder.decode(UnsafeRawBufferPointer(start: outcome.data, count: outcome.data_count)))
             }
@@ -252,17 +253,17 @@ final class PluginVM {
         }
         plugin.logBounded(
             .error, "hook failed",
-            [("hook", hook.name), ("reason", failure.kind.name), ("error", scope.withoutValues(failure.text))])
+            [("hook", hook.name), ("reason", failure.kind.name), ("error", scope.withoutValues(failure.message))])
         throw failure
     }
 
-    /// Whether ``recall(_:)`` has ever succeeded.
-    private(set) var hasRecalled = false
+    /// Whether ``lookUpCache(_:)`` has ever succeeded.
+    private(set) var hasCacheHit = false
 
     /// Whether a pure hook has a cached allow for the request in the scope. If so, this counts as a call.
-    func recall(_ hook: PluginHook) -> Bool {
-        guard let handle, moonraft_vm_recall(handle, hook.rawValue, scope.view) != 0 else { return false }
-        hasRecalled = true
+    func lookUpCache(_ hook: PluginHook) -> Bool {
+        guard let handle, moonraft_vm_look_up_cache(handle, hook.rawValue, scope.view) != 0 else { return false }
+        hasCacheHit = true
         (lastInstructions, lastNanoseconds) = (0, 0)
         counters.called(hook, nanoseconds: 0, slow: false, failure: nil)
         return true
@@ -287,7 +288,7 @@ final class PluginVM {
             return try functions.records.take(record)
         } catch {
             counters.called(.audit, nanoseconds: 0, slow: false, failure: .lua)
-            throw Failure(kind: .lua, text: error.message)
+            throw Failure(kind: .lua, message: error.message)
         }
     }
 
@@ -297,7 +298,7 @@ final class PluginVM {
             return try functions.changes.take(events)
         } catch {
             counters.called(.onEvent, nanoseconds: 0, slow: false, failure: .lua)
-            throw Failure(kind: .lua, text: error.message)
+            throw Failure(kind: .lua, message: error.message)
         }
     }
 
@@ -320,11 +321,11 @@ final class PluginVM {
         }
     }
 
-    private func readRefusal(_ vm: OpaquePointer) {
+    private func readRejection(_ vm: OpaquePointer) {
         let outcome = moonraft_vm_outcome(vm).pointee
-        refusalText = String(
+        rejectionMessage = String(
             decoding: UnsafeBufferPointer(start: outcome.text, count: outcome.text_count), as: UTF8.self)
-        refusalCode = Array(UnsafeBufferPointer(start: outcome.code, count: outcome.code_count))
+        rejectionCode = Array(UnsafeBufferPointer(start: outcome.code, count: outcome.code_count))
     }
 
     private func failure(_ status: Int32) -> Failure {
@@ -336,10 +337,10 @@ final class PluginVM {
         case MOONRAFT_BAD_RESULT.int32: kind = .result
         default: kind = .lua
         }
-        guard let handle else { return Failure(kind: kind, text: "no VM") }
+        guard let handle else { return Failure(kind: kind, message: "no VM") }
         let outcome = moonraft_vm_outcome(handle).pointee
         let text = String(decoding: UnsafeBufferPointer(start: outcome.text, count: outcome.text_count), as: UTF8.self)
-        return Failure(kind: kind, text: text, isRefusal: outcome.verdict == MOONRAFT_VERDICT_BAD_REFUSAL.int32)
+        return Failure(kind: kind, message: text, isRejection: outcome.verdict == MOONRAFT_VERDICT_BAD_REJECTION.int32)
     }
 
     /// Updates the memory gauge. Call it periodically, not for each request.

@@ -34,7 +34,7 @@ package final class RequestRequirements {
 
     /// The consequences of unmet requirements.
     package struct Outcome {
-        /// Why the request was refused; nil if all of them were only advisory.
+        /// Why the request was rejected; nil if all of them were only advisory.
         package var denial: RPCStatus?
         package var warnings: [String] = []
         /// For the audit record.
@@ -76,21 +76,21 @@ package final class RequestRequirements {
 
     /// Counts the shadows that disagree with their plugin about the write.
     private func compareShadows(_ unmet: [Int], _ request: PluginRequest, _ identity: PluginIdentity) {
-        let refusing = Set(unmet.filter(items.indices.contains).map { items[$0].plugin.id })
+        let rejecting = Set(unmet.filter(items.indices.contains).map { items[$0].plugin.id })
         var compared: Set<String> = []
         for item in items {
             guard let id = item.plugin.shadowOf, compared.insert(item.plugin.id).inserted,
-                refusing.contains(id) != refusing.contains(item.plugin.id)
+                rejecting.contains(id) != rejecting.contains(item.plugin.id)
             else { continue }
             item.counters.differed(item.hook)
-            let (refuses, agrees) = refusing.contains(id) ? (id, item.plugin.id) : (item.plugin.id, id)
+            let (rejects, agrees) = rejecting.contains(id) ? (id, item.plugin.id) : (item.plugin.id, id)
             item.plugin.logBounded(
                 .info, "decision differs",
-                HookScope.described(request, identity, item.hook, "\(agrees) agrees, \(refuses) refuses"))
+                HookScope.described(request, identity, item.hook, "\(agrees) agrees, \(rejects) refuses"))
         }
     }
 
-    /// Why the request is refused if a member does not support requirements.
+    /// Why the request is rejected if a member does not support requirements.
     package var unknownToMembers: String {
         "plugin \(items[0].plugin.id): a member has not said yet that it can check requirements; start and upgrade all "
             + "members"

@@ -51,7 +51,7 @@ extension LuaReader {
             // Only a string in parentheses has methods.
             return shape
         case (.number, _), (.symbol, "..."), (.keyword, "true"): return .unknown
-        case (.keyword, "false"), (.keyword, "nil"): return .refusal
+        case (.keyword, "false"), (.keyword, "nil"): return .rejection
         case (.keyword, "function"):
             try function(named: nil)
             return .unknown

@@ -30,7 +30,7 @@ extension LuaReader {
                     try alternatives()
                 } else {
                     let value = try expression()
-                    if name == "code" { note(line, vocabulary.returned([.refusal, .unknown, value], isHook: true)) }
+                    if name == "code" { note(line, vocabulary.returned([.rejection, .unknown, value], isHook: true)) }
                 }
             } else {
                 isKnown = false

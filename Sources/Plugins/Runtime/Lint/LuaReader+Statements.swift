@@ -11,7 +11,7 @@ extension LuaReader {
     mutating func statement() throws(Lost) {
         depth += 1
         defer { depth -= 1 }
-        guard depth < Self.maximumDepth, mistakes.count < Self.maximumMistakes else { throw Lost() }
+        guard depth < Self.maximumDepth, errors.count < Self.maximumErrors else { throw Lost() }
         if token.kind == .symbol || token.kind == .name { return try plainStatement() }
         let word = token.text
         advance()
@@ -92,7 +92,7 @@ extension LuaReader {
         let values = take("=") ? try expressions() : []
         for (i, name) in names.enumerated() {
             // A variable without a value is nil.
-            declare(name, i < values.count ? values[i] : values.isEmpty ? .refusal : .unknown)
+            declare(name, i < values.count ? values[i] : values.isEmpty ? .rejection : .unknown)
         }
     }
 

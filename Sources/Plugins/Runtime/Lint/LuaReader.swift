@@ -10,7 +10,7 @@ struct LuaReader {
     /// The hook that runs the code, if that is certain.
     var hook: HookSet?
     var depth = 0
-    var mistakes: [LuaMistake] = []
+    var errors: [LuaLintError] = []
     /// The arguments of local functions, as known from the last round and as found in this one.
     let helpers: LuaHelpers
     var found = LuaHelpers()
@@ -21,10 +21,10 @@ struct LuaReader {
 
     static let maximumDepth = 200
     /// The analysis stops after this many errors.
-    static let maximumMistakes = 100
+    static let maximumErrors = 100
     struct Lost: Error {}
 
-    static func mistakes(in source: LuaSource, _ vocabulary: LuaVocabulary) -> [LuaMistake] {
+    static func errors(in source: LuaSource, _ vocabulary: LuaVocabulary) -> [LuaLintError] {
         var helpers = LuaHelpers()
         // The first passes only infer the arguments of helper functions, including those that other helpers pass on.
         for _ in 0..<2 {
@@ -41,7 +41,7 @@ struct LuaReader {
         }
         let isLibrary = !source.isEntry && !reader.usesHost
         return isLibrary
-            ? reader.mistakes : reader.mistakes.map { LuaMistake(file: $0.file, line: $0.line, text: $0.text) }
+            ? reader.errors : reader.errors.map { LuaLintError(file: $0.file, line: $0.line, message: $0.message) }
     }
 
     /// Returns false if there is code that this reader does not understand. The errors found so far remain valid.
@@ -89,8 +89,8 @@ struct LuaReader {
     }
 
     mutating func note(_ line: Int, _ problem: String?, unavailable: String? = nil) {
-        guard let problem, mistakes.last?.line != line || mistakes.last?.text != problem else { return }
-        mistakes.append(LuaMistake(file: source.path, line: line, text: problem, unavailable: unavailable))
+        guard let problem, errors.last?.line != line || errors.last?.message != problem else { return }
+        errors.append(LuaLintError(file: source.path, line: line, message: problem, unavailable: unavailable))
     }
 
     /// A global or a library's field that the sandbox does not have. Code may test which Lua version it runs on.
@@ -113,7 +113,7 @@ struct LuaReader {
     mutating func assign(_ name: String, _ shape: LuaShape) {
         for i in scopes.indices.reversed() {
             guard let old = scopes[i][name] else { continue }
-            if case .refusal = old { scopes[i][name] = shape } else { scopes[i][name] = .unknown }
+            if case .rejection = old { scopes[i][name] = shape } else { scopes[i][name] = .unknown }
             return
         }
     }

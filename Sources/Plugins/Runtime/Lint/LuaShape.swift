@@ -10,7 +10,7 @@ indirect enum LuaShape: Sendable {
     /// A string that has one of these values; named as in the code.
     case choice(String, [String])
     /// `false` or `nil`.
-    case refusal
+    case rejection
     /// A library or a group of host functions.
     case module(String)
     /// A function of a module, or a global one without a module.
@@ -47,13 +47,13 @@ indirect enum LuaShape: Sendable {
 }
 
 /// An error in the Lua code of a package.
-package struct LuaMistake: Sendable, Equatable, CustomStringConvertible {
+package struct LuaLintError: Sendable, Equatable, CustomStringConvertible {
     /// Path below the package.
     package let file: String
     package let line: Int
-    package let text: String
+    package let message: String
     /// The name that is missing, if a portable library may use it in code that never runs here.
     var unavailable: String?
 
-    package var description: String { "\(file):\(line): \(text)" }
+    package var description: String { "\(file):\(line): \(message)" }
 }

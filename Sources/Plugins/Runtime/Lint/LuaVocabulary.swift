@@ -278,17 +278,17 @@ struct LuaVocabulary {
         return "\(name) is never \"\(text)\"" + near
     }
 
-    /// A refusal with an unknown code.
+    /// A rejection with an unknown code.
     ///
     /// - Parameter isHook: whether the value certainly goes to the host.
     func returned(_ values: [LuaShape], isHook: Bool) -> String? {
-        guard values.count == 3, case .refusal = values[0], case .literal(let code) = values[2] else { return nil }
+        guard values.count == 3, case .rejection = values[0], case .literal(let code) = values[2] else { return nil }
         let codes = RPCCode.ofAdmissionHooks.map(\.luaName)
         if codes.contains(code) { return nil }
         let near = suggestion(code, codes) { "\"\($0)\"" }
         if near.isEmpty && !isHook { return nil }
         let all = codes.map { "\"\($0)\"" }.joined(separator: ", ")
-        return "\"\(code)\" is not a code for a refusal" + (near.isEmpty ? "; there are \(all)" : near)
+        return "\"\(code)\" is not a code for a rejection" + (near.isEmpty ? "; there are \(all)" : near)
     }
 
     /// Whether a name cannot mean a module of this package, not even with a wrong or missing prefix.

@@ -2,7 +2,7 @@
 /// occur. The package must compile.
 package enum PluginLint {
     /// The errors by file and line. Test files are not checked, because tests run them.
-    package static func mistakes(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaMistake] {
+    package static func errors(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaLintError] {
         findings(package, manifest).filter { $0.unavailable == nil }
     }
 
@@ -15,10 +15,10 @@ package enum PluginLint {
         }
     }
 
-    private static func findings(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaMistake] {
+    private static func findings(_ package: PluginPackage, _ manifest: PluginManifest) -> [LuaLintError] {
         let vocabulary = LuaVocabulary(manifest, package)
         return package.files.filter { $0.path.hasSuffix(".lua") && !$0.path.hasPrefix("tests/") }.flatMap { file in
-            LuaReader.mistakes(in: LuaSource(file, isEntry: file.path == manifest.entry), vocabulary)
+            LuaReader.errors(in: LuaSource(file, isEntry: file.path == manifest.entry), vocabulary)
         }
     }
 }

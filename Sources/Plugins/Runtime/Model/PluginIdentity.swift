@@ -55,10 +55,10 @@ package enum AuthnOutcome: Sendable {
     case identity(PluginIdentity)
     /// No plugin knows the credential.
     case pass
-    /// A plugin refused it or failed. The message is for the log and audit records, not for the client.
+    /// A plugin rejected it or failed. The message is for the log and audit records, not for the client.
     case deny(text: String)
     /// A password on an event loop: pass it to the worker's ``HookChain``.
     case needsWorker
     /// A hook reads the store, which may not have all acknowledged writes yet. Retry after a read index.
-    case needsReadPoint
+    case needsReadIndex
 }

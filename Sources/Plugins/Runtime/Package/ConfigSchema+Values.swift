@@ -84,7 +84,7 @@ extension ConfigSchema {
         }
     }
 
-    /// Reads a table with these fields. Fills in defaults, and refuses missing required fields and unknown ones.
+    /// Reads a table with these fields. Fills in defaults, and rejects missing required fields and unknown ones.
     package static func read(
         fields: [(name: String, schema: ConfigSchema)], reader: TOMLReader?, location: TOMLLocation,
         into values: inout ConfigValues

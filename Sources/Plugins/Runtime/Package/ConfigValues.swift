@@ -58,7 +58,7 @@ package struct ConfigValues: Sendable {
         _ path: String, _ fail: (String) -> ConfigurationError
     ) throws(ConfigurationError) {
         if isConfined, path.hasPrefix("/") || path.split(separator: "/").contains("..") {
-            throw fail("\(path): a set of the cluster can only use files below the folder of the configuration file")
+            throw fail("\(path): a set of the cluster can only use files below the directory of the configuration file")
         }
     }
 

@@ -3,11 +3,11 @@ import MoonraftSettings
 /// Why a plugin or a set of plugins cannot be loaded.
 package struct PluginError: Error, Equatable, Sendable, CustomStringConvertible {
     package let location: TOMLLocation?
-    /// The file or folder, if the error has no location in a TOML file.
+    /// The file or directory, if the error has no location in a TOML file.
     package let file: String?
     package let message: String
-    /// Why `init` refuses the configuration; nil for any other error.
-    package var refusal: String?
+    /// Why `init` rejects the configuration; nil for any other error.
+    package var rejection: String?
 
     package init(file: String? = nil, message: String) {
         location = nil

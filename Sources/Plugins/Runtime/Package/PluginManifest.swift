@@ -69,7 +69,7 @@ package struct PluginManifest: Sendable {
         ])
         name = try reader.requiredString("name")
         guard name == package.name else {
-            throw reader.error("name", "\"\(name)\" is not the name of the folder, \"\(package.name)\"")
+            throw reader.error("name", "\"\(name)\" is not the name of the directory, \"\(package.name)\"")
         }
         version = try reader.requiredString("version")
         guard !version.isEmpty, version.utf8.count <= 64 else {

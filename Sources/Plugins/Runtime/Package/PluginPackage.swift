@@ -8,7 +8,7 @@ import MoonraftText
     import Glibc
 #endif
 
-/// A plugin's folder, read into memory once. So the same bytes are digested, checked and run.
+/// A plugin's directory, read into memory once. So the same bytes are digested, checked and run.
 package final class PluginPackage: Sendable {
     package struct File: Sendable {
         /// Path below the package, with `/` between parts.
@@ -29,7 +29,7 @@ package final class PluginPackage: Sendable {
     /// `sha256:` and the hex digest of the tree.
     package let digest: String
 
-    /// Reads the folder at `directory`.
+    /// Reads the directory at `directory`.
     ///
     /// - Throws: the first file that cannot be part of a package, because it is a link, a special file, too large or
     ///   badly named.
@@ -37,7 +37,7 @@ package final class PluginPackage: Sendable {
         var trimmed = directory
         while trimmed.count > 1 && trimmed.hasSuffix("/") { trimmed.removeLast() }
         self.directory = trimmed
-        // The folder's own name, even if the path ends in "." or the like.
+        // The directory's own name, even if the path ends in "." or the like.
         var resolved = trimmed
         if let real = realpath(trimmed, nil) {
             resolved = String(cString: real)
@@ -55,7 +55,7 @@ package final class PluginPackage: Sendable {
         digest = Self.digest(files)
     }
 
-    /// Creates a package in memory, under the same rules as a folder.
+    /// Creates a package in memory, under the same rules as a directory.
     ///
     /// - Throws: the first file that cannot be part of a package.
     package init(name: String, files: [(path: String, bytes: [UInt8])]) throws(PluginError) {
@@ -109,7 +109,7 @@ package final class PluginPackage: Sendable {
         mutating func read(directory: Int32, prefix: String, depth: Int) throws(PluginError) {
             guard depth <= PluginPackage.maximumDepth else {
                 close(directory)
-                throw error(prefix, "folders are nested too deep")
+                throw error(prefix, "directories are nested too deep")
             }
             guard let stream = fdopendir(directory) else {
                 close(directory)
@@ -142,7 +142,7 @@ package final class PluginPackage: Sendable {
             }
             let descriptor = openat(directory, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
             guard descriptor >= 0 else {
-                throw error(path, errno == ELOOP ? "symbolic links are refused" : FileReading.reason(errno))
+                throw error(path, errno == ELOOP ? "symbolic links are rejected" : FileReading.reason(errno))
             }
             var info = stat()
             guard fstat(descriptor, &info) == 0 else {
@@ -167,7 +167,7 @@ package final class PluginPackage: Sendable {
             try take(path, bytes)
         }
 
-        /// Adds a file that was never in a folder.
+        /// Adds a file that was never in a directory.
         mutating func add(path: String, bytes: [UInt8]) throws(PluginError) {
             let parts = path.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
             var prefix = ""
@@ -199,7 +199,7 @@ package final class PluginPackage: Sendable {
                 guard luaTotal <= PluginPackage.maximumLuaBytes else {
                     throw error(path, "the package has more than \(PluginPackage.maximumLuaBytes) bytes of Lua")
                 }
-                guard bytes.first != 0x1B else { throw error(path, "precompiled Lua is refused") }
+                guard bytes.first != 0x1B else { throw error(path, "precompiled Lua is rejected") }
             }
             files.append(File(path: path, bytes: bytes))
         }

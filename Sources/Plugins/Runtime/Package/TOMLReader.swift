@@ -15,7 +15,7 @@ package struct TOMLReader {
 
     package func name(_ key: String) -> String { path.isEmpty ? key : "\(path).\(key)" }
 
-    /// Refuses keys that are not in `known`, and suggests the nearest one.
+    /// Rejects keys that are not in `known`, and suggests the nearest one.
     package func allow(_ known: [String]) throws(ConfigurationError) {
         for key in table.keys where !known.contains(key) {
             let message = "unknown key \(name(key))" + suggestion(key, known, name)

@@ -1,7 +1,7 @@
 import MoonraftMVCC
 
 /// A small store in memory that tests of plugins read through `kv`.
-package final class FakeStore: JudgingStore {
+package final class FakeStore: EvaluatingStore {
     private let times: Times
     package var leases: [Int64: PluginLease] = [:]
 
@@ -24,7 +24,7 @@ package final class FakeStore: JudgingStore {
         super.init(store: MVCCStore(), reader: NoRecords(), written: times.written)
     }
 
-    package override func lease(_ id: Int64) -> PluginLease.Answer { leases[id].map { .found($0) } ?? .absent }
+    package override func lease(_ id: Int64) -> PluginLease.Response { leases[id].map { .found($0) } ?? .absent }
 
     package func put(_ key: [UInt8], _ value: [UInt8], lease: Int64 = 0) {
         write { store in

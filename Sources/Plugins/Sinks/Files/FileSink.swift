@@ -71,8 +71,10 @@ package final class FileSink: PluginSink {
             }
             var info = stat()
             guard lstat(current, &info) == 0 else { throw SinkError("\(current): \(FileReading.reason(errno))") }
-            // The operator may make the root a symbolic link, but not the folders below it.
-            guard info.st_mode & S_IFMT == S_IFDIR || part.isEmpty else { throw SinkError("\(current): not a folder") }
+            // The operator may make the root a symbolic link, but not the directories below it.
+            guard info.st_mode & S_IFMT == S_IFDIR || part.isEmpty else {
+                throw SinkError("\(current): not a directory")
+            }
         }
     }
 
@@ -248,10 +250,10 @@ package final class FileSink: PluginSink {
         size = 0
         begun = 0
         try openFile()
-        let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        if folder >= 0 {
-            fsync(folder)
-            Glibc.close(folder)
+        let directoryDescriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        if directoryDescriptor >= 0 {
+            fsync(directoryDescriptor)
+            Glibc.close(directoryDescriptor)
         }
         let old = RotatedFiles.names(of: path)
         for name in old.prefix(max(0, old.count - options.maximumFiles)) { unlink("\(directory)/\(name)") }

@@ -7,15 +7,15 @@
 package enum RotatedFiles {
     /// Names of the rotated files of `path`, oldest first.
     package static func names(of path: String) -> [String] {
-        let (folder, base) = split(path)
+        let (directory, base) = split(path)
         let prefix = base + "."
-        return names(in: folder).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
+        return names(in: directory).filter { $0.hasPrefix(prefix) && isStamp($0.dropFirst(prefix.count)) }.sorted()
     }
 
     /// The file with its rotated files, oldest first.
     package static func all(of path: String) -> [String] {
-        let folder = split(path).folder
-        return names(of: path).map { folder.isEmpty ? $0 : "\(folder)/\($0)" } + [path]
+        let directory = split(path).directory
+        return names(of: path).map { directory.isEmpty ? $0 : "\(directory)/\($0)" } + [path]
     }
 
     /// When a file was rotated, as `YYYYMMDDTHHMMSS`; nil for a current file.
@@ -35,9 +35,9 @@ package enum RotatedFiles {
         text.count >= 15 && text.prefix(8).allSatisfy(\.isNumber) && text.dropFirst(8).first == "T"
     }
 
-    /// The names in a folder; none if it cannot be read.
-    package static func names(in folder: String) -> [String] {
-        guard let stream = opendir(folder.isEmpty ? "." : folder) else { return [] }
+    /// The names in a directory; none if it cannot be read.
+    package static func names(in directory: String) -> [String] {
+        guard let stream = opendir(directory.isEmpty ? "." : directory) else { return [] }
         defer { closedir(stream) }
         var names: [String] = []
         while let entry = readdir(stream) {
@@ -49,9 +49,9 @@ package enum RotatedFiles {
         return names
     }
 
-    private static func split(_ path: String) -> (folder: String, name: String) {
+    private static func split(_ path: String) -> (directory: String, name: String) {
         guard let slash = path.lastIndex(of: "/") else { return ("", path) }
-        let folder = String(path[..<slash])
-        return (folder.isEmpty ? "/" : folder, String(path[path.index(after: slash)...]))
+        let directory = String(path[..<slash])
+        return (directory.isEmpty ? "/" : directory, String(path[path.index(after: slash)...]))
     }
 }

@@ -6,9 +6,9 @@ protocol Backlog: Sendable {
     /// Adds whole lines, each with its newline. When this returns, they are as durable as this backlog makes them.
     func append(_ lines: UnsafeRawBufferPointer, count: Int) throws(SinkError)
     /// The first lines, which stay until they are dropped: at most `count`, and `bytes` unless a single line is larger.
-    func first(_ count: Int, bytes: Int) throws(SinkError) -> Parcel?
+    func first(_ count: Int, bytes: Int) throws(SinkError) -> ExportBatch?
     /// Drops the first lines. Returns false if they are gone already.
-    func drop(_ parcel: Parcel) -> Bool
+    func drop(_ batch: ExportBatch) -> Bool
     /// Drops everything, and returns the number of dropped lines.
     func clear() -> Int
     /// The number of queued bytes.
@@ -33,7 +33,7 @@ final class MemoryBacklog: Backlog {
     /// Above these limits, feeds wait.
     private static let manyBytes = 8 << 20
     private static let manyLines = 5_000
-    /// Above this limit, lines are refused. A plugin can write many lines about one event.
+    /// Above this limit, lines are rejected. A plugin can write many lines about one event.
     private static let mostBytes = 64 << 20
     private let state = Mutex(State())
 
@@ -51,27 +51,27 @@ final class MemoryBacklog: Backlog {
         guard isAccepted else { throw SinkError("too many lines wait for the receiver") }
     }
 
-    func first(_ count: Int, bytes: Int) -> Parcel? {
+    func first(_ count: Int, bytes: Int) -> ExportBatch? {
         state.withLock { state in
-            var parcel = Parcel(epoch: state.epoch)
+            var batch = ExportBatch(epoch: state.epoch)
             var offset = state.offset
             for chunk in state.chunks {
-                let before = parcel.bytes.count
-                chunk.withUnsafeBytes { parcel.add($0[offset...], count, bytes) }
+                let before = batch.bytes.count
+                chunk.withUnsafeBytes { batch.add($0[offset...], count, bytes) }
                 // A short line of a later chunk might still fit, but it must not overtake earlier lines.
-                if parcel.bytes.count - before < chunk.count - offset { break }
+                if batch.bytes.count - before < chunk.count - offset { break }
                 offset = 0
             }
-            return parcel.count == 0 ? nil : parcel
+            return batch.count == 0 ? nil : batch
         }
     }
 
-    func drop(_ parcel: Parcel) -> Bool {
+    func drop(_ batch: ExportBatch) -> Bool {
         state.withLock { state in
-            guard parcel.epoch == state.epoch else { return false }
-            state.size -= parcel.bytes.count
-            state.count -= parcel.count
-            state.offset += parcel.bytes.count
+            guard batch.epoch == state.epoch else { return false }
+            state.size -= batch.bytes.count
+            state.count -= batch.count
+            state.offset += batch.bytes.count
             while let first = state.chunks.first, state.offset >= first.count {
                 state.offset -= state.chunks.removeFirst().count
             }
@@ -89,7 +89,7 @@ final class MemoryBacklog: Backlog {
     func save() {}
 }
 
-extension Parcel {
+extension ExportBatch {
     /// Adds whole lines up to the limits. A first line may be larger than `bytes`.
     mutating func add(_ lines: Slice<UnsafeRawBufferPointer>, _ count: Int, _ bytes: Int) {
         let lines = UnsafeRawBufferPointer(rebasing: lines)

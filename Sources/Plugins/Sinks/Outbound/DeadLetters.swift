@@ -1,6 +1,6 @@
 import FoundationEssentials
 
-/// The file of lines that their receiver refused. It is opened with the first one. Confined to one thread.
+/// The file of lines that their receiver rejected. It is opened with the first one. Confined to one thread.
 final class DeadLetters {
     /// Below the sink directory.
     let path: String
@@ -12,7 +12,7 @@ final class DeadLetters {
         self.path = path
     }
 
-    func write(_ parcel: Parcel) throws(SinkError) {
+    func write(_ batch: ExportBatch) throws(SinkError) {
         let now = Date().timeIntervalSince1970
         let file: FileSink
         if let open = self.file {
@@ -22,7 +22,7 @@ final class DeadLetters {
             self.file = file
         }
         var failure: SinkError?
-        parcel.forEach { line in
+        batch.forEach { line in
             do throws(SinkError) { try file.write(line, now: now) } catch { failure = error }
         }
         try file.flush(now: now)

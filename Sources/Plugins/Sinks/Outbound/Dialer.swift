@@ -62,7 +62,7 @@ struct Dialer: Sendable {
     static func reason(_ error: any Error) -> String {
         switch error {
         case let error as IOError: return String(cString: strerror(error.errnoCode))
-        case let error as TLSRefusal: return "TLS: \(error.description)"
+        case let error as TLSRejection: return "TLS: \(error.description)"
         case let all as NIOConnectionError:
             if let first = all.connectionErrors.first { return reason(first.error) }
             return "the host \(all.host) is unknown"

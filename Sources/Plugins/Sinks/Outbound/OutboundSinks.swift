@@ -18,7 +18,7 @@ package final class OutboundSinks: Sendable {
     private let log: @Sendable (PluginLogEntry) -> Void
     /// Started with the first sink that needs it.
     private let network = Mutex<Network?>(nil)
-    private let couriers = Mutex([String: Courier]())
+    private let exporters = Mutex([String: Exporter]())
 
     package init(directory: String, log: @escaping @Sendable (PluginLogEntry) -> Void) {
         self.directory = directory
@@ -32,22 +32,22 @@ package final class OutboundSinks: Sendable {
             let network = start()
             let dialer = try Dialer(
                 on: network.loop, target.delivery, protocols: ["http/1.1"], threads: network.threads)
-            let courier = try courier(options, "webhook", target.delivery, network)
-            courier.start({ WebhookCarrier(target, dialer) }, most: target.batch, patience: target.delivery.patience)
-            return RemoteSink(courier)
+            let exporter = try exporter(options, "webhook", target.delivery, network)
+            exporter.start({ WebhookTransport(target, dialer) }, most: target.batch, patience: target.delivery.patience)
+            return RemoteSink(exporter)
         case .syslog(let target):
             let network = start()
-            let courier: Courier
-            let carrier: @Sendable () -> any Carrier
+            let exporter: Exporter
+            let transport: @Sendable () -> any ExportTransport
             if case .tcp(let host, let port, let isSecure) = target.transport {
                 let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads)
-                carrier = { SyslogStream(host, port, isSecure: isSecure, dialer) }
+                transport = { SyslogStream(host, port, isSecure: isSecure, dialer) }
             } else {
-                carrier = { SyslogDatagrams(target.transport, on: network.loop) }
+                transport = { SyslogDatagrams(target.transport, on: network.loop) }
             }
-            courier = try self.courier(options, "syslog", target.delivery, network)
-            courier.start(carrier, most: Self.syslogLines, patience: target.delivery.patience)
-            return RemoteSink(courier)
+            exporter = try self.exporter(options, "syslog", target.delivery, network)
+            exporter.start(transport, most: Self.syslogLines, patience: target.delivery.patience)
+            return RemoteSink(exporter)
         }
     }
 
@@ -73,12 +73,12 @@ package final class OutboundSinks: Sendable {
     }
 
     /// The exporter of a sink with this name, or a new one.
-    private func courier(
+    private func exporter(
         _ options: SinkOptions, _ kind: String, _ delivery: DeliveryOptions, _ network: Network
-    ) throws(SinkError) -> Courier {
+    ) throws(SinkError) -> Exporter {
         // Lines of another kind would mean nothing to the receiver.
         let key = "\(options.owner)/\(options.path)/\(kind)/\(delivery.isSpooled)"
-        if let known = couriers.withLock({ $0[key] }) { return known }
+        if let known = exporters.withLock({ $0[key] }) { return known }
         let state = SinkDelivery(name: options.path, isVolatile: !delivery.isSpooled)
         let backlog: any Backlog
         if delivery.isSpooled {
@@ -90,7 +90,7 @@ package final class OutboundSinks: Sendable {
         } else {
             backlog = MemoryBacklog()
         }
-        let courier = Courier(
+        let exporter = Exporter(
             backlog: backlog, delivery: state,
             deadLetters: DeadLetters(
                 directory: directory, path: "dead-letters/\(options.owner)/\(options.path).jsonl"),
@@ -100,7 +100,7 @@ package final class OutboundSinks: Sendable {
                 PluginLogEntry(
                     plugin: options.owner, level: level, message: message, fields: [("sink", options.path)] + fields))
         }
-        couriers.withLock { $0[key] = courier }
-        return courier
+        exporters.withLock { $0[key] = exporter }
+        return exporter
     }
 }

@@ -3,13 +3,13 @@ import MoonraftText
 /// A sink whose lines go to another system. Confined to the plugin thread, which it never blocks on the network.
 final class RemoteSink: PluginSink {
     private static let keptBatch = 1 << 20
-    private let courier: Courier
+    private let exporter: Exporter
     private let batch = TextBuffer(capacity: 16 << 10)
     private var count = 0
 
-    init(_ courier: Courier) { self.courier = courier }
+    init(_ exporter: Exporter) { self.exporter = exporter }
 
-    var delivery: SinkDelivery? { courier.delivery }
+    var delivery: SinkDelivery? { exporter.delivery }
 
     func write(_ line: UnsafeRawBufferPointer, now: Double) throws(SinkError) {
         batch.add(line)
@@ -23,11 +23,11 @@ final class RemoteSink: PluginSink {
             batch.clear(keeping: Self.keptBatch)
             count = 0
         }
-        try courier.accept(batch.bytes(), count: count)
+        try exporter.accept(batch.bytes(), count: count)
     }
 
     /// Lines that a crash would lose hold back the position of their feed instead (``SinkTicket``).
     func makeDurable() throws(SinkError) {}
     func tick(now: Double) throws(SinkError) {}
-    func close() { courier.stop() }
+    func close() { exporter.stop() }
 }

@@ -32,14 +32,14 @@ final class SpoolBacklog: Backlog {
     private let maximumBytes: Int
     /// This lock is held while the disk is written.
     private let state = Mutex(State())
-    /// The size without the lock. ``Courier`` reads it under a lock that event loops take for `/metrics`.
+    /// The size without the lock. ``Exporter`` reads it under a lock that event loops take for `/metrics`.
     private let publishedSize = Atomic(0)
 
-    /// Opens the folder and truncates an incomplete last line, which was never acknowledged.
+    /// Opens the directory and truncates an incomplete last line, which was never acknowledged.
     init(directory: String, maximumBytes: Int) throws(SinkError) {
         self.directory = directory
         self.maximumBytes = maximumBytes
-        try Self.makeFolders(directory)
+        try Self.makeDirectories(directory)
         let numbers = try Self.numbers(in: directory)
         var segments: [Segment] = []
         for number in numbers {
@@ -125,10 +125,10 @@ final class SpoolBacklog: Backlog {
         guard ftruncate(state.writer, off_t(isNew ? 0 : last?.size ?? 0)) == 0 else { return Self.reason("truncate") }
         if isNew {
             state.segments.append(Segment(number: number, size: 0))
-            let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-            if folder >= 0 {
-                fsync(folder)
-                close(folder)
+            let directoryDescriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            if directoryDescriptor >= 0 {
+                fsync(directoryDescriptor)
+                close(directoryDescriptor)
             }
         }
         return nil
@@ -147,8 +147,8 @@ final class SpoolBacklog: Backlog {
 
     // MARK: - Reading
 
-    func first(_ count: Int, bytes: Int) throws(SinkError) -> Parcel? {
-        let (parcel, problem) = state.withLock { state -> (Parcel?, String?) in
+    func first(_ count: Int, bytes: Int) throws(SinkError) -> ExportBatch? {
+        let (batch, problem) = state.withLock { state -> (ExportBatch?, String?) in
             while let first = state.segments.first, state.offset >= first.size, state.segments.count > 1 {
                 unlink(Self.path(directory, first.number))
                 state.segments.removeFirst()
@@ -168,21 +168,21 @@ final class SpoolBacklog: Backlog {
                 guard pread(reader.descriptor, &chunk, wanted, off_t(state.offset)) == wanted else {
                     return (nil, Self.reason("read"))
                 }
-                var parcel = Parcel()
-                chunk.withUnsafeBytes { parcel.add($0[...], count, bytes) }
-                if parcel.count > 0 { return (parcel, nil) }
+                var batch = ExportBatch()
+                chunk.withUnsafeBytes { batch.add($0[...], count, bytes) }
+                if batch.count > 0 { return (batch, nil) }
                 // The first line is longer than that.
                 if wanted == first.size - state.offset { return (nil, "a line has no end") }
                 wanted = min(first.size - state.offset, wanted * 2)
             }
         }
         if let problem { throw SinkError("\(directory): \(problem)") }
-        return parcel
+        return batch
     }
 
-    func drop(_ parcel: Parcel) -> Bool {
+    func drop(_ batch: ExportBatch) -> Bool {
         change { state in
-            state.offset += parcel.bytes.count
+            state.offset += batch.bytes.count
             savePosition(&state, force: false)
             return true
         }
@@ -215,7 +215,7 @@ final class SpoolBacklog: Backlog {
 
     private static func reason(_ what: String) -> String { "\(what): \(String(cString: strerror(errno)))" }
 
-    private static func makeFolders(_ directory: String) throws(SinkError) {
+    private static func makeDirectories(_ directory: String) throws(SinkError) {
         var path = ""
         for part in directory.split(separator: "/", omittingEmptySubsequences: false) {
             path += part

@@ -11,7 +11,7 @@ import NIOPosix
 /// UDP has no acknowledgements, so lost datagrams are not resent.
 ///
 /// Unchecked: it is Sendable only so that closures can carry it to that loop.
-final class SyslogDatagrams: Carrier, @unchecked Sendable {
+final class SyslogDatagrams: ExportTransport, @unchecked Sendable {
     /// How long to wait when the socket's buffer is full.
     private static let pause = 0.005
     private static let flags = Int32(MSG_DONTWAIT) | Int32(MSG_NOSIGNAL)
@@ -39,8 +39,8 @@ final class SyslogDatagrams: Carrier, @unchecked Sendable {
         socket = -1
     }
 
-    func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void) {
-        if socket >= 0 { return done(write(parcel)) }
+    func send(_ batch: ExportBatch, _ done: @escaping (ExportOutcome) -> Void) {
+        if socket >= 0 { return done(write(batch)) }
         let number = closings
         // Resolving a host name can take seconds, so it must not run on an event loop.
         let opened = NIOThreadPool.singleton.runIfActive(eventLoop: loop) { [transport] in Self.open(transport) }
@@ -49,17 +49,17 @@ final class SyslogDatagrams: Carrier, @unchecked Sendable {
             case .success(.success(let socket)):
                 if number != closings { return _ = Glibc.close(socket) }
                 self.socket = socket
-                done(write(parcel))
+                done(write(batch))
             case .success(.failure(let error)): done(.failed(error.message, after: nil))
             case .failure(let error): done(.failed("\(error)", after: nil))
             }
         }
     }
 
-    private func write(_ parcel: Parcel) -> ParcelOutcome {
+    private func write(_ batch: ExportBatch) -> ExportOutcome {
         var sent = 0
         var code: Int32 = 0
-        parcel.forEach { line in
+        batch.forEach { line in
             guard code == 0 else { return }
             while Glibc.send(socket, line.baseAddress, line.count, Self.flags) < 0 {
                 if errno == EINTR { continue }
@@ -71,7 +71,7 @@ final class SyslogDatagrams: Carrier, @unchecked Sendable {
         if sent > 0 { return .received(sent) }
         switch code {
         case EAGAIN, ENOBUFS: return .busy(Self.pause)
-        case EMSGSIZE: return .refused("the message is too long for a datagram")
+        case EMSGSIZE: return .rejected("the message is too long for a datagram")
         default:
             disconnect()
             return .failed(String(cString: strerror(code)), after: nil)

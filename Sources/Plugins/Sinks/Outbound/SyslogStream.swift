@@ -10,7 +10,7 @@ import NIOCore
 /// Syslog has no acknowledgements. A message counts as received when the peer's TCP stack has acknowledged its bytes.
 ///
 /// Unchecked: it is Sendable only so that closures can carry it to that loop.
-final class SyslogStream: Carrier, @unchecked Sendable {
+final class SyslogStream: ExportTransport, @unchecked Sendable {
     /// How often the socket is polled for unacknowledged bytes.
     private static let checkInterval = TimeAmount.milliseconds(5)
 
@@ -19,23 +19,23 @@ final class SyslogStream: Carrier, @unchecked Sendable {
     private let port: Int
     private let isSecure: Bool
     private var connection: SyslogConnection?
-    private var work: (number: Int, count: Int, timer: Scheduled<Void>, done: (ParcelOutcome) -> Void)?
+    private var work: (number: Int, count: Int, timer: Scheduled<Void>, done: (ExportOutcome) -> Void)?
     private var number = 0
 
     init(_ host: String, _ port: Int, isSecure: Bool, _ dialer: Dialer) {
         (self.host, self.port, self.isSecure, self.dialer) = (host, port, isSecure, dialer)
     }
 
-    func send(_ parcel: Parcel, _ done: @escaping (ParcelOutcome) -> Void) {
+    func send(_ batch: ExportBatch, _ done: @escaping (ExportOutcome) -> Void) {
         number += 1
         let number = number
         let timer = dialer.loop.scheduleTask(in: dialer.timeout) { [self] in
             fail(number, "the server takes no messages")
         }
-        work = (number, parcel.count, timer, done)
+        work = (number, batch.count, timer, done)
         var frames = ByteBuffer()
-        frames.reserveCapacity(parcel.bytes.count + parcel.count * 6)
-        parcel.forEach { line in
+        frames.reserveCapacity(batch.bytes.count + batch.count * 6)
+        batch.forEach { line in
             frames.writeString("\(line.count) ")
             frames.writeBytes(line)
         }
@@ -80,7 +80,7 @@ final class SyslogStream: Carrier, @unchecked Sendable {
         if work?.number == number { finish(.failed(reason, after: nil)) }
     }
 
-    private func finish(_ outcome: ParcelOutcome) {
+    private func finish(_ outcome: ExportOutcome) {
         let work = work
         self.work = nil
         work?.timer.cancel()

@@ -11,17 +11,17 @@ struct WebhookRequest {
     private let id: String
     private let key: HMACKey?
 
-    init(_ parcel: Parcel, _ target: WebhookTarget, _ key: HMACKey?) {
+    init(_ batch: ExportBatch, _ target: WebhookTarget, _ key: HMACKey?) {
         self.target = target
         self.key = key
         var body = ByteBuffer()
         if target.batch == 1 {
-            body.writeBytes(parcel.bytes.dropLast())
+            body.writeBytes(batch.bytes.dropLast())
         } else {
-            body.reserveCapacity(parcel.bytes.count + 2)
+            body.reserveCapacity(batch.bytes.count + 2)
             body.writeInteger(UInt8(ascii: "["))
             // A newline inside a value is escaped, so each one ends a line.
-            parcel.forEach { line in
+            batch.forEach { line in
                 if body.writerIndex > 1 { body.writeInteger(UInt8(ascii: ",")) }
                 body.writeBytes(line)
             }

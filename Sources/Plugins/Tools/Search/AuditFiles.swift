@@ -10,11 +10,11 @@ package enum AuditFiles {
 
     /// The files at these paths with their rotated ones. Each array has the files of one sink, oldest first.
     ///
-    /// - Parameter paths: files or folders. In a folder, every sink with audit records counts.
+    /// - Parameter paths: files or directories. In a directory, every sink with audit records counts.
     package static func chains(_ paths: [String]) -> [[String]] {
         var chains: [[String]] = []
         var known: Set<String> = []
-        for path in paths.flatMap({ isFolder($0) ? sinks(in: $0, depth: 1) : [$0] }) {
+        for path in paths.flatMap({ isDirectory($0) ? sinks(in: $0, depth: 1) : [$0] }) {
             let files = RotatedFiles.stamp(of: path) == nil ? RotatedFiles.all(of: path) : [path]
             let new = files.filter { known.insert($0).inserted }
             if new.isEmpty { continue }
@@ -33,16 +33,16 @@ package enum AuditFiles {
             + files.filter { RotatedFiles.stamp(of: $0) == nil }
     }
 
-    private static func isFolder(_ path: String) -> Bool {
+    private static func isDirectory(_ path: String) -> Bool {
         var info = stat()
         return stat(path, &info) == 0 && info.st_mode & S_IFMT == S_IFDIR
     }
 
-    private static func sinks(in folder: String, depth: Int) -> [String] {
+    private static func sinks(in directory: String, depth: Int) -> [String] {
         var found: [String] = []
-        for name in RotatedFiles.names(in: folder).sorted() where !name.hasPrefix(".") {
-            let path = "\(folder)/\(name)"
-            if isFolder(path) {
+        for name in RotatedFiles.names(in: directory).sorted() where !name.hasPrefix(".") {
+            let path = "\(directory)/\(name)"
+            if isDirectory(path) {
                 if depth < maximumDepth { found += sinks(in: path, depth: depth + 1) }
             } else if RotatedFiles.stamp(of: path) == nil && RotatedFiles.all(of: path).contains(where: hasRecords) {
                 found.append(path)

@@ -14,14 +14,14 @@ package struct AuditQuery: Sendable {
     package var since: String?
     package var until: String?
     package var rpc: String?
-    /// Requests that this plugin refused, or would have refused in another mode.
+    /// Requests that this plugin rejected, or would have rejected in another mode.
     package var plugin: String?
-    package var isRefused = false
+    package var isRejected = false
 
     package init() {}
 
     /// Whether it filters by more than a time range.
-    var hasFieldConditions: Bool { isRefused || [id, user, prefix, rpc, plugin].contains { $0 != nil } }
+    var hasFieldConditions: Bool { isRejected || [id, user, prefix, rpc, plugin].contains { $0 != nil } }
 }
 
 /// Finds the lines that match a query. A search reads millions of records and shows a few, so it scans the bytes of a
@@ -46,7 +46,7 @@ struct AuditMatcher {
             marks = [field("user", user)]
         } else if let plugin = query.plugin.map(Self.escaped) {
             marks = [Array("{".utf8) + field("id", plugin), Array("plugin ".utf8) + plugin + Array(": ".utf8)]
-        } else if query.isRefused {
+        } else if query.isRejected {
             marks = [Array("\"allowed\":false".utf8)]
         } else if let prefix = query.prefix.map(Self.escaped), !prefix.isEmpty {
             // A range can contain keys below the prefix without naming it.
@@ -76,7 +76,7 @@ struct AuditMatcher {
         if let user = query.user, !(record["user"]?.string ?? "").utf8.elementsEqual(user.utf8) { return false }
         if let rpc = query.rpc, record["rpc"]?.string != rpc { return false }
         if let plugin = query.plugin, !Self.isDenied(record, by: plugin) { return false }
-        if query.isRefused {
+        if query.isRejected {
             guard case .boolean(false)? = record["allowed"] else { return false }
         }
         guard let prefix = query.prefix.map({ Array($0.utf8) }) else { return true }

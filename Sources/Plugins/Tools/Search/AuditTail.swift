@@ -2,7 +2,7 @@
     import Glibc
 #endif
 
-/// Reads the newest lines of all audit files in a folder as they are written.
+/// Reads the newest lines of all audit files in a directory as they are written.
 package struct AuditTail {
     package struct Lines {
         /// By file, oldest first.

@@ -19,14 +19,14 @@ package enum PluginTestRunner {
     }
 
     /// Runs the tests of a package that is only in memory. Tests can read files of their package, so it is written to a
-    /// temporary folder.
+    /// temporary directory.
     ///
-    /// - Parameter folder: is created and removed afterwards.
-    package static func run(_ package: PluginPackage, in folder: String) throws(PluginError) -> PluginTestReport {
+    /// - Parameter directory: is created and removed afterwards.
+    package static func run(_ package: PluginPackage, in directory: String) throws(PluginError) -> PluginTestReport {
         let files = FileManager.default
-        try? files.removeItem(atPath: folder)
-        defer { try? files.removeItem(atPath: folder) }
-        let path = "\(folder)/\(package.name)"
+        try? files.removeItem(atPath: directory)
+        defer { try? files.removeItem(atPath: directory) }
+        let path = "\(directory)/\(package.name)"
         do {
             for file in package.files {
                 let target = "\(path)/\(file.path)"

@@ -86,7 +86,7 @@ final class PluginUnderTest {
         } catch {
             throw PluginError(error)
         }
-        set = try PluginSet(bindings: bindings, folder: "", environment: environment)
+        set = try PluginSet(bindings: bindings, directory: "", environment: environment)
         if let pairs = options["kv"]?.pairs {
             for pair in pairs {
                 guard let key = pair.key.bytes, let value = pair.value.bytes else {
@@ -213,7 +213,7 @@ final class PluginUnderTest {
             pairs = [("verdict", .text("identity")), ("user", .text(identity.user))]
             pairs.append(("roles", .array(identity.roles.map { .text($0) })))
             if let expires = identity.expires { pairs.append(("expires", .number(expires))) }
-        case .pass, .needsWorker, .needsReadPoint: pairs = [("verdict", .text("pass"))]
+        case .pass, .needsWorker, .needsReadIndex: pairs = [("verdict", .text("pass"))]
         case .deny: pairs = [("verdict", .text("deny"))]
         }
         if let record = owner.records.last {
@@ -256,7 +256,7 @@ final class PluginUnderTest {
         note(.onEvent, self.events.lastStatistics(0))
         switch outcome {
         case .taken: return Self.result(nil)
-        case .refused(let problem), .failed(let problem): return Self.result(problem)
+        case .rejected(let problem), .failed(let problem): return Self.result(problem)
         }
     }
 

@@ -204,11 +204,11 @@ final class TestDriver {
                 throw HostError("the key cannot be made: \(error)")
             }
         }
-        let folder = scratch ?? FileManager.default.temporaryDirectory.path + "/moonraft-test-" + UUID().uuidString
-        scratch = folder
-        let path = "\(folder)/\(UUID().uuidString).json"
+        let directory = scratch ?? FileManager.default.temporaryDirectory.path + "/moonraft-test-" + UUID().uuidString
+        scratch = directory
+        let path = "\(directory)/\(UUID().uuidString).json"
         do {
-            try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
             try Data(keys.jwks.utf8).write(to: URL(fileURLWithPath: path))
         } catch { throw HostError("\(error)") }
         return path
@@ -235,10 +235,10 @@ final class TestDriver {
             throw HostError("the name of a golden file is plain")
         }
         if updatesGolden {
-            let folder = "\(package.directory)/tests/fixtures"
+            let directory = "\(package.directory)/tests/fixtures"
             do {
-                try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-                try Data(text).write(to: URL(fileURLWithPath: "\(folder)/\(name)"))
+                try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+                try Data(text).write(to: URL(fileURLWithPath: "\(directory)/\(name)"))
             } catch { throw HostError("\(error)") }
             return
         }

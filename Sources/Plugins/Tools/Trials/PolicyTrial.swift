@@ -20,7 +20,7 @@ package final class PolicyTrial {
     private let chain: HookChain
     private let clock: Clock
     private let asksAuthz: Bool
-    private let store: JudgingStore
+    private let store: EvaluatingStore
     package private(set) var totals = TrialTotals()
     /// The ids and locations of the bindings in use. Empty if the configuration has none, so the defaults apply.
     package let usedBindings: [String]
@@ -41,11 +41,11 @@ package final class PolicyTrial {
     ///   - path: the package.
     ///   - bindings: `[[plugin]]` tables. Those with the package's name are used, with the package at `path` instead of
     ///     their own. Without one, the package is bound to everything.
-    ///   - folder: the folder of files that the bindings name.
+    ///   - directory: the directory of files that the bindings name.
     ///   - asksAuthz: whether callers are known.
     ///   - store: the store that the policy reads, and that its requirements are checked against.
     package init(
-        path: String, bindings: [TOMLTable], folder: String, asksAuthz: Bool, store: JudgingStore
+        path: String, bindings: [TOMLTable], directory: String, asksAuthz: Bool, store: EvaluatingStore
     ) throws(PluginError) {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
@@ -53,7 +53,7 @@ package final class PolicyTrial {
             throw PluginError(file: path, message: "the plugin decides about no requests")
         }
         let clock = Clock()
-        var environment = PluginEnvironment(configurationDirectory: folder, sinkDirectory: "")
+        var environment = PluginEnvironment(configurationDirectory: directory, sinkDirectory: "")
         environment.clock = PluginClock(now: { clock.now }, monotonic: { clock.now })
         environment.openSink = { _ throws(SinkError) in throw SinkError("there are no sinks here") }
         let named = try Self.bindings(of: manifest, in: bindings)
@@ -61,7 +61,7 @@ package final class PolicyTrial {
         usedBindings = named.map { "\"\($0.id)\" at \($0.location.file):\($0.location.line)" }
         ids = Set(used.map { $0.shadowOf ?? $0.id })
         set = try PluginSet(
-            bindings: used.map { $0.enforced(with: package.directory) }, folder: "", environment: environment)
+            bindings: used.map { $0.enforced(with: package.directory) }, directory: "", environment: environment)
         chain = HookChain(set, storeView: store)
         self.clock = clock
         self.asksAuthz = asksAuthz
@@ -115,16 +115,18 @@ package final class PolicyTrial {
         chain.scope.hidesValues = recorded.hidesValues
         chain.scope.hasReadHiddenValue = false
         waitsForLease = false
-        let finding = judge(recorded.request, recorded.identity)
+        let finding = evaluate(recorded.request, recorded.identity)
         if chain.scope.hasReadHiddenValue || waitsForLease {
             totals.unknown += 1
             return nil
         }
-        totals.count(finding, wasRefusedByPolicy: !recorded.refusers.isEmpty && recorded.refusers.isSubset(of: ids))
+        totals.count(
+            finding,
+            wasRejectedByPolicy: !recorded.rejectingPlugins.isEmpty && recorded.rejectingPlugins.isSubset(of: ids))
         return finding
     }
 
-    private func judge(_ original: PluginRequest, _ identity: PluginIdentity) -> Finding? {
+    private func evaluate(_ original: PluginRequest, _ identity: PluginIdentity) -> Finding? {
         chain.beginRequest()
         var request = original
         var decision = asksAuthz ? chain.authorize(request, identity) : .allow

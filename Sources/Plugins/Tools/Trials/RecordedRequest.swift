@@ -11,9 +11,9 @@ package struct RecordedRequest: Sendable {
     package var place: String
     /// Where the write was applied; 0 if unknown.
     package var revision: Int64 = 0
-    package var wasRefused = false
-    /// The ids of the plugins that refused it.
-    package var refusers: Set<String> = []
+    package var wasRejected = false
+    /// The ids of the plugins that rejected it.
+    package var rejectingPlugins: Set<String> = []
     /// The values are zeros, because only their sizes are known.
     package var hidesValues = false
     /// Keys are unknown, so no policy can evaluate it.
@@ -43,8 +43,8 @@ extension RecordedRequest {
         self.init(request, identity: identity, place: place)
         time = record["time"]?.string.flatMap(Timestamp.parse)
         revision = record["revision"]?.integer ?? 0
-        wasRefused = record["allowed"]?.boolean == false
-        if wasRefused { refusers = Self.refusers(in: record) }
+        wasRejected = record["allowed"]?.boolean == false
+        if wasRejected { rejectingPlugins = Self.rejectingPlugins(in: record) }
         // A policy decides before the branch is known.
         let ops = (record["ops"]?.items ?? []) + (record["skipped"]?.items ?? [])
         hidesKeys = ops.isEmpty && [.put, .range, .deleteRange, .txn, .watch].contains(rpc)
@@ -60,7 +60,7 @@ extension RecordedRequest {
         path.split(separator: ".").map { Int($0) ?? ["compare", "success", "failure"].firstIndex(of: $0) ?? 0 }
     }
 
-    private static func refusers(in record: JSONValue) -> Set<String> {
+    private static func rejectingPlugins(in record: JSONValue) -> Set<String> {
         let decisions = record["plugins"]?.items ?? []
         let denials = decisions.filter { $0["verdict"]?.string == "deny" }.compactMap { $0["id"]?.string }
         if !denials.isEmpty { return Set(denials) }

@@ -6,7 +6,7 @@ package struct TrialTotals: Sendable {
     package var requests = 0
     /// Requests that could not be evaluated, because their keys, values or leases are unknown.
     package var unknown = 0
-    /// Requests that only this policy refused when they were made, and would now pass.
+    /// Requests that only this policy rejected when they were made, and would now pass.
     package var released = 0
     private var verdicts: [PolicyTrial.Finding.Kind: Int] = [:]
     private var reasons: [String: Int] = [:]
@@ -15,8 +15,8 @@ package struct TrialTotals: Sendable {
     private static let maximumReasons = 1000
     private static let shownReasons = 20
 
-    mutating func count(_ finding: PolicyTrial.Finding?, wasRefusedByPolicy: Bool) {
-        if wasRefusedByPolicy && finding?.verdict != .refused && finding?.verdict != .failed { released += 1 }
+    mutating func count(_ finding: PolicyTrial.Finding?, wasRejectedByPolicy: Bool) {
+        if wasRejectedByPolicy && finding?.verdict != .refused && finding?.verdict != .failed { released += 1 }
         guard let finding else { return }
         verdicts[finding.verdict, default: 0] += 1
         let reason =
@@ -65,7 +65,7 @@ package enum TrialText {
     /// `revision 12: put "/a" by alice: refused by limits: the value is too long`
     package static func line(_ finding: PolicyTrial.Finding, about recorded: RecordedRequest) -> String {
         let caller = recorded.identity.user.isEmpty ? "" : " by \(recorded.identity.user)"
-        let then = recorded.wasRefused && finding.verdict == .refused ? " (was refused)" : ""
+        let then = recorded.wasRejected && finding.verdict == .refused ? " (was refused)" : ""
         return "\(recorded.place): \(described(recorded.request))\(caller): \(finding.verdict.rawValue) by "
             + "\(finding.plugin): \(finding.text)\(then)\n"
     }

@@ -93,20 +93,20 @@ struct AuthCommands: AsyncParsableCommand {
 
         func run() async throws(CommandError) {
             let session = try Session(self, printing: Etcdserverpb_AuthStatusResponse.self)
-            let reply: Etcdserverpb_AuthStatusResponse = try await session.call(
+            let response: Etcdserverpb_AuthStatusResponse = try await session.call(
                 .authStatus, Etcdserverpb_AuthStatusRequest())
-            try session.print(reply)
+            try session.print(response)
         }
     }
 }
 
 extension ClientCommand {
     /// Changes a user or a role, and prints what was done.
-    func change<Reply: AuthChangeReply>(
-        _ method: Method, _ request: some SwiftProtobuf.Message, _: Reply.Type, _ done: some Sequence<UInt8>
+    func change<Response: AuthChangeResponse>(
+        _ method: Method, _ request: some SwiftProtobuf.Message, _: Response.Type, _ done: some Sequence<UInt8>
     ) async throws(CommandError) {
-        let session = try Session(self, printing: AuthChangeReport<Reply>.self)
-        let reply: Reply = try await session.call(method, request)
-        try session.print(AuthChangeReport(done: Array(done), reply: reply))
+        let session = try Session(self, printing: AuthChangeReport<Response>.self)
+        let response: Response = try await session.call(method, request)
+        try session.print(AuthChangeReport(done: Array(done), response: response))
     }
 }

@@ -25,8 +25,8 @@ struct DelCommand: ClientCommand {
     func run() async throws(CommandError) {
         let request = try request()
         let session = try Session(self, printing: Etcdserverpb_DeleteRangeResponse.self)
-        let reply: Etcdserverpb_DeleteRangeResponse = try await session.call(.deleteRange, request)
-        try session.print(reply)
+        let response: Etcdserverpb_DeleteRangeResponse = try await session.call(.deleteRange, request)
+        try session.print(response)
     }
 
     /// The request for these arguments.

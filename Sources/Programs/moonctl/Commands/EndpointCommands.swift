@@ -74,11 +74,11 @@ struct EndpointCommands: AsyncParsableCommand {
         entry.took = GoDuration.text(ContinuousClock.now - start)
         if !entry.isHealthy { return entry }
         do throws(RPCStatus) {
-            let reply: Etcdserverpb_AlarmResponse = try await client.call(
+            let response: Etcdserverpb_AlarmResponse = try await client.call(
                 .alarm, Etcdserverpb_AlarmRequest())
-            if reply.alarms.isEmpty { return entry }
+            if response.alarms.isEmpty { return entry }
             entry.error = "Active Alarm(s): "
-            for alarm in reply.alarms {
+            for alarm in response.alarms {
                 let isKnown = alarm.alarm == .nospace || alarm.alarm == .corrupt
                 entry.error += (isKnown ? alarm.alarm.text : "UNKNOWN") + " "
             }

@@ -53,13 +53,13 @@ struct GetCommand: ClientCommand {
             session.style.valuesOnly = true
         }
         try session.require(Etcdserverpb_RangeResponse.self)
-        let reply: Etcdserverpb_RangeResponse
+        let response: Etcdserverpb_RangeResponse
         if stream {
-            reply = try await Self.readStream(request, session)
+            response = try await Self.readStream(request, session)
         } else {
-            reply = try await session.call(.range, request)
+            response = try await session.call(.range, request)
         }
-        try session.print(reply)
+        try session.print(response)
     }
 
     /// The request for these arguments.

@@ -27,10 +27,10 @@ struct LeaseCommands: AsyncParsableCommand {
                 throw .badArguments("bad TTL (\(error.reason))")
             }
             let session = try Session(self, printing: Etcdserverpb_LeaseGrantResponse.self)
-            let reply: Etcdserverpb_LeaseGrantResponse = try await session.call(.leaseGrant, request) {
+            let response: Etcdserverpb_LeaseGrantResponse = try await session.call(.leaseGrant, request) {
                 "failed to grant lease (\($0))"
             }
-            try session.print(reply)
+            try session.print(response)
         }
     }
 
@@ -51,10 +51,10 @@ struct LeaseCommands: AsyncParsableCommand {
             var request = Etcdserverpb_LeaseRevokeRequest()
             request.id = try id(leaseID)
             let session = try Session(self, printing: LeaseRevokeReport.self)
-            let reply: Etcdserverpb_LeaseRevokeResponse = try await session.call(.leaseRevoke, request) {
+            let response: Etcdserverpb_LeaseRevokeResponse = try await session.call(.leaseRevoke, request) {
                 "failed to revoke lease (\($0))"
             }
-            try session.print(LeaseRevokeReport(id: request.id, reply: reply))
+            try session.print(LeaseRevokeReport(id: request.id, response: response))
         }
     }
 
@@ -76,9 +76,9 @@ struct LeaseCommands: AsyncParsableCommand {
             request.id = try id(leaseID)
             request.keys = keys
             let session = try Session(self, printing: LeaseTimeReport.self)
-            let reply: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(
+            let response: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(
                 .leaseTimeToLive, request, failure: .badConnection)
-            try session.print(LeaseTimeReport(reply: reply, showsKeys: keys))
+            try session.print(LeaseTimeReport(response: response, showsKeys: keys))
         }
     }
 
@@ -96,9 +96,9 @@ struct LeaseCommands: AsyncParsableCommand {
 
         func run() async throws(CommandError) {
             let session = try Session(self, printing: Etcdserverpb_LeaseLeasesResponse.self)
-            let reply: Etcdserverpb_LeaseLeasesResponse = try await session.call(
+            let response: Etcdserverpb_LeaseLeasesResponse = try await session.call(
                 .leaseLeases, Etcdserverpb_LeaseLeasesRequest(), failure: .badConnection)
-            try session.print(reply)
+            try session.print(response)
         }
     }
 

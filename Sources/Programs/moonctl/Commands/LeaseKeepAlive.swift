@@ -37,21 +37,21 @@ struct LeaseKeepAlive: ClientCommand {
 
     private static func renewOnce(_ id: Int64, _ session: Session) async throws(CommandError) {
         let deadline = ContinuousClock.now + session.options.commandTimeout
-        let reply: Etcdserverpb_LeaseKeepAliveResponse
+        let response: Etcdserverpb_LeaseKeepAliveResponse
         do throws(RPCStatus) {
             let stream = try await session.client.stream(.leaseKeepAlive, deadline: deadline)
-            guard let answer = try renew(id, stream, until: deadline) else {
+            guard let renewal = try renew(id, stream, until: deadline) else {
                 throw RPCStatus(.deadlineExceeded, "context deadline exceeded")
             }
-            if answer.ttl <= 0 {
+            if renewal.ttl <= 0 {
                 throw RPCStatus(.notFound, "etcdserver: requested lease not found")
             }
-            reply = answer
+            response = renewal
         } catch {
             session.explain(session.client)
             throw CommandError(.badConnection, error.clientText)
         }
-        try session.print(reply)
+        try session.print(response)
     }
 
     /// Returns when the lease has expired or was revoked.
@@ -59,17 +59,17 @@ struct LeaseKeepAlive: ClientCommand {
         var deadline = ContinuousClock.now + session.options.dialTimeout + .seconds(1)
         var stream: BlockingStream?
         while ContinuousClock.now < deadline {
-            let reply: Etcdserverpb_LeaseKeepAliveResponse
+            let response: Etcdserverpb_LeaseKeepAliveResponse
             do throws(RPCStatus) {
                 if stream == nil {
                     stream = try await session.client.stream(.leaseKeepAlive, deadline: deadline)
                 }
-                guard let stream, let answer = try renew(id, stream, until: deadline) else { return }
-                reply = answer
+                guard let stream, let renewal = try renew(id, stream, until: deadline) else { return }
+                response = renewal
                 session.client.tokenWasAccepted()
             } catch {
                 stream = nil
-                if session.client.forgetToken(refusedWith: error.message) { continue }
+                if session.client.forgetToken(rejectedWith: error.message) { continue }
                 switch error.code {
                 case .deadlineExceeded: return
                 case .unavailable:
@@ -78,10 +78,10 @@ struct LeaseKeepAlive: ClientCommand {
                 default: throw CommandError(.badConnection, error.clientText)
                 }
             }
-            if reply.ttl <= 0 { return }
-            let ttl = Duration.seconds(min(reply.ttl, longestTTL))
+            if response.ttl <= 0 { return }
+            let ttl = Duration.seconds(min(response.ttl, longestTTL))
             deadline = ContinuousClock.now + ttl
-            try session.print(reply)
+            try session.print(response)
             try? await Task.sleep(for: ttl / 3)
         }
     }

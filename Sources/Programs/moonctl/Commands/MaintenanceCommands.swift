@@ -45,8 +45,8 @@ struct AlarmCommands: AsyncParsableCommand {
                 request.action = .deactivate
                 request.memberID = alarm.memberID
                 request.alarm = alarm.alarm
-                let reply: Etcdserverpb_AlarmResponse = try await session.call(.alarm, request)
-                all.alarms.append(contentsOf: reply.alarms)
+                let response: Etcdserverpb_AlarmResponse = try await session.call(.alarm, request)
+                all.alarms.append(contentsOf: response.alarms)
             }
             try session.print(all)
         }

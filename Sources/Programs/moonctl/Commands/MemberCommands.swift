@@ -57,8 +57,8 @@ struct MemberCommands: AsyncParsableCommand {
         var request = Etcdserverpb_MemberAddRequest()
         request.peerUrls = urls
         request.isLearner = asLearner
-        let reply: Etcdserverpb_MemberAddResponse = try await session.call(.memberAdd, request)
-        return MemberAddReport(name: name, peerURLs: urls, reply: reply)
+        let response: Etcdserverpb_MemberAddResponse = try await session.call(.memberAdd, request)
+        return MemberAddReport(name: name, peerURLs: urls, response: response)
     }
 
     struct Remove: ClientCommand {
@@ -86,10 +86,10 @@ struct MemberCommands: AsyncParsableCommand {
     ) async throws(CommandError) -> MemberChangeReport {
         var request = Etcdserverpb_MemberRemoveRequest()
         request.id = id
-        let reply: Etcdserverpb_MemberRemoveResponse = try await session.call(
+        let response: Etcdserverpb_MemberRemoveResponse = try await session.call(
             .memberRemove, request)
         return MemberChangeReport(
-            id: id, what: "removed from", header: reply.header, members: reply.members, reply: reply)
+            id: id, what: "removed from", header: response.header, members: response.members, response: response)
     }
 
     struct Update: ClientCommand {
@@ -113,10 +113,10 @@ struct MemberCommands: AsyncParsableCommand {
             var request = Etcdserverpb_MemberUpdateRequest()
             request.id = id
             request.peerUrls = try peerURLs(urls)
-            let reply: Etcdserverpb_MemberUpdateResponse = try await session.call(.memberUpdate, request)
+            let response: Etcdserverpb_MemberUpdateResponse = try await session.call(.memberUpdate, request)
             try session.print(
                 MemberChangeReport(
-                    id: id, what: "updated in", header: reply.header, members: reply.members, reply: reply))
+                    id: id, what: "updated in", header: response.header, members: response.members, response: response))
         }
     }
 
@@ -136,10 +136,12 @@ struct MemberCommands: AsyncParsableCommand {
         func run() async throws(CommandError) {
             let id = try id(memberID)
             let session = try Session(self, printing: MemberChangeReport.self)
-            let reply: Etcdserverpb_MemberPromoteResponse = try await session.call(.memberPromote, promotionRequest(id))
+            let response: Etcdserverpb_MemberPromoteResponse = try await session.call(
+                .memberPromote, promotionRequest(id))
             try session.print(
                 MemberChangeReport(
-                    id: id, what: "promoted in", header: reply.header, members: reply.members, reply: reply))
+                    id: id, what: "promoted in", header: response.header, members: response.members, response: response)
+            )
         }
     }
 
@@ -218,13 +220,13 @@ struct MoveLeaderCommand: ClientCommand {
         }
         var request = Etcdserverpb_MoveLeaderRequest()
         request.targetID = target
-        let reply: Etcdserverpb_MoveLeaderResponse
+        let response: Etcdserverpb_MoveLeaderResponse
         do throws(RPCStatus) {
-            reply = try await client.call(.moveLeader, request)
+            response = try await client.call(.moveLeader, request)
         } catch {
             throw CommandError(.error, error.clientText)
         }
-        try session.print(MoveLeaderReport(from: leader, to: target, reply: reply))
+        try session.print(MoveLeaderReport(from: leader, to: target, response: response))
     }
 
     /// The first endpoint whose member says that it is the leader. Members that cannot be reached are skipped; etcdctl

@@ -77,7 +77,7 @@ struct ReplacePlan: Equatable {
         switch step {
         case .add: return "add the learner \(GoText.quote(name)): \(addition)"
         case .start:
-            return "start its process with an empty data folder and ETCD_INITIAL_CLUSTER_STATE=existing, and wait "
+            return "start its process with an empty data directory and ETCD_INITIAL_CLUSTER_STATE=existing, and wait "
                 + "until it has published its name"
         case .promote:
             let id = newcomer(members).map { hex($0.id) } ?? "(the new id)"
@@ -167,12 +167,12 @@ struct MemberReplace: ClientCommand {
         case .add:
             let added = try await MemberCommands.add(
                 session, name: plan.name, plan.peerURLs, asLearner: true)
-            session.line("Added the learner \(String(added.reply.member.id, radix: 16)).")
+            session.line("Added the learner \(String(added.response.member.id, radix: 16)).")
             return true
         case .start:
             guard isFirst else { return false }
             session.line(
-                "Start the new member's process with an empty data folder, with these, and with the cluster's token when "
+                "Start the new member's process with an empty data directory, with these, and with the cluster's token when "
                     + "it has one of its own:")
             for line in MemberAddReport.environment(
                 name: plan.name, id: id, peerURLs: plan.peerURLs, members: members)

@@ -61,14 +61,14 @@ struct PluginCommands: AsyncParsableCommand {
             var failures = 0
             for endpoint in session.client.endpoints {
                 do throws(ConnectError) {
-                    let answer: ReloadAnswer = try await ask("POST", "/plugins/reload", endpoint, session)
-                    if answer.ok {
+                    let response: ReloadResponse = try await ask("POST", "/plugins/reload", endpoint, session)
+                    if response.ok {
                         session.line("Reloaded the plugins of \(endpoint.text)")
                         continue
                     }
                     failures += 1
                     session.warn(
-                        "Failed to reload the plugins of \(endpoint.text) (\(answer.error ?? "no reason"))")
+                        "Failed to reload the plugins of \(endpoint.text) (\(response.error ?? "no reason"))")
                 } catch {
                     failures += 1
                     session.warn("Failed to reload the plugins of \(error.reason)")
@@ -78,7 +78,7 @@ struct PluginCommands: AsyncParsableCommand {
         }
     }
 
-    private struct ReloadAnswer: Decodable {
+    private struct ReloadResponse: Decodable {
         let ok: Bool
         let error: String?
     }
@@ -102,9 +102,9 @@ struct PluginCommands: AsyncParsableCommand {
         if !isComplete { throw CommandError(.error, nil) }
     }
 
-    private static func ask<Answer: Decodable>(
+    private static func ask<Response: Decodable>(
         _ method: String, _ path: String, _ endpoint: Endpoint, _ session: Session
-    ) async throws(ConnectError) -> Answer {
+    ) async throws(ConnectError) -> Response {
         // A token that a plugin has issued is valid on one member only.
         let client = ClusterClient([endpoint], session.options)
         client.waitsForServer = false
@@ -113,14 +113,14 @@ struct PluginCommands: AsyncParsableCommand {
         } catch {
             throw ConnectError(client.connectFailure ?? "\(endpoint.text): \(error.clientText)")
         }
-        let reply = try await HTTPExchange.send(
+        let response = try await HTTPExchange.send(
             method, path, to: endpoint, session.options.security, token: client.token,
             timeout: session.options.commandTimeout)
         do {
-            return try JSONDecoder().decode(Answer.self, from: Data(reply.body))
+            return try JSONDecoder().decode(Response.self, from: Data(response.body))
         } catch {
-            let text = GoText.trimmed(String(decoding: reply.body.prefix(200), as: UTF8.self))
-            throw ConnectError("\(endpoint.text): HTTP status \(reply.status): \(text)")
+            let text = GoText.trimmed(String(decoding: response.body.prefix(200), as: UTF8.self))
+            throw ConnectError("\(endpoint.text): HTTP status \(response.status): \(text)")
         }
     }
 }

@@ -18,7 +18,7 @@ struct PluginPush: ClientCommand {
             """)
 
     /// Chunks stay well below the smallest limit on requests that is in use.
-    private static let pieceBytes = 512 << 10
+    private static let chunkBytes = 512 << 10
 
     private struct Pushed {
         let package: PluginPackage
@@ -34,18 +34,18 @@ struct PluginPush: ClientCommand {
     func run() async throws(CommandError) {
         let file = self.bindings ?? ""
         guard !directories.isEmpty || !file.isEmpty else {
-            throw .badArguments("plugin push needs at least one folder")
+            throw .badArguments("plugin push needs at least one directory")
         }
         let session = try Session(self, printing: nil)
         var pushed: [Pushed] = []
-        for folder in directories.map(\.text) {
-            if directories.count > 1, isNoPlugin(folder) {
-                session.warn("Left out \(folder): it is not a plugin")
+        for directory in directories.map(\.text) {
+            if directories.count > 1, isNoPlugin(directory) {
+                session.warn("Left out \(directory): it is not a plugin")
             } else {
-                pushed.append(try checked(folder, session))
+                pushed.append(try checked(directory, session))
             }
         }
-        if pushed.isEmpty, !directories.isEmpty { throw CommandError(.error, "no folder holds a plugin") }
+        if pushed.isEmpty, !directories.isEmpty { throw CommandError(.error, "no directory holds a plugin") }
         let changes = try text(file)
         let state = try await PluginSetCommands.sets(session)
         let base = replace ? nil : state.sets.first { $0.number == state.head }
@@ -62,14 +62,14 @@ struct PluginPush: ClientCommand {
         var request = Moonraftpb_PluginPutSetRequest()
         request.set = set
         request.base = state.head
-        let reply: Moonraftpb_PluginPutSetResponse = try await session.call(.pluginPutSet, request)
+        let response: Moonraftpb_PluginPutSetResponse = try await session.call(.pluginPutSet, request)
         session.line(
-            "Set \(reply.number) pushed: \(set.packages.map { "\($0.name) \($0.version)" }.joined(separator: ", "))")
+            "Set \(response.number) pushed: \(set.packages.map { "\($0.name) \($0.version)" }.joined(separator: ", "))")
         session.line("`\(Program.name) plugin activate` activates it")
     }
 
-    /// A pattern such as `plugins/*` also finds other files and folders. A misspelled name, or a plugin that has lost
-    /// its manifest, stays an error.
+    /// A pattern such as `plugins/*` also finds other files and directories. A misspelled name, or a plugin that has
+    /// lost its manifest, stays an error.
     private func isNoPlugin(_ path: String) -> Bool {
         let files = FileManager.default
         return files.fileExists(atPath: path)
@@ -78,12 +78,12 @@ struct PluginPush: ClientCommand {
 
     /// Reads a package, checks its code and runs its tests, so that an error is found before anything leaves this
     /// machine.
-    private func checked(_ folder: String, _ session: Session) throws(CommandError) -> Pushed {
+    private func checked(_ directory: String, _ session: Session) throws(CommandError) -> Pushed {
         do throws(PluginError) {
-            let package = try PluginPackage(directory: folder)
+            let package = try PluginPackage(directory: directory)
             let manifest = try PluginManifest(package)
-            for mistake in try PluginReports.mistakes(package, manifest) { session.warn("Warning: \(mistake)") }
-            let report = try PluginTestRunner.run(path: folder)
+            for lintError in try PluginReports.errors(package, manifest) { session.warn("Warning: \(lintError)") }
+            let report = try PluginTestRunner.run(path: directory)
             if let failure = report.failures.first {
                 throw PluginError(
                     message: "the tests of \(package.name) fail: \(failure.name): \(failure.failure ?? "")")
@@ -127,7 +127,7 @@ struct PluginPush: ClientCommand {
                 } else if let known = base?.packages.first(where: { $0.name == name }) {
                     set.packages.append(known)
                 } else {
-                    throw ConfigurationError(message: "the bindings name \"\(name)\", but its folder was not given")
+                    throw ConfigurationError(message: "the bindings name \"\(name)\", but its directory was not given")
                 }
             }
         } catch {
@@ -174,25 +174,25 @@ struct PluginPush: ClientCommand {
     }
 
     private func upload(_ package: PluginPackage, _ session: Session) async throws(CommandError) {
-        var pieces = [Moonraftpb_PluginFiles()]
+        var chunks = [Moonraftpb_PluginFiles()]
         var size = 0
         for file in package.files {
-            if size > 0, size + file.bytes.count > Self.pieceBytes {
-                pieces.append(Moonraftpb_PluginFiles())
+            if size > 0, size + file.bytes.count > Self.chunkBytes {
+                chunks.append(Moonraftpb_PluginFiles())
                 size = 0
             }
             var entry = Moonraftpb_PluginFile()
             entry.path = file.path
             entry.data = Data(file.bytes)
-            pieces[pieces.count - 1].files.append(entry)
+            chunks[chunks.count - 1].files.append(entry)
             size += file.bytes.count
         }
-        for (index, piece) in pieces.enumerated() {
+        for (index, chunk) in chunks.enumerated() {
             var request = Moonraftpb_PluginPutPieceRequest()
             request.digest = package.digest
             request.index = UInt32(index)
-            request.count = UInt32(pieces.count)
-            guard let data = try? piece.serializedBytes() as [UInt8] else { continue }
+            request.count = UInt32(chunks.count)
+            guard let data = try? chunk.serializedBytes() as [UInt8] else { continue }
             request.data = Data(data)
             let _: Moonraftpb_PluginPutPieceResponse = try await session.call(.pluginPutPiece, request)
         }

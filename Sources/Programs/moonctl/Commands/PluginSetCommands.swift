@@ -141,9 +141,9 @@ enum PluginSetCommands {
         _ request: Moonraftpb_PluginActivateRequest, _ command: some ClientCommand, wait: Duration
     ) async throws(CommandError) {
         let session = try Session(command, printing: nil)
-        let reply: Moonraftpb_PluginActivateResponse = try await session.call(.pluginActivate, request)
-        if reply.activation.revision > 0 {
-            let set = reply.activation.set
+        let response: Moonraftpb_PluginActivateResponse = try await session.call(.pluginActivate, request)
+        if response.activation.revision > 0 {
+            let set = response.activation.set
             return session.line(set == 0 ? "No set is active" : "Set \(set) is already active")
         }
         let deadline = ContinuousClock.now + wait
@@ -151,12 +151,12 @@ enum PluginSetCommands {
         while ContinuousClock.now < deadline {
             // A member that is behind, or has just lost its leader, does not know the outcome yet.
             guard let state = try await setsUnlessLockedOut(session) else {
-                let set = reply.activation.set
+                let set = response.activation.set
                 session.line(set == 0 ? "No set is active" : "Set \(set) is active")
                 return session.warn("From now on, managing plugins needs other credentials than those of this command")
             }
-            if let ended = state.ended.last(where: { $0.id == reply.activation.id }) {
-                return try await tell(ended, session)
+            if let ended = state.ended.last(where: { $0.id == response.activation.id }) {
+                return try await report(ended, session)
             }
             try? await Task.sleep(for: pause)
             // Each of these calls leaves an audit record.
@@ -183,7 +183,7 @@ enum PluginSetCommands {
         }
     }
 
-    private static func tell(
+    private static func report(
         _ ended: Moonraftpb_PluginActivation, _ session: Session
     ) async throws(CommandError) {
         // Plugins evaluate this call. If they deny it, the members have no names here.
@@ -196,7 +196,7 @@ enum PluginSetCommands {
         }
         if !ended.reason.isEmpty {
             throw CommandError(
-                .error, "member \(name(of: ended.member)) refuses the set: \(ended.reason)",
+                .error, "member \(name(of: ended.member)) rejects the set: \(ended.reason)",
                 hint: "Nothing has changed.")
         }
         let set = ended.set == 0 ? "No set" : "Set \(ended.set)"

@@ -30,10 +30,10 @@ struct PluginSetFiles {
         request.digest = package.digest
         var count: UInt32 = 1
         while request.index < count {
-            let piece: Moonraftpb_PluginGetPieceResponse = try await session.call(.pluginGetPiece, request)
-            count = piece.count
+            let chunk: Moonraftpb_PluginGetPieceResponse = try await session.call(.pluginGetPiece, request)
+            count = chunk.count
             request.index += 1
-            guard let part = try? Moonraftpb_PluginFiles(serializedBytes: [UInt8](piece.data)) else {
+            guard let part = try? Moonraftpb_PluginFiles(serializedBytes: [UInt8](chunk.data)) else {
                 throw CommandError(.error, "the package \(package.name) cannot be unpacked")
             }
             for file in part.files { files.append((file.path, [UInt8](file.data))) }

@@ -31,8 +31,8 @@ struct PutCommand: ClientCommand {
         var input = StandardInput()
         let request = try request { input.rest() }
         let session = try Session(self, printing: Etcdserverpb_PutResponse.self)
-        let reply: Etcdserverpb_PutResponse = try await session.call(.put, request)
-        try session.print(reply)
+        let response: Etcdserverpb_PutResponse = try await session.call(.put, request)
+        try session.print(response)
     }
 
     /// - Parameter input: reads the value if it is not an argument.

@@ -64,9 +64,9 @@ struct RoleCommands: AsyncParsableCommand {
 
         func run() async throws(CommandError) {
             let session = try Session(self, printing: Etcdserverpb_AuthRoleListResponse.self)
-            let reply: Etcdserverpb_AuthRoleListResponse = try await session.call(
+            let response: Etcdserverpb_AuthRoleListResponse = try await session.call(
                 .roleList, Etcdserverpb_AuthRoleListRequest())
-            try session.print(reply)
+            try session.print(response)
         }
     }
 
@@ -92,8 +92,8 @@ struct RoleCommands: AsyncParsableCommand {
     static func role(_ name: String, _ session: Session) async throws(CommandError) -> RoleReport {
         var request = Etcdserverpb_AuthRoleGetRequest()
         request.role = name
-        let reply: Etcdserverpb_AuthRoleGetResponse = try await session.call(.roleGet, request)
-        return RoleReport(name: name, reply: reply)
+        let response: Etcdserverpb_AuthRoleGetResponse = try await session.call(.roleGet, request)
+        return RoleReport(name: name, response: response)
     }
 
     // MARK: Permissions

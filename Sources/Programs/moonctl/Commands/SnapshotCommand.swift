@@ -76,13 +76,13 @@ struct SnapshotCommands: AsyncParsableCommand {
                 let left = deadline.map { max(.zero, $0 - ContinuousClock.now) } ?? .seconds(86_400)
                 switch stream.receive(timeout: left.timeAmount) {
                 case .message(let bytes):
-                    let reply: Etcdserverpb_SnapshotResponse = try ClusterClient.decode(bytes)
-                    version = reply.version
-                    if let reason = file.write([UInt8](reply.blob)) {
+                    let response: Etcdserverpb_SnapshotResponse = try ClusterClient.decode(bytes)
+                    version = response.version
+                    if let reason = file.write([UInt8](response.blob)) {
                         stream.cancel()
                         throw RPCStatus(.unknown, "could not write snapshot: \(reason)")
                     }
-                    bar.move(to: file.byteCount, of: file.byteCount &+ reply.remainingBytes)
+                    bar.move(to: file.byteCount, of: file.byteCount &+ response.remainingBytes)
                 case .closed(let status, _):
                     guard status.code == .ok else { throw status }
                     return version

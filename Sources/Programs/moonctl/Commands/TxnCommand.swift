@@ -33,8 +33,8 @@ struct TxnCommand: ClientCommand {
         prompt("failure requests (get, put, del):")
         request.failure = try read(&input, Self.operation)
         try session.require(Etcdserverpb_TxnResponse.self)
-        let reply: Etcdserverpb_TxnResponse = try await session.call(.txn, request)
-        try session.print(reply)
+        let response: Etcdserverpb_TxnResponse = try await session.call(.txn, request)
+        try session.print(response)
     }
 
     /// Reads lines up to the next empty one, and parses each one at once.

@@ -134,9 +134,9 @@ struct UserCommands: AsyncParsableCommand {
 
         func run() async throws(CommandError) {
             let session = try Session(self, printing: Etcdserverpb_AuthUserListResponse.self)
-            let reply: Etcdserverpb_AuthUserListResponse = try await session.call(
+            let response: Etcdserverpb_AuthUserListResponse = try await session.call(
                 .userList, Etcdserverpb_AuthUserListRequest())
-            try session.print(reply)
+            try session.print(response)
         }
     }
 
@@ -158,10 +158,10 @@ struct UserCommands: AsyncParsableCommand {
             var request = Etcdserverpb_AuthUserGetRequest()
             request.name = user.text
             let session = try Session(self, printing: detail ? RoleReport.self : UserReport.self)
-            let reply: Etcdserverpb_AuthUserGetResponse = try await session.call(.userGet, request)
-            if !detail { return try session.print(UserReport(name: user.text, reply: reply)) }
+            let response: Etcdserverpb_AuthUserGetResponse = try await session.call(.userGet, request)
+            if !detail { return try session.print(UserReport(name: user.text, response: response)) }
             var roles: [RoleReport] = []
-            for name in reply.roles { roles.append(try await RoleCommands.role(name, session)) }
+            for name in response.roles { roles.append(try await RoleCommands.role(name, session)) }
             session.line("User: \(user.text)")
             for role in roles {
                 session.line("")

@@ -118,7 +118,7 @@ private struct Watch {
             switch stream.receive() {
             case .timedOut: continue
             case .closed(let status, _):
-                if session.client.forgetToken(refusedWith: status.message) { throw .lost }
+                if session.client.forgetToken(rejectedWith: status.message) { throw .lost }
                 switch status.code {
                 case .unavailable, .internal, .ok: throw .lost
                 default: throw .failed(canceled(status.clientText))
@@ -130,40 +130,40 @@ private struct Watch {
     }
 
     private mutating func take(_ bytes: [UInt8]) throws(End) {
-        let reply: Etcdserverpb_WatchResponse
+        let response: Etcdserverpb_WatchResponse
         do throws(RPCStatus) {
-            reply = try ClusterClient.decode(bytes)
+            response = try ClusterClient.decode(bytes)
         } catch {
             throw .failed(canceled(error.clientText))
         }
-        if reply.canceled, session.client.forgetToken(refusedWith: reply.cancelReason) { throw .lost }
+        if response.canceled, session.client.forgetToken(rejectedWith: response.cancelReason) { throw .lost }
         do throws(CommandError) {
-            try show(reply)
+            try show(response)
         } catch {
             throw .failed(error)
         }
     }
 
-    private mutating func show(_ reply: Etcdserverpb_WatchResponse) throws(CommandError) {
-        if reply.created && !reply.canceled {
+    private mutating func show(_ response: Etcdserverpb_WatchResponse) throws(CommandError) {
+        if response.created && !response.canceled {
             session.client.tokenWasAccepted()
             // From here on no event may be missed, even if the connection breaks.
-            if request.startRevision <= 0 { request.startRevision = next(reply.header.revision) }
+            if request.startRevision <= 0 { request.startRevision = next(response.header.revision) }
             return
         }
-        if reply.canceled {
-            session.warn("watch was canceled (\(Self.reason(reply)))")
-            try session.print(reply)
+        if response.canceled {
+            session.warn("watch was canceled (\(Self.reason(response)))")
+            try session.print(response)
             throw CommandError(.interrupted, "watch is canceled by the server")
         }
-        if reply.events.isEmpty {
-            if reply.header.revision == 0 { return }
-            if !session.options.format.isReadable { session.line("progress notify: \(reply.header.revision)") }
-            request.startRevision = max(request.startRevision, next(reply.header.revision))
+        if response.events.isEmpty {
+            if response.header.revision == 0 { return }
+            if !session.options.format.isReadable { session.line("progress notify: \(response.header.revision)") }
+            request.startRevision = max(request.startRevision, next(response.header.revision))
         }
-        try session.print(reply)
-        for event in reply.events {
-            try execute(event, revision: reply.header.revision)
+        try session.print(response)
+        for event in response.events {
+            try execute(event, revision: response.header.revision)
             request.startRevision = max(request.startRevision, next(event.kv.modRevision))
         }
     }
@@ -175,16 +175,16 @@ private struct Watch {
         return CommandError(.interrupted, "watch is canceled by the server")
     }
 
-    private static func reason(_ reply: Etcdserverpb_WatchResponse) -> String {
-        if reply.compactRevision != 0 {
+    private static func reason(_ response: Etcdserverpb_WatchResponse) -> String {
+        if response.compactRevision != 0 {
             return "etcdserver: mvcc: required revision has been compacted"
         }
-        if reply.cancelReason.isEmpty {
+        if response.cancelReason.isEmpty {
             return "etcdserver: mvcc: required revision is a future revision"
         }
-        // If the watch was refused before it began, the message is only the server's reason.
-        if reply.created { return reply.cancelReason }
-        return RPCStatus(.failedPrecondition, reply.cancelReason).clientText
+        // If the watch was rejected before it began, the message is only the server's reason.
+        if response.created { return response.cancelReason }
+        return RPCStatus(.failedPrecondition, response.cancelReason).clientText
     }
 
     private func execute(_ event: Mvccpb_Event, revision: Int64) throws(CommandError) {

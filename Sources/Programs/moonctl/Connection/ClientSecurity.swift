@@ -5,7 +5,7 @@ import NIOCore
 /// The certificates with which commands connect, and the rules for when they use TLS.
 struct ClientSecurity: Sendable {
     /// The protocol inside TLS, by its ALPN name.
-    enum Spoken: String, Sendable {
+    enum ApplicationProtocol: String, Sendable {
         case http1 = "http/1.1"
         case http2 = "h2"
     }
@@ -19,7 +19,7 @@ struct ClientSecurity: Sendable {
     /// One is enough, because a command connects to one endpoint at a time.
     private static let threads = HandshakeThreads(count: 1)
 
-    /// Reads the files once, to refuse them before anything is sent.
+    /// Reads the files once, to reject them before anything is sent.
     init(_ flags: GlobalFlags) throws(CommandError) {
         var files = TLSFiles()
         files.certificate = try Self.path("cert", flags.cert)
@@ -52,7 +52,7 @@ struct ClientSecurity: Sendable {
 
     /// Prepares TLS for one connection to `endpoint`. Nil if it needs none.
     func handshake(
-        with endpoint: Endpoint, speaking spoken: Spoken, on loop: any EventLoop
+        with endpoint: Endpoint, speaking spoken: ApplicationProtocol, on loop: any EventLoop
     ) throws(ConnectError) -> Handshake? {
         guard endpoint.protection == .required || endpoint.protection == .asAsked && isAsked else { return nil }
         var options = options
@@ -77,7 +77,7 @@ struct Handshake: Sendable {
         let outcome = loop.makePromise(of: Void.self)
         var transport = transport
         transport.opened = { _ in outcome.succeed() }
-        transport.refused = { outcome.fail($0) }
+        transport.rejected = { outcome.fail($0) }
         self.outcome = outcome
         self.transport = { [transport] _ in [transport.makeHandler()] }
     }

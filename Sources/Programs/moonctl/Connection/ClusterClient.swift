@@ -16,7 +16,7 @@ final class ClusterClient {
     /// The token of the user. Nil before the first authentication, and while the server needs none.
     private(set) var token: String?
     private var isAuthenticated: Bool
-    private var refusals = 0
+    private var rejections = 0
     /// The endpoint of `client`.
     private var connected: Endpoint?
     /// Its position in `endpoints`.
@@ -35,8 +35,8 @@ final class ClusterClient {
 
     /// The pause between attempts grows from the first value to the second.
     private static let pauses = (first: Duration.milliseconds(25), last: Duration.milliseconds(500))
-    /// How many tokens in a row the server may refuse.
-    private static let maxRefusals = 3
+    /// How many tokens in a row the server may reject.
+    private static let maxRejections = 3
 
     init(_ endpoints: [Endpoint], _ options: GlobalOptions) {
         self.endpoints = endpoints
@@ -46,7 +46,7 @@ final class ClusterClient {
         var configuration = RPCClientConfiguration()
         configuration.connectTimeout = options.dialTimeout.timeAmount
         configuration.userAgent = Program.name
-        // Servers refuse clients that ping more often than every five seconds.
+        // Servers reject clients that ping more often than every five seconds.
         configuration.keepaliveInterval = max(.seconds(10), options.keepaliveTime.timeAmount)
         configuration.keepaliveTimeout = options.keepaliveTimeout.timeAmount
         self.configuration = configuration
@@ -118,9 +118,9 @@ final class ClusterClient {
     func authenticate() async throws(RPCStatus) {
         guard let request = login() else { return }
         do throws(RPCStatus) {
-            let reply: Etcdserverpb_AuthenticateResponse = try await call(
+            let response: Etcdserverpb_AuthenticateResponse = try await call(
                 .authenticate, request, timeout: options.dialTimeout)
-            token = reply.token
+            token = response.token
         } catch {
             if error.message != Self.noAuthentication { throw error }
         }
@@ -132,8 +132,8 @@ final class ClusterClient {
         guard let request = login() else { return }
         do throws(RPCStatus) {
             let call = try begin(.authenticate, Self.encode(request), timeout: options.dialTimeout)
-            let reply: Etcdserverpb_AuthenticateResponse = try Self.decode(call.reply())
-            token = reply.token
+            let response: Etcdserverpb_AuthenticateResponse = try Self.decode(call.response())
+            token = response.token
         } catch {
             if error.message != Self.noAuthentication { throw error }
         }
@@ -152,25 +152,25 @@ final class ClusterClient {
         return request
     }
 
-    /// Forgets the token if the server refused it, so that the next call gets a new one. Returns false if the rejection
-    /// has another reason, or if a new token would not help.
+    /// Forgets the token if the server rejected it, so that the next call gets a new one. Returns false if the
+    /// rejection has another reason, or if a new token would not help.
     ///
     /// A token can expire, or the server can lose it in a restart. There is also none if authentication was enabled a
     /// moment ago.
-    func forgetToken(refusedWith message: String) -> Bool {
-        guard case .password = options.credentials, refusals < Self.maxRefusals,
-            Self.tokenRefusals.contains(where: message.hasSuffix)
+    func forgetToken(rejectedWith message: String) -> Bool {
+        guard case .password = options.credentials, rejections < Self.maxRejections,
+            Self.tokenRejections.contains(where: message.hasSuffix)
         else { return false }
-        refusals += 1
+        rejections += 1
         isAuthenticated = false
         return true
     }
 
     /// The server accepted the token. Streams report this after their first message.
-    func tokenWasAccepted() { refusals = 0 }
+    func tokenWasAccepted() { rejections = 0 }
 
     /// The suffixes of the messages. etcd 3.5 begins some with "auth:" instead of "etcdserver:".
-    private static let tokenRefusals = [
+    private static let tokenRejections = [
         "invalid auth token", "revision of auth store is old", "user name is empty",
     ]
 
@@ -179,10 +179,10 @@ final class ClusterClient {
     // MARK: Calls
 
     /// Sends one message and waits for the response. Tries to connect until the timeout. Gets a new token if the server
-    /// refuses the present one.
-    func call<Reply: SwiftProtobuf.Message>(
+    /// rejects the present one.
+    func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message, timeout: Duration? = nil
-    ) async throws(RPCStatus) -> Reply {
+    ) async throws(RPCStatus) -> Response {
         let deadline = ContinuousClock.now + (timeout ?? options.commandTimeout)
         let bytes = try Self.encode(request)
         var pause = Self.pauses.first
@@ -193,19 +193,19 @@ final class ClusterClient {
                 if left <= .zero { throw RPCStatus(.deadlineExceeded, "context deadline exceeded") }
                 let result = await client.unary(
                     method.path, bytes, metadata: metadata, timeout: left.timeAmount)
-                let reply = try result.get()
+                let response = try result.get()
                 connectFailure = nil
-                warnings += Self.warnings(reply.trailers)
+                warnings += Self.warnings(response.trailers)
                 if method.needsToken { tokenWasAccepted() }
-                return try Self.decode(reply.message)
+                return try Self.decode(response.message)
             } catch {
                 if let client, !client.isActive {
-                    // With TLS 1.3, a server that refuses the client's certificate says so after the handshake.
+                    // With TLS 1.3, a server that rejects the client's certificate says so after the handshake.
                     connectFailure = "\(connected?.text ?? ""): \(error.message)"
                 } else if client != nil, error.code != .unavailable, error.code != .deadlineExceeded {
                     connectFailure = nil
                 }
-                if method.needsToken, forgetToken(refusedWith: error.message) {
+                if method.needsToken, forgetToken(rejectedWith: error.message) {
                     try await authenticate()
                     continue
                 }
@@ -236,28 +236,28 @@ final class ClusterClient {
     /// does not repeat.
     func begin(
         _ method: Method, _ message: [UInt8], timeout: Duration
-    ) throws(RPCStatus) -> EventLoopFuture<Result<UnaryReply, RPCStatus>> {
+    ) throws(RPCStatus) -> EventLoopFuture<Result<UnaryResponse, RPCStatus>> {
         guard let client, client.isActive else { throw RPCStatus(.unavailable, "the connection was lost") }
         return client.unaryFuture(method.path, message, metadata: metadata, timeout: timeout.timeAmount)
     }
 
-    /// Makes a call on the open connection and blocks until the response. Gets a new token if the server refuses the
+    /// Makes a call on the open connection and blocks until the response. Gets a new token if the server rejects the
     /// present one, but does not connect and does not repeat.
     func callNow(_ method: Method, _ message: [UInt8], timeout: Duration) throws(RPCStatus) -> [UInt8] {
         while true {
             do throws(RPCStatus) {
-                let reply = try begin(method, message, timeout: timeout).reply()
+                let response = try begin(method, message, timeout: timeout).response()
                 tokenWasAccepted()
-                return reply
+                return response
             } catch {
-                guard forgetToken(refusedWith: error.message) else { throw error }
+                guard forgetToken(rejectedWith: error.message) else { throw error }
                 try authenticateNow()
             }
         }
     }
 
     /// A plain HTTP page of the server to which the connection leads.
-    func page(_ path: String) async throws(ConnectError) -> HTTPExchange.Reply {
+    func page(_ path: String) async throws(ConnectError) -> HTTPExchange.Response {
         guard let connected else { throw ConnectError("no connection") }
         return try await HTTPExchange.send("GET", path, to: connected, options.security, timeout: options.dialTimeout)
     }
@@ -295,9 +295,9 @@ final class ClusterClient {
         }
     }
 
-    static func decode<Reply: SwiftProtobuf.Message>(_ bytes: [UInt8]) throws(RPCStatus) -> Reply {
+    static func decode<Response: SwiftProtobuf.Message>(_ bytes: [UInt8]) throws(RPCStatus) -> Response {
         do {
-            return try Reply(serializedBytes: bytes)
+            return try Response(serializedBytes: bytes)
         } catch {
             throw RPCStatus(.internal, "grpc: failed to unmarshal the received message: \(error)")
         }

@@ -24,15 +24,15 @@ enum Discovery {
     }
 
     private static func urls(_ scheme: String, at name: String) -> [String] {
-        var answer = [UInt8](repeating: 0, count: maximumBytes)
-        let length = moonraft_srv_query(name, &answer, Int32(answer.count))
-        return length > 0 ? urls(scheme, from: Array(answer[..<Int(length)])) : []
+        var response = [UInt8](repeating: 0, count: maximumBytes)
+        let length = moonraft_srv_query(name, &response, Int32(response.count))
+        return length > 0 ? urls(scheme, from: Array(response[..<Int(length)])) : []
     }
 
     /// The URLs in a response, the preferred ones first.
-    static func urls(_ scheme: String, from answer: [UInt8]) -> [String] {
+    static func urls(_ scheme: String, from response: [UInt8]) -> [String] {
         var records = [moonraft_srv](repeating: moonraft_srv(), count: Int(maximumRecords))
-        let count = moonraft_srv_parse(answer, Int32(answer.count), &records, maximumRecords)
+        let count = moonraft_srv_parse(response, Int32(response.count), &records, maximumRecords)
         return records.prefix(max(0, Int(count)))
             .sorted { ($0.priority, $1.weight) < ($1.priority, $0.weight) }
             .map { record in

@@ -5,7 +5,7 @@ import NIOPosix
 
 /// Sends one HTTP request to an endpoint, on its own connection.
 enum HTTPExchange {
-    struct Reply {
+    struct Response {
         let status: Int
         let body: [UInt8]
     }
@@ -21,7 +21,7 @@ enum HTTPExchange {
     static func send(
         _ method: String, _ path: String, to endpoint: Endpoint, _ security: ClientSecurity, token: String? = nil,
         timeout: Duration
-    ) async throws(ConnectError) -> Reply {
+    ) async throws(ConnectError) -> Response {
         var headers: HTTPHeaders = [
             "Host": endpoint.authority, "User-Agent": Program.name, "Content-Type": "application/json",
             "Content-Length": "0", "Connection": "close",
@@ -42,7 +42,7 @@ enum HTTPExchange {
             defer { timer.cancel() }
             loop.execute { connection.send(head) { promise.completeWith($0) } }
             let response = try await promise.futureResult.get()
-            return Reply(status: Int(response.head.status.code), body: response.body)
+            return Response(status: Int(response.head.status.code), body: response.body)
         } catch {
             handshake?.cancel()
             throw ConnectError("\(endpoint.text): \(Endpoint.reason(error))")

@@ -9,7 +9,7 @@ final class Session {
     var style: OutputStyle
     private var output = Output()
 
-    /// Refuses an output format that `report` does not support, before anything is sent.
+    /// Rejects an output format that `report` does not support, before anything is sent.
     ///
     /// - Parameter fallback: the user if the options name none.
     init(
@@ -40,15 +40,15 @@ final class Session {
     }
 
     /// Makes a call as the user in the options. If it fails, the command ends with `code`.
-    func call<Reply: SwiftProtobuf.Message>(
+    func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message, failure code: ExitStatus = .error,
         describe: (String) -> String = { $0 }
-    ) async throws(CommandError) -> Reply {
+    ) async throws(CommandError) -> Response {
         try await authenticate()
         do throws(RPCStatus) {
-            let reply: Reply = try await client.call(method, request)
+            let response: Response = try await client.call(method, request)
             for warning in client.takeWarnings() { warn("Warning: plugin \(warning)") }
-            return reply
+            return response
         } catch {
             explain(client)
             throw CommandError(code, describe(error.clientText))
@@ -103,15 +103,15 @@ final class Session {
         try await authenticate()
         var request = Etcdserverpb_MemberListRequest()
         request.linearizable = true
-        let reply: Etcdserverpb_MemberListResponse
+        let response: Etcdserverpb_MemberListResponse
         do throws(RPCStatus) {
-            reply = try await client.call(.memberList, request)
+            response = try await client.call(.memberList, request)
         } catch {
             explain(client)
             throw CommandError(
                 .error,
                 "failed to fetch endpoints from etcd cluster member list: \(error.clientText)")
         }
-        return try Self.parse(reply.members.flatMap(\.clientUrls))
+        return try Self.parse(response.members.flatMap(\.clientUrls))
     }
 }

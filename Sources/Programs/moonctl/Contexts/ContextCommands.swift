@@ -147,7 +147,7 @@ struct ContextCommands: AsyncParsableCommand {
         return path
     }
 
-    /// The flags of the command line that a context can store. The files must be found from every folder.
+    /// The flags of the command line that a context can store. The files must be found from every directory.
     private static func values(_ flags: GlobalFlags) throws(CommandError) -> [String: String] {
         var values = flags.values.filter { ClusterContext.groups.joined().contains($0.key) }
         for name in ["cacert", "cert", "key"] {

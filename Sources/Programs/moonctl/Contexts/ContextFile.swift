@@ -49,8 +49,8 @@ struct ContextFile: Equatable, Sendable {
 
     /// Nil without a home directory.
     static var path: String? {
-        if let folder = environment("XDG_CONFIG_HOME"), folder.hasPrefix("/") {
-            return folder + "/moonctl/contexts.toml"
+        if let directory = environment("XDG_CONFIG_HOME"), directory.hasPrefix("/") {
+            return directory + "/moonctl/contexts.toml"
         }
         return environment("HOME").map { $0 + "/.config/moonctl/contexts.toml" }
     }
@@ -81,15 +81,16 @@ struct ContextFile: Equatable, Sendable {
         return file
     }
 
-    /// Makes the folders, and waits until no other command changes the file. The lock lasts until this process ends.
+    /// Makes the directories, and waits until no other command changes the file. The lock lasts until this process
+    /// ends.
     static func lock(_ path: String) throws(CommandError) {
         var end = path.startIndex
         while let slash = path[path.index(after: end)...].firstIndex(of: "/") {
             if mkdir(String(path[..<slash]), 0o700) != 0, errno != EEXIST { throw failure(path) }
             end = slash
         }
-        let folder = open(String(path[..<end]), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard folder >= 0, flock(folder, LOCK_EX) == 0 else { throw failure(path) }
+        let directory = open(String(path[..<end]), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard directory >= 0, flock(directory, LOCK_EX) == 0 else { throw failure(path) }
     }
 
     /// Replaces the file in one step. Only its owner can read it. Call `lock` before you read what you change.

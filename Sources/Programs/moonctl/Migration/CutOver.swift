@@ -1,7 +1,7 @@
 import MoonraftRPC
 import MoonraftStateMachine
 
-/// The moment at which clients switch from etcd to the new cluster: etcd refuses writes, the last revisions and the
+/// The moment at which clients switch from etcd to the new cluster: etcd rejects writes, the last revisions and the
 /// leases arrive, and the new cluster opens.
 struct CutOver {
     /// A write to etcd waits at most this long before etcd accepts it again.
@@ -42,8 +42,8 @@ struct CutOver {
         let begin = ContinuousClock.now
         let revision: Int64
         do {
-            // From here on etcd refuses every write, so none can be missed.
-            try source.refuseWrites()
+            // From here on etcd rejects every write, so none can be missed.
+            try source.rejectWrites()
             revision = try await bringRest(accounts, known, until: begin + Self.longest)
         } catch {
             try await reopen(signals, after: error)
@@ -52,7 +52,7 @@ struct CutOver {
         try await open(signals)
         let took = (ContinuousClock.now - begin).nanoseconds / 1_000_000
         to.line("done: the new cluster accepts writes, from revision \(revision + 1) on. Writes stopped for \(took) ms")
-        to.line("etcd refuses writes from now on (alarm CORRUPT). `etcdctl alarm disarm` would open it again")
+        to.line("etcd rejects writes from now on (alarm CORRUPT). `etcdctl alarm disarm` would open it again")
         // etcd changes its users and roles whatever its alarms are.
         if let now = try? await source.accountsVersion(), now != accounts.version {
             to.warn("Warning: users or roles of etcd were changed during the cut-over. Repeat that in the new cluster")
@@ -98,7 +98,7 @@ struct CutOver {
         }
         guard let reason else { return }
         throw Migration.Stop(
-            "everything has arrived, but the new cluster does not respond (\(reason)). etcd refuses writes. "
+            "everything has arrived, but the new cluster does not respond (\(reason)). etcd rejects writes. "
                 + "Run the same command again when the new cluster is back; if it is lost, "
                 + "`etcdctl alarm disarm` opens etcd")
     }
@@ -108,7 +108,7 @@ struct CutOver {
         let reason = await insist(signals, from) { () throws(RPCStatus) in try source.acceptWrites() }
         guard let reason else { return }
         throw Migration.Stop(
-            "the cut-over failed (\(cause)), and etcd may still refuse writes (\(reason)): run `etcdctl alarm disarm`")
+            "the cut-over failed (\(cause)), and etcd may still reject writes (\(reason)): run `etcdctl alarm disarm`")
     }
 
     /// Repeats a call on new connections until it succeeds, time is up, or the user interrupts it.

@@ -30,14 +30,14 @@ final class EtcdSource {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data([0])
         request.countOnly = true
-        let reply: Etcdserverpb_RangeResponse = try call(.range, request)
-        return Place(cluster: reply.header.clusterID, revision: reply.header.revision)
+        let response: Etcdserverpb_RangeResponse = try call(.range, request)
+        return Place(cluster: response.header.clusterID, revision: response.header.revision)
     }
 
     /// Servers also serve this during an import.
     func clusterID() throws(RPCStatus) -> UInt64 {
-        let reply: Etcdserverpb_StatusResponse = try call(.status, Etcdserverpb_StatusRequest())
-        return reply.header.clusterID
+        let response: Etcdserverpb_StatusResponse = try call(.status, Etcdserverpb_StatusRequest())
+        return response.header.clusterID
     }
 
     func keyCount() throws(RPCStatus) -> Int64 {
@@ -45,8 +45,8 @@ final class EtcdSource {
         request.key = Data([0])
         request.rangeEnd = Data([0])
         request.countOnly = true
-        let reply: Etcdserverpb_RangeResponse = try call(.range, request)
-        return reply.count
+        let response: Etcdserverpb_RangeResponse = try call(.range, request)
+        return response.count
     }
 
     func isCompacted(_ revision: Int64) throws(RPCStatus) -> Bool {
@@ -73,8 +73,8 @@ final class EtcdSource {
     /// Nil if etcd does not report it. Reads what was acknowledged before the call.
     func accountsVersion() async throws(RPCStatus) -> SourceAccounts.Version? {
         do throws(RPCStatus) {
-            let reply: Etcdserverpb_AuthStatusResponse = try call(.authStatus, Etcdserverpb_AuthStatusRequest())
-            return SourceAccounts.Version(revision: reply.authRevision, isEnabled: reply.enabled)
+            let response: Etcdserverpb_AuthStatusResponse = try call(.authStatus, Etcdserverpb_AuthStatusRequest())
+            return SourceAccounts.Version(revision: response.authRevision, isEnabled: response.enabled)
         } catch {
             if error.code != .unimplemented { throw error }
         }
@@ -102,15 +102,15 @@ final class EtcdSource {
 
     // MARK: Writes
 
-    /// While this alarm is active, etcd refuses every write of every client.
-    func refuseWrites() throws(RPCStatus) { try setAlarm(.activate) }
+    /// While this alarm is active, etcd rejects every write of every client.
+    func rejectWrites() throws(RPCStatus) { try setAlarm(.activate) }
 
     func acceptWrites() throws(RPCStatus) { try setAlarm(.deactivate) }
 
     /// Whether the alarm of a cut-over is active.
-    func refusesWrites() throws(RPCStatus) -> Bool {
-        let reply: Etcdserverpb_AlarmResponse = try call(.alarm, Etcdserverpb_AlarmRequest())
-        return reply.alarms.contains { $0.memberID == Self.alarmMember }
+    func rejectsWrites() throws(RPCStatus) -> Bool {
+        let response: Etcdserverpb_AlarmResponse = try call(.alarm, Etcdserverpb_AlarmRequest())
+        return response.alarms.contains { $0.memberID == Self.alarmMember }
     }
 
     private func setAlarm(_ action: Etcdserverpb_AlarmRequest.AlarmAction) throws(RPCStatus) {
@@ -147,16 +147,18 @@ final class EtcdSource {
                 return try client.begin(.leaseTimeToLive, ClusterClient.encode(request), timeout: timeout)
             }
             for call in calls {
-                let reply: Etcdserverpb_LeaseTimeToLiveResponse = try ClusterClient.decode(try call.reply())
-                if reply.grantedTtl > 0 { found[reply.id] = LeaseTime(granted: reply.grantedTtl, left: reply.ttl) }
+                let response: Etcdserverpb_LeaseTimeToLiveResponse = try ClusterClient.decode(try call.response())
+                if response.grantedTtl > 0 {
+                    found[response.id] = LeaseTime(granted: response.grantedTtl, left: response.ttl)
+                }
             }
         }
         return found
     }
 
-    private func call<Reply: SwiftProtobuf.Message>(
+    private func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message
-    ) throws(RPCStatus) -> Reply {
+    ) throws(RPCStatus) -> Response {
         try ClusterClient.decode(client.callNow(method, ClusterClient.encode(request), timeout: timeout))
     }
 }

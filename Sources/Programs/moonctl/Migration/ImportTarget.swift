@@ -33,9 +33,9 @@ final class ImportTarget {
         var writer = ByteWriter(capacity: lists.count + 64)
         step.encode(into: &writer)
         writer.raw(lists)
-        let reply = try client.callNow(.importData, writer.bytes, timeout: timeout)
+        let response = try client.callNow(.importData, writer.bytes, timeout: timeout)
         var numbers: [UInt32: UInt64] = [:]
-        reply.withUnsafeBytes { bytes in
+        response.withUnsafeBytes { bytes in
             var reader = ProtoReader(bytes)
             while let tag = try? reader.next() {
                 if tag.wireType == 0 { numbers[tag.field] = try? reader.uint64(tag) } else { try? reader.skip(tag) }
@@ -103,8 +103,8 @@ final class ImportTarget {
     func hash(at revision: Int64) throws(RPCStatus) -> (hash: UInt32, compactRevision: Int64) {
         let cluster = EtcdSource(client)
         cluster.timeout = Self.hashTimeout
-        let reply = try cluster.hash(at: revision)
-        return (reply.hash, reply.compactRevision)
+        let response = try cluster.hash(at: revision)
+        return (response.hash, response.compactRevision)
     }
 }
 

@@ -41,7 +41,7 @@ struct MigrateCommand: ClientCommand {
         let migration = Migration(
             from: from, to: to, cutsOver: cutOver,
             bytesPerSecond: rate > 0 ? rate << 20 : nil)
-        var told = ""
+        var reported = ""
         while true {
             do {
                 return try await migration.run()
@@ -49,8 +49,8 @@ struct MigrateCommand: ClientCommand {
                 guard isTemporary(error) else { throw CommandError(.error, text(error)) }
                 // Once for each reason, because this can take hours.
                 let reason = text(error)
-                if reason != told { to.warn("Warning: \(reason); trying again") }
-                told = reason
+                if reason != reported { to.warn("Warning: \(reason); trying again") }
+                reported = reason
             }
             from.client.moveOn()
             to.client.moveOn()
@@ -113,7 +113,7 @@ struct MigrateCommand: ClientCommand {
         to.line("stays:     \(members.members.count) members, \(alarms.alarms.count) alarms, tokens of users")
         let longest = AuthState.maximumNameBytes
         for name in users.users + roles.roles where name.utf8.count > longest {
-            to.line("refused:   the name \(name.prefix(32))... is longer than \(longest) bytes")
+            to.line("rejected:  the name \(name.prefix(32))... is longer than \(longest) bytes")
         }
         to.line("new cluster: \(try await describe(to))")
     }
@@ -128,8 +128,8 @@ struct MigrateCommand: ClientCommand {
         } catch {
             throw CommandError(.error, error.clientText)
         }
-        let reply: Etcdserverpb_RangeResponse = try await to.call(.range, everything)
-        return reply.header.revision == 1 && reply.count == 0 ? "empty" : "not empty, so it would be refused"
+        let response: Etcdserverpb_RangeResponse = try await to.call(.range, everything)
+        return response.header.revision == 1 && response.count == 0 ? "empty" : "not empty, so it would be rejected"
     }
 
     private var everything: Etcdserverpb_RangeRequest {

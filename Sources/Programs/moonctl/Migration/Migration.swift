@@ -34,7 +34,7 @@ final class Migration {
     private var proven: SourceAccounts?
     private var reportedAt = ContinuousClock.now
     private var recordCount = 0
-    private var isToldLevel = false
+    private var hasReportedLevel = false
     /// etcd's revision when it was last queried.
     private var goal: Int64 = 0
     /// Replaces the line per second on a terminal, until the new cluster has caught up.
@@ -102,17 +102,17 @@ final class Migration {
                 throw Stop("data of another etcd cluster is already being imported")
             }
             guard error.message == ApplyError.importOver.text else { throw error }
-            tell("the data of this etcd cluster has already been imported, and the new cluster accepts writes")
-            if try !source.refusesWrites() {
+            announce("the data of this etcd cluster has already been imported, and the new cluster accepts writes")
+            if try !source.rejectsWrites() {
                 bar.erase()
                 to.warn("Warning: etcd accepts writes again, and they do not reach the new cluster")
             }
             return false
         }
         // From here on nothing that an earlier run has sent can open the new cluster.
-        if try source.refusesWrites() {
+        if try source.rejectsWrites() {
             try source.acceptWrites()
-            tell("an earlier run was interrupted in its cut-over; etcd accepts writes again")
+            announce("an earlier run was interrupted in its cut-over; etcd accepts writes again")
         }
         return true
     }
@@ -135,7 +135,7 @@ final class Migration {
         var failure: RPCStatus?
         var newest: Int64 = 1
         do {
-            try snapshot.forEachRecord { revision, key, record throws(BackendFileFault) in
+            try snapshot.forEachRecord { revision, key, record throws(BackendFileError) in
                 newest = revision.main
                 hash.add(revision, key, record)
                 if Revision(main: revision.main, sub: revision.sub) <= begin { return }
@@ -143,7 +143,7 @@ final class Migration {
                 guard batch.isFull else { return }
                 do throws(RPCStatus) { try send(&batch, target) } catch {
                     failure = error
-                    throw BackendFileFault("bucket key", "\(error)")
+                    throw BackendFileError("bucket key", "\(error)")
                 }
                 pace.rest(after: ImportTarget.batchBytes)
             }
@@ -167,7 +167,7 @@ final class Migration {
         } catch {
             if error.code == .unavailable || error.code == .deadlineExceeded { throw error }
             throw Stop(
-                "the new cluster has etcd's users now, and refuses this one (\(error.message)). Name one with role root by "
+                "the new cluster has etcd's users now, and rejects this one (\(error.message)). Name one with role root by "
                     + "--user or --cert, and run the command again")
         }
     }
@@ -198,7 +198,7 @@ final class Migration {
                 "the data differs at revision \(revision): HashKV is \(expected) in etcd and \(found.hash) here. Start again "
                     + "with an empty cluster")
         }
-        tell("HashKV \(found.hash) is equal at revision \(revision)")
+        announce("HashKV \(found.hash) is equal at revision \(revision)")
     }
 
     // MARK: Changes
@@ -225,7 +225,7 @@ final class Migration {
                 proven = accounts
                 continue
             }
-            tellLevel()
+            reportLevel()
             let compacted = try compactions.newest(revision, at: .now, isCompacted: source.isCompacted)
             if let compacted { try target.compact(to: compacted) }
             guard isCutOverWanted else { continue }
@@ -250,31 +250,31 @@ final class Migration {
 
     // MARK: Reports
 
-    private func tell(_ text: String) {
+    private func announce(_ text: String) {
         bar.erase()
         to.line(text)
     }
 
-    private func tellLevel() {
-        if isToldLevel { return }
-        isToldLevel = true
-        tell("caught up with etcd")
+    private func reportLevel() {
+        if hasReportedLevel { return }
+        hasReportedLevel = true
+        announce("caught up with etcd")
         if !isCutOverWanted {
-            tell("following every change. To switch over, run the same command with --cut-over")
+            announce("following every change. To switch over, run the same command with --cut-over")
         }
     }
 
     private func report(_ target: ImportTarget, of revision: Int64?) {
         let now = ContinuousClock.now
-        if isToldLevel, now - reportedAt < Self.quietInterval { return }
+        if hasReportedLevel, now - reportedAt < Self.quietInterval { return }
         goal = max(goal, revision ?? 0)
-        if bar.isShown, !isToldLevel {
+        if bar.isShown, !hasReportedLevel {
             return bar.move(to: UInt64(max(0, target.last.main)), of: UInt64(goal))
         }
         let seconds = Double((now - reportedAt).nanoseconds) / 1e9
         let rate = seconds > 0 ? Int(Double(recordCount) / seconds) : 0
         let end = revision.map { " of \($0)" } ?? ""
-        if rate > 0 || !isToldLevel { tell("revision \(target.last.main)\(end), \(rate) records/s") }
+        if rate > 0 || !hasReportedLevel { announce("revision \(target.last.main)\(end), \(rate) records/s") }
         reportedAt = now
         recordCount = 0
     }

@@ -15,11 +15,11 @@ struct SnapshotHash {
     private var hasLiveKeys = false
 
     /// Reads the whole snapshot if etcd has ever compacted its history.
-    init(_ snapshot: SourceSnapshot, _ summary: SourceSnapshot.Summary) throws(BackendFileFault) {
+    init(_ snapshot: SourceSnapshot, _ summary: SourceSnapshot.Summary) throws(BackendFileError) {
         self.summary = summary
         value = Array("key".utf8).withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
         guard summary.compactRevision > 0 else { return }
-        try snapshot.forEachRecord { revision, _, record throws(BackendFileFault) in
+        try snapshot.forEachRecord { revision, _, record throws(BackendFileError) in
             guard revision.main > summary.finishedCompactRevision, let key = Self.key(record) else { return }
             changed[key] = revision.main << 1 | (revision.isTombstone ? 1 : 0)
         }

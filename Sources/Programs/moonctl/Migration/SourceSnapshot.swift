@@ -82,7 +82,7 @@ final class SourceSnapshot: ByteSource {
         var finishedCompactRevision: Int64 = -1
     }
 
-    func summary() throws(BackendFileFault) -> Summary {
+    func summary() throws(BackendFileError) -> Summary {
         var summary = Summary()
         var name: [UInt8] = []
         let wanted = ["auth", "authRoles", "authUsers", "meta"].map { Array($0.utf8) }
@@ -101,12 +101,12 @@ final class SourceSnapshot: ByteSource {
 
     /// Calls `body` with all records in ascending order.
     func forEachRecord(
-        _ body: (RevisionKey, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(BackendFileFault)
+        _ body: (RevisionKey, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(BackendFileError)
             -> Void
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         try BoltFile(self).walk({ $0.elementsEqual("key".utf8) }, begin: { _ in }) {
-            (key, value) throws(BackendFileFault) in
-            guard let revision = RevisionKey(key) else { throw BackendFileFault("bucket key", "has a wrong key") }
+            (key, value) throws(BackendFileError) in
+            guard let revision = RevisionKey(key) else { throw BackendFileError("bucket key", "has a wrong key") }
             // An empty record only marks a raised revision.
             if !value.isEmpty { try body(revision, key, value) }
         }
@@ -140,7 +140,7 @@ private struct ReceivedBytes {
                 }
             }
         } catch {
-            throw RPCStatus(.internal, "the snapshot cannot be decoded: \(error.text)")
+            throw RPCStatus(.internal, "the snapshot cannot be decoded: \(error.message)")
         }
         guard buffer.count >= Self.bufferBytes else { return }
         let count = buffer.count

@@ -22,38 +22,38 @@ extension Etcdserverpb_AuthStatusResponse: Report {
 }
 
 /// A response that contains only a header.
-protocol AuthChangeReply: SwiftProtobuf.Message, Sendable {
+protocol AuthChangeResponse: SwiftProtobuf.Message, Sendable {
     var header: Etcdserverpb_ResponseHeader { get }
     var hasHeader: Bool { get }
 }
 
-extension Etcdserverpb_AuthUserAddResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthUserDeleteResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthUserChangePasswordResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthUserGrantRoleResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthUserRevokeRoleResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthRoleAddResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthRoleDeleteResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthRoleGrantPermissionResponse: AuthChangeReply {}
-extension Etcdserverpb_AuthRoleRevokePermissionResponse: AuthChangeReply {}
+extension Etcdserverpb_AuthUserAddResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthUserDeleteResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthUserChangePasswordResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthUserGrantRoleResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthUserRevokeRoleResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthRoleAddResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthRoleDeleteResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthRoleGrantPermissionResponse: AuthChangeResponse {}
+extension Etcdserverpb_AuthRoleRevokePermissionResponse: AuthChangeResponse {}
 
 /// A user or a role was changed.
-struct AuthChangeReport<Reply: AuthChangeReply>: Report {
+struct AuthChangeReport<Response: AuthChangeResponse>: Report {
     /// For example "User alice created". Keys in it need not be valid UTF-8.
     let done: [UInt8]
-    let reply: Reply
+    let response: Response
 
     func simple(_ output: inout Output, _ style: OutputStyle) { output.line(done) }
 
-    func fields(_ output: inout Output) { output.fields(reply.header) }
+    func fields(_ output: inout Output) { output.fields(response.header) }
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject()
-        if reply.hasHeader { object.set("header", reply.header.json) }
+        if response.hasHeader { object.set("header", response.header.json) }
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 extension Etcdserverpb_AuthUserListResponse: Report {
@@ -74,21 +74,21 @@ struct UserReport: Report {
     static var formats: Set<OutputFormat> { [.simple, .json, .protobuf] }
 
     let name: String
-    let reply: Etcdserverpb_AuthUserGetResponse
+    let response: Etcdserverpb_AuthUserGetResponse
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("User: \(name)")
-        output.line("Roles:" + reply.roles.map { " " + $0 }.joined())
+        output.line("Roles:" + response.roles.map { " " + $0 }.joined())
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject()
-        if reply.hasHeader { object.set("header", reply.header.json) }
-        object.unlessEmpty("roles", reply.roles.map { .string($0) })
+        if response.hasHeader { object.set("header", response.header.json) }
+        object.unlessEmpty("roles", response.roles.map { .string($0) })
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 extension Etcdserverpb_AuthRoleListResponse: Report {
@@ -110,23 +110,23 @@ extension Etcdserverpb_AuthRoleListResponse: Report {
 /// The permissions of a role.
 struct RoleReport: Report {
     let name: String
-    let reply: Etcdserverpb_AuthRoleGetResponse
+    let response: Etcdserverpb_AuthRoleGetResponse
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("Role \(name)")
         for (title, type) in [("KV Read:", Authpb_Permission.TypeEnum.read), ("KV Write:", .write)] {
             output.line(title)
             // The role root may do everything without being granted it.
-            if name == "root" && reply.perm.isEmpty { output.line("\t[, <open ended>") }
-            for permission in reply.perm where [type, .readwrite].contains(permission.permType) {
+            if name == "root" && response.perm.isEmpty { output.line("\t[, <open ended>") }
+            for permission in response.perm where [type, .readwrite].contains(permission.permType) {
                 output.line([0x09] + PermissionSpan(permission).text)
             }
         }
     }
 
     func fields(_ output: inout Output) {
-        output.fields(reply.header)
-        for permission in reply.perm {
+        output.fields(response.header)
+        for permission in response.perm {
             output.line("\"PermType\" :  \(permission.permType.text)")
             output.line("\"Key\" : \(GoText.quote(permission.key))")
             output.line("\"RangeEnd\" : \(GoText.quote(permission.rangeEnd))")
@@ -135,10 +135,10 @@ struct RoleReport: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject()
-        if reply.hasHeader { object.set("header", reply.header.json) }
+        if response.hasHeader { object.set("header", response.header.json) }
         object.unlessEmpty(
             "perm",
-            reply.perm.map { permission in
+            response.perm.map { permission in
                 var item = JSONObject()
                 item.unlessZero("permType", permission.permType.rawValue, permission.permType.text)
                 item.unlessEmpty("key", permission.key)
@@ -148,7 +148,7 @@ struct RoleReport: Report {
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 extension Authpb_Permission.TypeEnum {

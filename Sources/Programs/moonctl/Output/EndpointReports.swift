@@ -161,14 +161,14 @@ struct EndpointHashReport: Report {
     func json(_ style: OutputStyle) -> JSONValue {
         .array(
             entries.map { endpoint, hash in
-                var reply = JSONObject()
-                if hash.hasHeader { reply.set("header", hash.header.json) }
-                reply.unlessZero("hash", UInt64(hash.hash))
-                reply.unlessZero("compact_revision", hash.compactRevision)
-                reply.unlessZero("hash_revision", hash.hashRevision)
+                var response = JSONObject()
+                if hash.hasHeader { response.set("header", hash.header.json) }
+                response.unlessZero("hash", UInt64(hash.hash))
+                response.unlessZero("compact_revision", hash.compactRevision)
+                response.unlessZero("hash_revision", hash.hashRevision)
                 var object = JSONObject()
                 object.set("Endpoint", .string(endpoint))
-                object.set("HashKV", .object(reply))
+                object.set("HashKV", .object(response))
                 return .object(object)
             })
     }

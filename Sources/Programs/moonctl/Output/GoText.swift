@@ -7,8 +7,8 @@ enum GoText {
     static func quote(_ bytes: some Collection<UInt8>) -> String {
         var out = "\""
         var decoder = UTF8Scanner(bytes)
-        while let piece = decoder.next() {
-            switch piece {
+        while let chunk = decoder.next() {
+            switch chunk {
             case .invalid(let byte): out += "\\x" + hex(byte)
             case .scalar(let scalar): append(scalar, &out)
             }
@@ -84,7 +84,7 @@ extension String {
 
 /// Splits bytes into UTF-8 characters. As in Go, invalid bytes are returned one at a time.
 struct UTF8Scanner {
-    enum Piece: Equatable {
+    enum Chunk: Equatable {
         case scalar(Unicode.Scalar)
         case invalid(UInt8)
     }
@@ -93,7 +93,7 @@ struct UTF8Scanner {
 
     init(_ bytes: some Collection<UInt8>) { rest = Array(bytes)[...] }
 
-    mutating func next() -> Piece? {
+    mutating func next() -> Chunk? {
         guard let first = rest.first else { return nil }
         let length =
             switch first {

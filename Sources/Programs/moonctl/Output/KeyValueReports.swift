@@ -92,10 +92,10 @@ extension Etcdserverpb_TxnResponse: Report {
 extension Etcdserverpb_ResponseOp {
     fileprivate var report: (any Report)? {
         switch response {
-        case .responseRange(let reply): reply
-        case .responsePut(let reply): reply
-        case .responseDeleteRange(let reply): reply
-        case .responseTxn(let reply): reply
+        case .responseRange(let message): message
+        case .responsePut(let message): message
+        case .responseDeleteRange(let message): message
+        case .responseTxn(let message): message
         case nil: nil
         }
     }

@@ -27,21 +27,21 @@ extension Etcdserverpb_LeaseGrantResponse: Report {
 /// The output names the revoked lease, but the server's response does not contain it.
 struct LeaseRevokeReport: Report {
     let id: Int64
-    let reply: Etcdserverpb_LeaseRevokeResponse
+    let response: Etcdserverpb_LeaseRevokeResponse
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("lease \(GoText.leaseID(id)) revoked")
     }
 
-    func fields(_ output: inout Output) { output.fields(reply.header) }
+    func fields(_ output: inout Output) { output.fields(response.header) }
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject()
-        if reply.hasHeader { object.set("header", reply.header.json) }
+        if response.hasHeader { object.set("header", response.header.json) }
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 extension Etcdserverpb_LeaseKeepAliveResponse: Report {
@@ -65,42 +65,42 @@ extension Etcdserverpb_LeaseKeepAliveResponse: Report {
 
 /// The remaining time of a lease, and its keys if requested.
 struct LeaseTimeReport: Report {
-    let reply: Etcdserverpb_LeaseTimeToLiveResponse
+    let response: Etcdserverpb_LeaseTimeToLiveResponse
     let showsKeys: Bool
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
-        let name = "lease \(GoText.leaseID(reply.id))"
-        if reply.grantedTtl == 0, reply.ttl == -1 {
+        let name = "lease \(GoText.leaseID(response.id))"
+        if response.grantedTtl == 0, response.ttl == -1 {
             output.line("\(name) already expired")
             return
         }
-        output.text("\(name) granted with TTL(\(reply.grantedTtl)s), remaining(\(reply.ttl)s)")
+        output.text("\(name) granted with TTL(\(response.grantedTtl)s), remaining(\(response.ttl)s)")
         if showsKeys {
             output.text(", attached keys([")
-            output.raw(reply.keys.joined(separator: [0x20]))
+            output.raw(response.keys.joined(separator: [0x20]))
             output.text("])")
         }
         output.line("")
     }
 
     func fields(_ output: inout Output) {
-        output.fields(reply.header)
-        output.line("\"ID\" : \(reply.id)")
-        output.line("\"TTL\" : \(reply.ttl)")
-        output.line("\"GrantedTTL\" : \(reply.grantedTtl)")
-        for key in reply.keys { output.line("\"Key\" : \(GoText.quote(key))") }
+        output.fields(response.header)
+        output.line("\"ID\" : \(response.id)")
+        output.line("\"TTL\" : \(response.ttl)")
+        output.line("\"GrantedTTL\" : \(response.grantedTtl)")
+        for key in response.keys { output.line("\"Key\" : \(GoText.quote(key))") }
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = reply.header.members
-        object.set("id", .lease(reply.id))
-        object.set("ttl", .integer(reply.ttl))
-        object.set("granted-ttl", .integer(reply.grantedTtl))
-        object.set("keys", reply.keys.isEmpty ? .null : .array(reply.keys.map { .bytes($0) }))
+        var object = response.header.members
+        object.set("id", .lease(response.id))
+        object.set("ttl", .integer(response.ttl))
+        object.set("granted-ttl", .integer(response.grantedTtl))
+        object.set("keys", response.keys.isEmpty ? .null : .array(response.keys.map { .bytes($0) }))
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 extension Etcdserverpb_LeaseLeasesResponse: Report {

@@ -9,15 +9,15 @@ struct MemberAddReport: Report {
 
     let name: String
     let peerURLs: [String]
-    let reply: Etcdserverpb_MemberAddResponse
+    let response: Etcdserverpb_MemberAddResponse
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line(
-            "Member \(GoText.hex16(reply.member.id)) added to cluster "
-                + GoText.hex16(reply.header.clusterID))
+            "Member \(GoText.hex16(response.member.id)) added to cluster "
+                + GoText.hex16(response.header.clusterID))
         output.line("")
         for line in Self.environment(
-            name: name, id: reply.member.id, peerURLs: peerURLs, members: reply.members)
+            name: name, id: response.member.id, peerURLs: peerURLs, members: response.members)
         {
             output.line(line)
         }
@@ -40,13 +40,13 @@ struct MemberAddReport: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject()
-        if reply.hasHeader { object.set("header", reply.header.json) }
-        if reply.hasMember { object.set("member", reply.member.json) }
-        object.unlessEmpty("members", reply.members.map(\.json))
+        if response.hasHeader { object.set("header", response.header.json) }
+        if response.hasMember { object.set("member", response.member.json) }
+        object.unlessEmpty("members", response.members.map(\.json))
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 /// A member was removed, updated or promoted.
@@ -58,7 +58,7 @@ struct MemberChangeReport: Report {
     let what: String
     let header: Etcdserverpb_ResponseHeader
     let members: [Etcdserverpb_Member]
-    let reply: any SwiftProtobuf.Message
+    let response: any SwiftProtobuf.Message
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("Member \(GoText.hex16(id)) \(what) cluster \(GoText.hex16(header.clusterID))")
@@ -71,7 +71,7 @@ struct MemberChangeReport: Report {
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }
 
 /// Leadership has moved.
@@ -80,7 +80,7 @@ struct MoveLeaderReport: Report {
 
     let from: UInt64
     let to: UInt64
-    let reply: Etcdserverpb_MoveLeaderResponse
+    let response: Etcdserverpb_MoveLeaderResponse
 
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line(
@@ -89,9 +89,9 @@ struct MoveLeaderReport: Report {
 
     func json(_ style: OutputStyle) -> JSONValue {
         var object = JSONObject()
-        if reply.hasHeader { object.set("header", reply.header.json) }
+        if response.hasHeader { object.set("header", response.header.json) }
         return .object(object)
     }
 
-    func protobuf() throws -> [UInt8] { try reply.serializedBytes() }
+    func protobuf() throws -> [UInt8] { try response.serializedBytes() }
 }

@@ -65,18 +65,18 @@ struct ClusterOverview: Sendable {
     private(set) var hasUnknownLeader = false
 
     init(_ state: [String: MemberHistory]) {
-        let answers = state.values.filter { $0.failure == nil }.compactMap(\.new)
+        let responses = state.values.filter { $0.failure == nil }.compactMap(\.new)
         // The most advanced member has the newest membership.
-        let newest = answers.max {
+        let newest = responses.max {
             ($0.status.raftTerm, $0.status.raftIndex) < ($1.status.raftTerm, $1.status.raftIndex)
         }
         clusterID = newest?.status.header.clusterID ?? 0
-        revision = answers.map(\.status.header.revision).max() ?? 0
+        revision = responses.map(\.status.header.revision).max() ?? 0
         term = newest?.status.raftTerm ?? 0
         keys = newest?.metrics?.count("etcd_debugging_mvcc_keys_total")
-        alarms = Set(answers.flatMap(\.status.errors)).sorted()
+        alarms = Set(responses.flatMap(\.status.errors)).sorted()
 
-        let leader = answers.first { $0.status.leader == $0.status.header.memberID && $0.status.raftTerm == term }
+        let leader = responses.first { $0.status.leader == $0.status.header.memberID && $0.status.raftTerm == term }
         var rest = state
         for known in newest?.members ?? [] {
             let found = rest.first { endpoint, history in
@@ -179,7 +179,7 @@ struct ClusterOverview: Sendable {
         _ histories: [MemberHistory], _ name: String, by label: String,
         failures: (MemberHistory, String) -> Double?
     ) -> [Work] {
-        var spreads: [String: (spread: DurationSpread, perSecond: Double)] = [:]
+        var spreads: [String: (spread: HistogramDelta, perSecond: Double)] = [:]
         for history in histories {
             guard let seconds = history.seconds else { continue }
             for (kind, spread) in history.spreads(name, by: label) {

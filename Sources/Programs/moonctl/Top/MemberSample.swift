@@ -68,16 +68,16 @@ struct MemberHistory: Sendable {
     }
 
     /// Calls of each kind and how long they took. The kinds are the values of a label.
-    func spreads(_ name: String, by label: String) -> [String: DurationSpread] {
+    func spreads(_ name: String, by label: String) -> [String: HistogramDelta] {
         guard let pages else { return [:] }
         let kinds = Set(pages.new[name + "_count"].compactMap { $0.labels[label] })
         return Dictionary(
-            uniqueKeysWithValues: kinds.map { ($0, DurationSpread(name, [label: $0], in: pages.new, since: pages.old)) }
+            uniqueKeysWithValues: kinds.map { ($0, HistogramDelta(name, [label: $0], in: pages.new, since: pages.old)) }
         ).filter { $0.value.count > 0 }
     }
 
-    func spread(_ name: String) -> DurationSpread? {
-        pages.map { DurationSpread(name, in: $0.new, since: $0.old) }
+    func spread(_ name: String) -> HistogramDelta? {
+        pages.map { HistogramDelta(name, in: $0.new, since: $0.old) }
     }
 
     var seconds: Double? { pages?.seconds }

@@ -52,7 +52,7 @@ struct MetricsPage: Sendable {
 }
 
 /// The difference between two histograms of durations: what happened in between.
-struct DurationSpread: Sendable, Equatable {
+struct HistogramDelta: Sendable, Equatable {
     /// Calls up to each bound, in seconds.
     private(set) var buckets: [Double: Double] = [:]
     private(set) var count = 0.0
@@ -73,7 +73,7 @@ struct DurationSpread: Sendable, Equatable {
         }
     }
 
-    mutating func add(_ other: DurationSpread) {
+    mutating func add(_ other: HistogramDelta) {
         buckets.merge(other.buckets, uniquingKeysWith: +)
         count += other.count
         seconds += other.seconds

@@ -19,7 +19,7 @@ final class AccessControl {
     /// How long a token is cached. The next lookup marks its session as still in use.
     private static let rememberedNanoseconds: UInt64 = 1_000_000_000
 
-    private struct Remembered {
+    private struct CacheEntry {
         let token: [UInt8]
         let user: SignedInUser
         let until: UInt64
@@ -33,8 +33,8 @@ final class AccessControl {
     /// `AuthState.activeRevision` of `auth`.
     private var revision: UInt64 = 0
     private var users: [AuthName: SignedInUser] = [:]
-    private var byToken: [[UInt8]: Remembered] = [:]
-    private var last: Remembered?
+    private var byToken: [[UInt8]: CacheEntry] = [:]
+    private var last: CacheEntry?
 
     /// Asks the plugins about a token that the cluster has not issued. The flag says whether they may read the store.
     /// Returns the name of the user, empty if no plugin knows the token, or nil if a plugin needs to read the store.
@@ -98,7 +98,7 @@ final class AccessControl {
     ///
     /// - Parameter caller: the user who created it, as it was then; nil if authentication was off.
     /// - Returns: why it must end; nil if it may continue.
-    func refusal(ofWatch key: [UInt8], _ rangeEnd: [UInt8], by caller: Caller?) -> RPCStatus? {
+    func rejection(ofWatch key: [UInt8], _ rangeEnd: [UInt8], by caller: Caller?) -> RPCStatus? {
         guard isOn else { return nil }
         guard let caller else { return RPCStatus(ApplyError.userNameEmpty) }
         guard let user = user(caller) else { return .invalidToken }
@@ -186,7 +186,7 @@ final class AccessControl {
             return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
-        let remembered = Remembered(token: token, user: user, until: now &+ Self.rememberedNanoseconds)
+        let remembered = CacheEntry(token: token, user: user, until: now &+ Self.rememberedNanoseconds)
         if byToken.count >= Self.maximumRemembered { byToken = [:] }
         byToken[token] = remembered
         last = remembered

@@ -1,5 +1,5 @@
-// The permissions that each request requires. Every method passes through here, so none can be forgotten. `UserRights`
-// defines the permissions for commands, because the state machine checks them again.
+// The permissions that each request requires. Every method passes through here, so none can be forgotten.
+// `UserPermissions` defines the permissions for commands, because the state machine checks them again.
 
 import MoonraftKVCodec
 import MoonraftRPC
@@ -75,7 +75,7 @@ extension SignedInUser {
     ///
     /// - Throws: `permissionDenied`. Errors of a message that cannot be decoded are left to its service.
     func check(_ method: Method, _ message: UnsafeRawBufferPointer) throws(ApplyError) {
-        if rights.isRoot { return }
+        if permissions.isRoot { return }
         // Decoded as in the service: two decoders could disagree about an unusual message.
         if method == .alarm {
             let request: Etcdserverpb_AlarmRequest? = try? decodeMessage(message)
@@ -85,9 +85,9 @@ extension SignedInUser {
         if let command = method.command(message) { return try checkCommand(command, message) }
         switch method {
         case .range, .rangeStream:
-            if let range = try? RangeRequestView(message) { try rights.check(range) }
+            if let range = try? RangeRequestView(message) { try permissions.check(range) }
         case .txn:
-            if let txn = try? TxnRequestView(message) { try rights.check(txn) }
+            if let txn = try? TxnRequestView(message) { try permissions.check(txn) }
         case .watch: try checkWatch(message)
         // Every user may call these. Access to a lease depends on write permission for its keys.
         case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures: return
@@ -105,7 +105,7 @@ extension SignedInUser {
     }
 
     /// The same, but returns the status of a denial; nil if the user may make the request.
-    func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+    func rejection(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
         do throws(ApplyError) {
             try check(method, message)
             return nil
@@ -116,7 +116,7 @@ extension SignedInUser {
 
     private func checkCommand(_ kind: Command.Kind, _ message: UnsafeRawBufferPointer) throws(ApplyError) {
         do throws(ApplyError) {
-            try rights.check(kind, message)
+            try permissions.check(kind, message)
         } catch {
             if error != .malformed { throw error }
         }
@@ -129,7 +129,7 @@ extension SignedInUser {
 
     func mayRead(_ key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
         key.withUnsafeBytes { key in
-            rangeEnd.withUnsafeBytes { rights.allows(.read, key: key, rangeEnd: $0) }
+            rangeEnd.withUnsafeBytes { permissions.allows(.read, key: key, rangeEnd: $0) }
         }
     }
 }

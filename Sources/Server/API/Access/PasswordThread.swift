@@ -7,7 +7,7 @@ import Synchronization
 
 /// One thread for the passwords of the cluster's users.
 final class PasswordThread: Sendable {
-    /// bcrypt truncates longer passwords, so they are refused, as in etcd.
+    /// bcrypt truncates longer passwords, so they are rejected, as in etcd.
     static let maximumPasswordBytes = Int(MOONRAFT_BCRYPT_PASSWORD_BYTES)
 
     /// Limits for queued passwords, in total and per client. A proxy may have many users behind it.
@@ -54,8 +54,8 @@ final class PasswordThread: Sendable {
         _ done: @escaping @Sendable (Result<Bool, RPCStatus>) -> Void
     ) {
         add(for: client) { thread in
-            let isRight = Self.isRight(password, hash ?? thread.decoyHash())
-            done(.success(isRight && hash != nil))
+            let isCorrect = Self.isCorrect(password, hash ?? thread.decoyHash())
+            done(.success(isCorrect && hash != nil))
         } drop: {
             done(.failure(.tooManyRequests))
         }
@@ -107,7 +107,7 @@ final class PasswordThread: Sendable {
             && ["$2a$", "$2b$", "$2y$"].contains { text.hasPrefix($0) }
     }
 
-    private static func isRight(_ password: [UInt8], _ hash: String) -> Bool {
+    private static func isCorrect(_ password: [UInt8], _ hash: String) -> Bool {
         moonraft_bcrypt_verify(password, password.count, hash) == 1
     }
 }

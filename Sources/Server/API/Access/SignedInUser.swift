@@ -8,7 +8,7 @@ final class SignedInUser {
     let name: AuthName
     let roles: [AuthName]
     let roleNames: [String]
-    let rights: UserRights
+    let permissions: UserPermissions
     /// Sessions that began at an earlier revision are invalid.
     let sessionsSince: UInt64
     /// For log entries: members check the permissions again only if users or roles have changed since.
@@ -16,9 +16,9 @@ final class SignedInUser {
 
     /// Nil if there is no such user.
     init?(_ name: AuthName, _ auth: AuthState) {
-        guard let user = auth.users[name], let rights = auth.rights(of: name) else { return nil }
+        guard let user = auth.users[name], let permissions = auth.permissions(of: name) else { return nil }
         self.name = name
-        self.rights = rights
+        self.permissions = permissions
         roles = user.roles
         roleNames = user.roles.map(\.text)
         sessionsSince = user.sessionsSince

@@ -36,7 +36,7 @@ extension Admission {
     }
 
     private func checkCall(_ message: UnsafeRawBufferPointer) -> Decision {
-        guard let status = path.refusal(call) ?? path.sizeError(call, message) else { return .allow }
+        guard let status = path.rejection(call) ?? path.sizeError(call, message) else { return .allow }
         if path.access.isOn { request.user = path.access.userIfKnown(call) }
         return .deny(status)
     }
@@ -70,10 +70,10 @@ extension Admission {
     /// since.
     private func checkPermissions(_ message: UnsafeRawBufferPointer) -> Decision {
         if let changed = evaluation?.changedMessage {
-            return Decision(rejection: changed.withUnsafeBytes { request.refusal(method, $0) })
+            return Decision(rejection: changed.withUnsafeBytes { request.rejection(method, $0) })
         }
         guard method != Method(call) || state.hasWaited else { return .allow }
-        return Decision(rejection: request.refusal(method, message))
+        return Decision(rejection: request.rejection(method, message))
     }
 
     /// Only root passes the `user` check for such a method.
@@ -104,12 +104,12 @@ extension Admission {
             ?? gate.identity(call)
         identity = claimed
         let caller: PluginIdentity
-        switch gate.resolve(claimed, hasReadPoint: isCurrent) {
+        switch gate.resolve(claimed, hasReadIndex: isCurrent) {
         case .success(let found): caller = found
         case .failure(let status): return .deny(status)
         case nil: return .wait(for: .readIndex)
         }
-        if call.isFromStranger, !caller.user.isEmpty { call.trustConnection() }
+        if call.isFromUnauthenticatedClient, !caller.user.isEmpty { call.trustConnection() }
         do {
             let decoded = try RequestOps.request(method, kind, message)
             evaluation = HookEvaluation(gate, method, decoded, caller, isImport: Method(call) == .importData)
@@ -125,7 +125,7 @@ extension Admission {
             // Renewals are frequent, and slightly outdated keys do no harm to them.
             return .wait(for: isCurrent || method == .leaseKeepAlive ? .leaseKeys : .readIndex)
         }
-        evaluation.begin(leases, hasReadPoint: isCurrent)
+        evaluation.begin(leases, hasReadIndex: isCurrent)
         return .allow
     }
 

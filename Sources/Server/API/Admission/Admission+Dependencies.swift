@@ -81,8 +81,8 @@ extension Admission {
             case .success(nil): return found(nil)
             case .failure(let status): return resume(status)
             }
-            let query = PendingQuery(loopIndex: context.loop.index) { answer in
-                switch answer {
+            let query = PendingQuery(loopIndex: context.loop.index) { response in
+                switch response {
                 case .leaseTimeToLive(let status):
                     found(
                         status.map {
@@ -90,8 +90,8 @@ extension Admission {
                                 ttl: $0.grantedTTLSeconds, remaining: $0.remainingSeconds ?? 0, keyCount: keys.count,
                                 keys: keys.keys.count == keys.count ? keys.keys : nil)
                         })
-                case .refused(let error): resume(RPCStatus(error))
-                default: preconditionFailure("a query for the time to live of a lease got \(answer)")
+                case .rejected(let error): resume(RPCStatus(error))
+                default: preconditionFailure("a query for the time to live of a lease got \(response)")
                 }
             }
             if !context.node.leaseTimeToLive(id, withKeys: false, query) { resume(.tooManyRequests) }
@@ -100,11 +100,11 @@ extension Admission {
 
     /// The result is nil if the lease does not exist.
     private func keys(ofLease id: Int64, _ body: @escaping (Result<LeaseKeys?, RPCStatus>) -> Void) {
-        let query = PendingQuery(loopIndex: context.loop.index) { answer in
-            switch answer {
+        let query = PendingQuery(loopIndex: context.loop.index) { response in
+            switch response {
             case .leaseKeys(let keys): body(.success(keys))
-            case .refused(let error): body(.failure(RPCStatus(error)))
-            default: preconditionFailure("a query for the keys of a lease got \(answer)")
+            case .rejected(let error): body(.failure(RPCStatus(error)))
+            default: preconditionFailure("a query for the keys of a lease got \(response)")
             }
         }
         if !context.node.leaseKeys(id, atMost: PluginRequest.maximumLeaseKeys, query, context.turns) {

@@ -38,7 +38,7 @@ final class Admission {
         self.method = method
         self.cost = cost
         self.client = client
-        state = AdmissionState(checks, hasReadIndex: request.hasReadPoint)
+        state = AdmissionState(checks, hasReadIndex: request.hasReadIndex)
     }
 
     func run(_ message: UnsafeRawBufferPointer, then completion: @escaping Completion) {
@@ -74,7 +74,7 @@ final class Admission {
     }
 
     private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: Completion) {
-        request.hasReadPoint = state.readIndex == .applied
+        request.hasReadIndex = state.readIndex == .applied
         if let rejection {
             let status = recordRejection(rejection, message)
             return completion(request, status, message)

@@ -49,15 +49,15 @@ final class HookEvaluation {
     var wantedLease: Int64? { suspension?.replay.wantedLease }
 
     /// - Parameter lease: nil if the wanted lease does not exist.
-    func supply(_ lease: PluginLease?) { suspension?.replay.answer(lease.map { .found($0) } ?? .absent) }
+    func supply(_ lease: PluginLease?) { suspension?.replay.respond(lease.map { .found($0) } ?? .absent) }
 
     // MARK: Hooks
 
     /// Prepares the chain. No other request may use it before the next hook has run.
-    func begin(_ leases: RequestLeases?, hasReadPoint: Bool) {
+    func begin(_ leases: RequestLeases?, hasReadIndex: Bool) {
         self.leases = leases
         leases?.attach(to: &request)
-        chain.beginRequest(hasReadPoint: hasReadPoint)
+        chain.beginRequest(hasReadIndex: hasReadIndex)
         if leases != nil || chain.skipCachedHooks(request, identity) { startedAt = monotonicNanoseconds() }
     }
 

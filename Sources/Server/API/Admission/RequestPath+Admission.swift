@@ -21,8 +21,8 @@ extension RequestPath {
     /// plugins see it as rejected before any hook. So `serve` itself may throw only before it calls the plugins.
     func unary(_ serve: @escaping Serve) -> MethodKind {
         let completion: Admission.Completion = { [self] request, rejection, message in
-            if let rejection { return request.refuse(rejection) }
-            do { try serve(request, message) } catch { refuse(request, RPCStatus(error), message) }
+            if let rejection { return request.reject(rejection) }
+            do { try serve(request, message) } catch { reject(request, RPCStatus(error), message) }
         }
         return .unary { [self] call, message in
             let method = Self.method(of: call)
@@ -45,7 +45,7 @@ extension RequestPath {
                 if !auditsItself {
                     request.trail = gate?.trail(request.call, method, message, request.user, asksPlugins: true)
                 }
-                do { try serve(request, message) } catch { request.refuse(RPCStatus(error)) }
+                do { try serve(request, message) } catch { request.reject(RPCStatus(error)) }
             }
         }
     }
@@ -87,8 +87,8 @@ extension Request {
         _ body: @escaping RequestPath.Serve
     ) {
         Admission(self, method, checks).run(message) { request, rejection, message in
-            if let rejection { return request.refuse(rejection) }
-            do { try body(request, message) } catch { request.refuse(RPCStatus(error)) }
+            if let rejection { return request.reject(rejection) }
+            do { try body(request, message) } catch { request.reject(RPCStatus(error)) }
         }
     }
 }

@@ -20,7 +20,7 @@ final class ConsoleActivity {
 
     private let node: Node
     private let policy: PolicyEngine?
-    private let leases = NextLeases()
+    private let leases = LeaseStatusCollector()
     private var tail: AuditFollower?
     private var isWatched = false
     private var state = Moonraftpb_ConsoleActivityResponse()
@@ -101,14 +101,14 @@ final class ConsoleActivity {
 }
 
 /// Keeps the leader's latest response about leases. Empty on other members.
-private final class NextLeases: ReplyWaiter {
+private final class LeaseStatusCollector: ResponseWaiter {
     let loopIndex = 0
     private let leases = Mutex<[EndingLease]>([])
 
     var latest: [EndingLease] { leases.withLock { $0 } }
 
-    func replicaAnswered(_ answer: ReplicaAnswer) {
-        guard case .nextLeases(let found) = answer else { return }
+    func replicaResponded(_ response: ReplicaResponse) {
+        guard case .nextLeases(let found) = response else { return }
         leases.withLock { $0 = found ?? [] }
     }
 }

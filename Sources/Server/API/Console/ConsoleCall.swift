@@ -42,9 +42,9 @@ final class ConsoleCall: CallHandler {
 
     private func follow(_ feed: ConsoleFeed, _ call: ServerCall) {
         if isClosed { return }
-        let back = LoopReturn { [weak self] (message: [UInt8]) in self?.send(message, call) }
+        let back = LoopContinuation { [weak self] (message: [UInt8]) in self?.send(message, call) }
         let loop = path.context.loop
-        viewer = feed.join(method == .consoleActivity ? .activity : .figures) { message in
+        viewer = feed.join(method == .consoleActivity ? .activity : .statistics) { message in
             loop.eventLoop.execute { loop.batch { back.body(message) } }
         }
         if viewer == nil {
@@ -57,8 +57,8 @@ final class ConsoleCall: CallHandler {
         // Permissions may have changed since the call began.
         if path.access.isOn {
             guard let caller, let user = path.access.user(caller) else { return call.finish(.invalidToken) }
-            let refusal = user.refusal(method, UnsafeRawBufferPointer(start: nil, count: 0))
-            if let refusal { return call.finish(refusal) }
+            let denial = user.rejection(method, UnsafeRawBufferPointer(start: nil, count: 0))
+            if let denial { return call.finish(denial) }
         } else if method == .consoleActivity, let gate = path.gate {
             gate.refreshIfReloaded()
             if gate.generation != generation, let rejection = path.administratorRejection(call) {

@@ -12,7 +12,7 @@ final class ConsoleFeed: @unchecked Sendable {
     // Unchecked: `loops` is set once, before the server listens.
     var loops: [ServerLoop] = []
 
-    enum Topic { case figures, activity }
+    enum Topic { case statistics, activity }
     typealias ViewerID = UInt64
 
     private struct Viewer {
@@ -80,7 +80,7 @@ final class ConsoleFeed: @unchecked Sendable {
     // MARK: The thread
 
     private func run() {
-        var figures = ConsoleFigures(node: node, options: options, peers: peers)
+        var statistics = ConsoleStatistics(node: node, options: options, peers: peers)
         let activity = ConsoleActivity(node: node, policy: policy)
         var nextSample: UInt64 = 0
         var woken: [Void] = []
@@ -93,14 +93,14 @@ final class ConsoleFeed: @unchecked Sendable {
             if now >= nextSample {
                 nextSample = now &+ Self.intervalNanoseconds
                 let samples = sampleLoops()
-                figures.update(samples.map(\.statistics), now: now)
-                deliver(.figures, toNew: false) { figures.latest }
+                statistics.update(samples.map(\.statistics), now: now)
+                deliver(.statistics, toNew: false) { statistics.latest }
                 if topics.contains(.activity) {
                     activity.update(samples.flatMap(\.slowest))
                     deliver(.activity, toNew: false) { activity.changes }
                 }
             }
-            deliver(.figures, toNew: true) { figures.latest }
+            deliver(.statistics, toNew: true) { statistics.latest }
             deliver(.activity, toNew: true) {
                 activity.begin()
                 return activity.everything

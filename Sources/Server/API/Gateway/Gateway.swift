@@ -18,23 +18,23 @@ final class Gateway {
     /// - Parameter route: the path after `/v3/`.
     func serve(_ route: String, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
         guard let route = GatewayRoute.all[route] else {
-            return refuse(RPCStatus(.notFound, "Not Found"), responder)
+            return reject(RPCStatus(.notFound, "Not Found"), responder)
         }
         if route.method.isForOwnPages, !HTTPAccess.isOwnPage(request) {
-            return refuse(RPCStatus(.permissionDenied, "moonraft: only the console of this server may ask"), responder)
+            return reject(RPCStatus(.permissionDenied, "moonraft: only the console of this server may ask"), responder)
         }
         // Browsers send simple requests without a CORS preflight, and would hide only the response.
         guard path.context.options.http.mayCall(request) else {
-            return refuse(RPCStatus(.permissionDenied, "moonraft: this origin is not in clients.cors"), responder)
+            return reject(RPCStatus(.permissionDenied, "moonraft: this origin is not in clients.cors"), responder)
         }
         if request.method == "GET", request.header("upgrade")?.lowercased() == "websocket" {
             return upgrade(route, request, loop, responder)
         }
         guard request.method == "POST" else {
-            return refuse(RPCStatus(.unimplemented, "Method Not Allowed"), responder)
+            return reject(RPCStatus(.unimplemented, "Method Not Allowed"), responder)
         }
         let metadata = Self.metadata(request)
-        if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }
+        if isCertificateMisleading(route, request, metadata) { return reject(.ignoredCertificate, responder) }
         let call = call(.http(responder), route, request, metadata, loop)
         call.serve(request.body, responder)
     }
@@ -43,7 +43,7 @@ final class Gateway {
     /// here, so the client's certificate is accepted.
     func servePage(_ method: Method, _ request: HTTPRequest, _ loop: ServerLoop, _ responder: HTTPResponder) {
         let call = ServerCall.begin(
-            method.id, routes, on: loop, carrier: PluginPageCall(responder), metadata: Self.metadata(request),
+            method.id, routes, on: loop, transport: PluginPageCall(responder), metadata: Self.metadata(request),
             timeoutNanoseconds: request.timeoutNanoseconds, peer: request.peer, share: request.share)
         responder.onClose = { call?.cancel() }
         call?.receive(framed: [0, 0, 0, 0, 0], ends: true)
@@ -58,14 +58,15 @@ final class Gateway {
         // A browser presents its certificate for any web page that triggers a request, so the certificate does not
         // identify the caller. The console's own calls are the exception; they need it only while there are no users.
         let peer = route.method.isForOwnPages && !path.access.isOn ? request.peer : request.peer.anonymous
-        return GatewayCall(transport, route, path) { [routes] carrier in
+        return GatewayCall(transport, route, path) { [routes] callTransport in
             ServerCall.begin(
-                route.method.id, routes, on: loop, carrier: carrier, metadata: metadata, timeoutNanoseconds: timeout,
+                route.method.id, routes, on: loop, transport: callTransport, metadata: metadata,
+                timeoutNanoseconds: timeout,
                 peer: peer, share: share)
         }
     }
 
-    private func refuse(_ status: RPCStatus, _ responder: HTTPResponder) {
+    private func reject(_ status: RPCStatus, _ responder: HTTPResponder) {
         responder.respond(status.httpStatus, headers: GatewayCall.jsonHeaders, body: status.json)
     }
 
@@ -111,9 +112,9 @@ final class Gateway {
             metadata.append((Array("authorization".utf8), Array(token.utf8)))
             headers.append(("Sec-WebSocket-Protocol", "Bearer"))
         }
-        if isCertificateMisleading(route, request, metadata) { return refuse(.ignoredCertificate, responder) }
+        if isCertificateMisleading(route, request, metadata) { return reject(.ignoredCertificate, responder) }
         guard let webSocket = responder.upgrade(headers: headers) else {
-            return refuse(RPCStatus(.unimplemented, "moonraft: a WebSocket needs HTTP/1.1"), responder)
+            return reject(RPCStatus(.unimplemented, "moonraft: a WebSocket needs HTTP/1.1"), responder)
         }
         let call = call(.webSocket(webSocket), route, request, metadata, loop)
         call.serve(webSocket)

@@ -3,21 +3,21 @@
 import MoonraftRPC
 
 /// Translates between a client's JSON and the messages of its call. Confined to its event loop.
-final class GatewayCall: CallCarrier {
+final class GatewayCall: CallTransport {
     enum Transport {
         case http(HTTPResponder)
         case webSocket(WebSocket)
     }
 
     static let jsonHeaders = [("Content-Type", "application/json")]
-    private static let replyHeaders = jsonHeaders + [("Grpc-Metadata-Content-Type", "application/grpc")]
+    private static let responseHeaders = jsonHeaders + [("Grpc-Metadata-Content-Type", "application/grpc")]
 
     private let transport: Transport
     private let route: GatewayRoute
     private let path: RequestPath
     private let begin: (GatewayCall) -> ServerCall?
     /// The response of a unary call, until the call ends.
-    private var reply: [UInt8] = []
+    private var response: [UInt8] = []
     private var call: ServerCall?
     private var hasBegun = false
     private var hasSent = false
@@ -42,7 +42,7 @@ final class GatewayCall: CallCarrier {
         responder.endsWithInput = route.method.waitsForOthers || route.method == .watch || route.method == .observe
         responder.onClose = { [self] in cancel() }
         responder.onDrain = { [self] in call?.drain() }
-        responder.onWritable = { [self] in call?.carrierIsWritable() }
+        responder.onWritable = { [self] in call?.transportIsWritable() }
         receive(body, isWhole: true)
     }
 
@@ -53,7 +53,7 @@ final class GatewayCall: CallCarrier {
             // Without a call nothing would end the connection.
             if let call { call.drain() } else { webSocket.close(.goingAway) }
         }
-        webSocket.onWritable = { [self] in call?.carrierIsWritable() }
+        webSocket.onWritable = { [self] in call?.transportIsWritable() }
     }
 
     /// - Parameter isWhole: whether the request ends with these bytes.
@@ -65,10 +65,10 @@ final class GatewayCall: CallCarrier {
             start()
             guard let call else { return }
             if isWhole || route.method.flow != .bidirectional {
-                guard call.reserve(body.count) else { return call.finish(.strangerLimit) }
+                guard call.reserve(body.count) else { return call.finish(.unauthenticatedLimit) }
                 Admission(Request(call, path), route.method, [.login], cost: cost).run(body) {
                     [self] request, rejection, body in
-                    if let rejection { request.refuse(rejection) } else { translate(body, isWhole: isWhole) }
+                    if let rejection { request.reject(rejection) } else { translate(body, isWhole: isWhole) }
                 }
             } else if path.screenAtOnce(call, cost) {
                 // Later messages of a WebSocket must not overtake this one, so it cannot wait.
@@ -88,7 +88,7 @@ final class GatewayCall: CallCarrier {
     }
 
     /// All messages of a body are served in one turn, so an unauthenticated client may send only a few.
-    private static let maxStrangerMessages = 32
+    private static let maxUnauthenticatedMessages = 32
 
     private func read(_ body: UnsafeRawBufferPointer, isWhole: Bool) throws(RPCStatus) {
         var reader = JSONRequestReader(body, route.request)
@@ -101,7 +101,9 @@ final class GatewayCall: CallCarrier {
             take(message, ends: false)
             guard let call, call.isOpen else { return }
             count += 1
-            if count == Self.maxStrangerMessages, !call.proveIdentity() { return call.finish(.strangerLimit) }
+            if count == Self.maxUnauthenticatedMessages, !call.proveIdentity() {
+                return call.finish(.unauthenticatedLimit)
+            }
         }
         guard isWhole else { return }
         start()
@@ -139,7 +141,7 @@ final class GatewayCall: CallCarrier {
         if hasEnded { return }
         do {
             let json = try route.json(ofResponse: message)
-            if route.isStream { send(line: Array(#"{"result":"#.utf8) + json + "}".utf8) } else { reply = json }
+            if route.isStream { send(line: Array(#"{"result":"#.utf8) + json + "}".utf8) } else { response = json }
         } catch {
             end(RPCStatus(.internal, "moonraft: a response cannot be decoded: \(error)"), [])
         }
@@ -172,14 +174,14 @@ final class GatewayCall: CallCarrier {
                 if let error { send(line: error) }
                 return responder.end()
             }
-            var headers = status.code == .ok && !route.isStream ? Self.replyHeaders : Self.jsonHeaders
+            var headers = status.code == .ok && !route.isStream ? Self.responseHeaders : Self.jsonHeaders
             if !trailers.isEmpty { headers += trailers.map { ("Grpc-Trailer-\($0)", $1) } }
-            responder.respond(status.httpStatus, headers: headers, body: error ?? reply)
+            responder.respond(status.httpStatus, headers: headers, body: error ?? response)
         case .webSocket(let webSocket):
             if let error {
                 send(line: error)
             } else if !route.isStream {
-                webSocket.send(text: reply)
+                webSocket.send(text: response)
             }
             webSocket.close()
         }

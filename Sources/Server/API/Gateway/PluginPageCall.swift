@@ -4,7 +4,7 @@ import MoonraftRPC
 import SwiftProtobuf
 
 /// Sends the JSON text that a call returns as the body of an HTTP response. Confined to its event loop.
-final class PluginPageCall: CallCarrier {
+final class PluginPageCall: CallTransport {
     private let responder: HTTPResponder
     private var body: [UInt8] = []
 

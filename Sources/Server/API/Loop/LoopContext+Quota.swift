@@ -85,7 +85,7 @@ extension LoopContext {
         if .now() >= waiter.deadline { return waiter.finish(fitsAlone ? .tooManyRequests : .noSpace) }
         spaceWaiters.append(waiter)
         guard spaceWaiters.count == 1 else { return }
-        let again = LoopReturn { [self] (_: Void) in checkSpaceWaiters() }
+        let again = LoopContinuation { [self] (_: Void) in checkSpaceWaiters() }
         loop.eventLoop.scheduleTask(in: Self.spacePause) { [loop] in loop.batch { again.body(()) } }
     }
 }

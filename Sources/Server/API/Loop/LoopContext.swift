@@ -132,7 +132,7 @@ final class LoopContext {
     /// Proposes a command.
     ///
     /// - Returns: nil if the command was accepted. Otherwise an error, and the waiter is not called.
-    func offer(_ entry: [UInt8], _ waiter: some ReplyWaiter) -> NodeError? {
+    func offer(_ entry: [UInt8], _ waiter: some ResponseWaiter) -> NodeError? {
         if entry.count > options.maxRequestBytes {
             // The longest record imported from another cluster is a little longer than the request that wrote it.
             let overhead = Command.kind(of: entry) == .importData ? ImportStep.overheadBytes : 0
@@ -156,11 +156,11 @@ final class LoopContext {
     /// Asks the leader for a read index. `body` gets nil once the store contains everything that was acknowledged
     /// before this call, or an error if that fails.
     func whenReadIndexIsApplied(_ body: @escaping (NodeError?) -> Void) {
-        let query = PendingQuery(loopIndex: loop.index) { answer in
-            switch answer {
+        let query = PendingQuery(loopIndex: loop.index) { response in
+            switch response {
             case .readReady: body(nil)
-            case .refused(let error): body(error)
-            default: preconditionFailure("a read got the response \(answer)")
+            case .rejected(let error): body(error)
+            default: preconditionFailure("a read got the response \(response)")
             }
         }
         if !node.confirmRead(query, turns) { body(.tooManyRequests) }
@@ -178,7 +178,7 @@ final class LoopContext {
         }
     }
 
-    /// The maximum number of bytes of waiting messages on one event loop. Further requests are refused.
+    /// The maximum number of bytes of waiting messages on one event loop. Further requests are rejected.
     static let maximumHeldBytes = 256 << 20
 
     /// Keeps a copy of a message during a wait, then calls `body` with it and with the error of the wait.

@@ -41,7 +41,7 @@ package final class PluginAgreement: Sendable {
     }
 
     /// Sets the plugins that another member reports (`PluginSet.fingerprints`).
-    package func told(by id: UInt64, name: String, _ plugins: [String]) {
+    package func reported(by id: UInt64, name: String, _ plugins: [String]) {
         state.withLock { state in
             let known = state.peers[id]?.differences ?? []
             state.peers[id] = Peer(name: name, plugins: plugins, differences: known)

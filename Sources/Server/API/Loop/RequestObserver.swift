@@ -6,7 +6,7 @@ import NIOCore
 
 /// Checks the finished calls of one event loop.
 final class RequestObserver {
-    private let tell: FactHandler
+    private let logEvent: LogEventHandler
     private let slow: UInt64
     /// Whether to read the clock. The loop's cached time is precise enough unless the limit is very low.
     private let isFine: Bool
@@ -16,8 +16,8 @@ final class RequestObserver {
     private static let codeNames = RPCCode.allCases.map { "\($0)" }
 
     /// - Parameter slowNanoseconds: requests that take longer are reported; `.max` turns reports off.
-    init(report: @escaping FactHandler, slowNanoseconds: UInt64) {
-        tell = report
+    init(report: @escaping LogEventHandler, slowNanoseconds: UInt64) {
+        logEvent = report
         slow = slowNanoseconds
         isFine = slowNanoseconds < Self.fineNanoseconds
     }
@@ -42,6 +42,6 @@ final class RequestObserver {
         request.client = call.peer.description
         request.status = Self.codeNames[Int(call.code.rawValue)]
         request.took = nanoseconds
-        tell(.slowRequest(request))
+        logEvent(.slowRequest(request))
     }
 }

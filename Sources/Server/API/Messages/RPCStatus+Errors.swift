@@ -9,7 +9,7 @@ import MoonraftReplica
 import MoonraftStateMachine
 
 extension RPCStatus {
-    /// The status of a request that the state machine or its checks refused.
+    /// The status of a request that the state machine or its checks rejected.
     init(_ error: ApplyError) {
         let code: RPCCode
         switch error {
@@ -28,7 +28,7 @@ extension RPCStatus {
             .notImporting, .notEmpty, .importGap, .importTakenOver, .importOver:
             code = .failedPrecondition
         case .importing: code = .unavailable
-        case .noSpace, .tooManyAlarms, .tooManyMembers, .replyTooLarge: code = .resourceExhausted
+        case .noSpace, .tooManyAlarms, .tooManyMembers, .responseTooLarge: code = .resourceExhausted
         case .corrupt: code = .dataLoss
         // Clients may send the request again.
         case .pluginsChanged: code = .unavailable
@@ -36,7 +36,7 @@ extension RPCStatus {
         case .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay: code = .failedPrecondition
         case .pluginSetNotFound: code = .notFound
         }
-        self.init(code, error.text)
+        self.init(code, error.message)
     }
 
     /// The status of a request that the node could not carry out.
@@ -79,7 +79,7 @@ extension RPCStatus {
         }
     }
 
-    /// The status of a read that the store refused.
+    /// The status of a read that the store rejected.
     init(_ error: MVCCError) {
         switch error {
         case .compacted: self.init(ApplyError.compacted)
@@ -103,18 +103,18 @@ extension RPCStatus {
     }
 
     /// The replica's response does not match the query.
-    static func unexpected(_ answer: ReplicaAnswer) -> RPCStatus {
-        RPCStatus(.internal, "moonraft: unexpected response \(answer)")
+    static func unexpected(_ response: ReplicaResponse) -> RPCStatus {
+        RPCStatus(.internal, "moonraft: unexpected response \(response)")
     }
 
     /// A unary request that cannot be decoded, with grpc-go's error message.
     static func undecodable(_ error: DecodeError) -> RPCStatus {
-        RPCStatus(.internal, "grpc: error unmarshalling request: \(error.text)")
+        RPCStatus(.internal, "grpc: error unmarshalling request: \(error.message)")
     }
 
     /// A message on a stream that cannot be decoded, with grpc-go's error message.
     static func undecodableMessage(_ error: DecodeError) -> RPCStatus {
-        RPCStatus(.internal, "grpc: failed to unmarshal the received message: \(error.text)")
+        RPCStatus(.internal, "grpc: failed to unmarshal the received message: \(error.message)")
     }
 
     /// A response over the limit, with grpc-go's error message.

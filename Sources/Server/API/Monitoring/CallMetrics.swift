@@ -130,7 +130,7 @@ extension Command.Kind {
         case .roleDelete: "AuthRoleDelete"
         case .roleGrantPermission: "AuthRoleGrantPermission"
         case .roleRevokePermission: "AuthRoleRevokePermission"
-        case .memberURLs, .pluginPiece, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData: nil
+        case .memberURLs, .pluginChunk, .pluginSet, .pluginActivate, .pluginVote, .pluginConclude, .importData: nil
         }
     }
 }

@@ -33,7 +33,7 @@ final class ConnectionRefusals: Sendable {
         }
         guard let unlogged else { return }
         var metadata: Logger.Metadata = ["reason": "\(refused.reason.name)", "remote": "\(refused.peer)"]
-        if !refused.text.isEmpty { metadata["detail"] = "\(refused.text)" }
+        if !refused.message.isEmpty { metadata["detail"] = "\(refused.message)" }
         if unlogged > 0 { metadata["not_logged"] = "\(unlogged)" }
         logger.warning("refused a client connection", metadata: metadata)
     }

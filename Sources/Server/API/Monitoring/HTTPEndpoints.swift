@@ -103,17 +103,17 @@ final class HTTPEndpoints {
         let excluded = query.all("exclude")
         let status = context.node.status
         if status.hasNoSpaceAlarm && !excluded.contains("NOSPACE") {
-            return answerHealth(responder, reason: "ALARM NOSPACE")
+            return respondToHealthCheck(responder, reason: "ALARM NOSPACE")
         }
         if status.hasCorruptAlarm && !excluded.contains("CORRUPT") {
-            return answerHealth(responder, reason: "ALARM CORRUPT")
+            return respondToHealthCheck(responder, reason: "ALARM CORRUPT")
         }
         if query.first("serializable") == "true" {
-            return answerHealth(responder, reason: readLocally())
+            return respondToHealthCheck(responder, reason: readLocally())
         }
-        if !status.hasLeader { return answerHealth(responder, reason: "RAFT NO LEADER") }
+        if !status.hasLeader { return respondToHealthCheck(responder, reason: "RAFT NO LEADER") }
         confirmRead { [self] error in
-            answerHealth(responder, reason: error.map { "RANGE ERROR:\($0)" } ?? readLocally())
+            respondToHealthCheck(responder, reason: error.map { "RANGE ERROR:\($0)" } ?? readLocally())
         }
     }
 
@@ -142,7 +142,7 @@ final class HTTPEndpoints {
         context.whenReadIndexIsApplied { body($0.map { RPCStatus($0).message }) }
     }
 
-    private func answerHealth(_ responder: HTTPResponder, reason: String) {
+    private func respondToHealthCheck(_ responder: HTTPResponder, reason: String) {
         let isHealthy = reason.isEmpty
         context.sharedCounters.health(isHealthy: isHealthy)
         let body = "{\"health\":\"\(isHealthy)\",\"reason\":\(reason.quotedForJSON)}"

@@ -98,7 +98,7 @@ enum MetricsEndpoint {
         for reason in ConnectionRefusal.allCases {
             out.sample(
                 "moonraft_client_connections_refused_total", labels: [("reason", reason.name)],
-                load(rpc.refusals[reason.rawValue]))
+                load(rpc.rejections[reason.rawValue]))
         }
     }
 
@@ -182,16 +182,16 @@ enum MetricsEndpoint {
             &out, "etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label.",
             ("server_id", String(node.memberID, radix: 16)))
         out.family("etcd_debugging_server_alarms", .gauge, "Alarms for every member in cluster.")
-        let standing = status.standingAlarms.withLock { $0 }
+        let active = status.activeAlarms.withLock { $0 }
         let own = AlarmType.allCases.map { Alarm(member: node.memberID, type: $0) }
         // Include this member's alarms even while they are inactive, because an alert needs a value to compare.
-        for alarm in Set(standing).union(own).sorted() {
+        for alarm in Set(active).union(own).sorted() {
             out.sample(
                 "etcd_debugging_server_alarms",
                 labels: [
                     ("alarm_type", alarm.type.wireName), ("server_id", String(alarm.member, radix: 16)),
                 ],
-                standing.contains(alarm) ? 1 : 0)
+                active.contains(alarm) ? 1 : 0)
         }
         out.single(
             "moonraft_log_lines_dropped_total", .counter,

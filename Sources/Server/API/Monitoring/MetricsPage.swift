@@ -51,7 +51,7 @@ final class MetricsPage {
         switch waiting.add(scrape, from: ObjectIdentifier(request.share)) {
         case .added: scheduleBuild()
         case .replaced(let other): other.responder.respond(429)
-        case .refused: responder.respond(429)
+        case .rejected: responder.respond(429)
         }
     }
 

@@ -114,7 +114,7 @@ enum PeerMetrics {
         out.single(
             "moonraft_peer_messages_refused_total", .counter,
             "Peer messages that Raft rejected.",
-            Double(status.refusedMessages.load(ordering: .relaxed)))
+            Double(status.rejectedMessages.load(ordering: .relaxed)))
         out.single(
             "moonraft_peer_messages_dropped_total", .counter,
             "Peer messages dropped because the replica's mailbox was full.",

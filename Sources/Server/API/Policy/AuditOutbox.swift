@@ -17,7 +17,7 @@ final class AuditOutbox {
     private var batch: [AuditRecord] = []
     private var batchBytes = 0
     /// Encodes the records of plugins that leave this to the node.
-    private var scribe = RecordScribe()
+    private var encoder = AuditEncoder()
     private var requestNumber: UInt64 = 0
     /// The prefix of this loop's request ids.
     private let idPrefix: String
@@ -49,13 +49,13 @@ final class AuditOutbox {
     /// Sets the plugins.
     func use(_ set: PluginSet) {
         flush()
-        scribe = RecordScribe(set)
+        encoder = AuditEncoder(set)
     }
 
     /// Queues a record for which no request waits.
     func add(_ record: AuditRecord) {
-        scribe.take(record)
-        if scribe.othersUse(record) {
+        encoder.take(record)
+        if encoder.othersUse(record) {
             batch.append(record)
             batchBytes += record.byteCount
         }
@@ -65,16 +65,16 @@ final class AuditOutbox {
     /// Counts a record in the next summary and in metrics instead of writing it.
     func sum(_ record: AuditRecord) {
         node.sum(record)
-        scribe.take(record, isWritten: false)
+        encoder.take(record, isWritten: false)
         flushSoon()
     }
 
     /// Whether a required plugin may write this record, so its request must wait.
-    func isRequired(_ record: AuditRecord) -> Bool { scribe.isRequired(record) }
+    func isRequired(_ record: AuditRecord) -> Bool { encoder.isRequired(record) }
 
     /// Calls `body` with nil once the record is written, or with an error message.
     func whenWritten(_ record: AuditRecord, _ body: @escaping (String?) -> Void) {
-        scribe.take(record)
+        encoder.take(record)
         // Earlier records go first.
         flush()
         waiters.wait(for: record, body)
@@ -88,13 +88,13 @@ final class AuditOutbox {
 
     private func flushSoon() {
         let isFull =
-            max(batch.count, scribe.count) >= Self.maxBatchRecords || batchBytes + scribe.bytes >= Self.maxBatchBytes
+            max(batch.count, encoder.count) >= Self.maxBatchRecords || batchBytes + encoder.bytes >= Self.maxBatchBytes
         // While the node stops, the loop no longer ends turns, but results still arrive.
         if isFull || loop.turnEnded == nil { flush() } else { loop.gathered() }
     }
 
     private func flush() {
-        if let lines = scribe.finish() { thread.audit(lines) }
+        if let lines = encoder.finish() { thread.audit(lines) }
         if batch.isEmpty { return }
         thread.audit(batch, bytes: batchBytes)
         (batch, batchBytes) = ([], 0)

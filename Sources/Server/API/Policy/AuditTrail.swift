@@ -9,8 +9,8 @@ import MoonraftStateMachine
 
 /// Holds the audit record of a request from the plugins' decision to the result. Confined to the request's loop.
 final class AuditTrail {
-    /// How the record is handled. Only unauthenticated requests are summarized (``StrangerTally``).
-    enum Fate {
+    /// How the record is handled. Only unauthenticated requests are summarized (``UnauthenticatedTally``).
+    enum Disposition {
         case written
         case summed
         /// Written if the request succeeds or the rate allows it; otherwise summarized.
@@ -26,12 +26,12 @@ final class AuditTrail {
     private let isWanted: Bool
     /// Whether a plugin gets any record of the request.
     private let isRecorded: Bool
-    private let fate: Fate
+    private let fate: Disposition
 
     /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
     init(
         _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
-        isWanted: Bool = true, isRecorded: Bool = true, fate: Fate = .written
+        isWanted: Bool = true, isRecorded: Bool = true, fate: Disposition = .written
     ) {
         self.outbox = outbox
         self.record = record
@@ -96,14 +96,14 @@ final class AuditTrail {
         record.raftMicroseconds = Int64(clamping: (now &- admittedAt) / 1000)
         record.totalMicroseconds = record.hooksMicroseconds &+ record.raftMicroseconds
         let isLimited = fate == .limitedIfRejected && status.code != .ok
-        if isLimited { record.isOfStranger = true }
-        if fate == .summed || (isLimited && !outbox.node.admitsStranger()) { return outbox.sum(record) }
+        if isLimited { record.isOfUnauthenticatedClient = true }
+        if fate == .summed || (isLimited && !outbox.node.admitsUnauthenticated()) { return outbox.sum(record) }
         outbox.add(record)
     }
 }
 
 extension RPCStatus {
-    /// Whether a plugin refused the request, with its own message.
+    /// Whether a plugin rejected the request, with its own message.
     fileprivate var isFromPlugin: Bool { message.hasPrefix("plugin ") }
 
     /// Whether a plugin, a missing permission or a wrong credential is the reason.

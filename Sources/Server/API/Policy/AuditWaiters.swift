@@ -39,12 +39,12 @@ final class AuditWaiters {
     func wait(for record: AuditRecord, _ body: @escaping (String?) -> Void) {
         let timeout = TimeAmount.nanoseconds(Int64(thread.watchdog.timeoutNanoseconds))
         let waiter = Waiter(deadline: .now() + timeout) { [thread] failure in
-            if let failure { thread.noteRefusal(record, failure) }
+            if let failure { thread.noteRejection(record, failure) }
             body(failure)
         }
         // Clients that retry would only fill the queue, and push out the results of earlier requests.
         if thread.watchdog.stall != nil { return waiter.finish(Self.timedOut) }
-        let written = LoopReturn { [self] (failure: String?) in
+        let written = LoopContinuation { [self] (failure: String?) in
             waiter.finish(failure)
             removeFinished()
         }
@@ -63,7 +63,7 @@ final class AuditWaiters {
     private func startTimer() {
         guard !hasTimer, let first = waiters.first else { return }
         hasTimer = true
-        let fired = LoopReturn { [weak self] (_: Void) in self?.expire() }
+        let fired = LoopContinuation { [weak self] (_: Void) in self?.expire() }
         loop.eventLoop.scheduleTask(deadline: first.deadline) { [loop] in loop.batch { fired.body(()) } }
     }
 

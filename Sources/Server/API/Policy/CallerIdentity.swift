@@ -6,13 +6,13 @@ import MoonraftRPC
 /// The client's identity, as far as it is known without waiting.
 enum CallerIdentity {
     case known(PluginIdentity)
-    case refused(RPCStatus)
+    case rejected(RPCStatus)
     /// The hook that checks the token reads the store, so the request must first wait for a read index.
-    case unread(UnreadToken)
+    case unread(PendingToken)
 }
 
 /// A token that waits for a read index. Its identity is determined once for all requests of the client.
-final class UnreadToken {
+final class PendingToken {
     let request: AuthnRequest
     /// Nil until a plugin has checked the token.
     var identity: Result<PluginIdentity, RPCStatus>?

@@ -38,9 +38,9 @@ extension PolicyGate {
         }
         // A flood of allowed reads could displace other records too, but a required record is never omitted.
         let isOptionalRead = !request.isWrite && needs.decided != .required
-        if rejection != nil || isOptionalRead || Self.probes.contains(request.rpc), isStranger(identity) {
-            record.isOfStranger = true
-            if !outbox.node.admitsStranger() {
+        if rejection != nil || isOptionalRead || Self.probes.contains(request.rpc), isUnauthenticated(identity) {
+            record.isOfUnauthenticatedClient = true
+            if !outbox.node.admitsUnauthenticated() {
                 return (nil, AuditTrail(outbox, record, admittedAt: now, fate: .summed))
             }
         }
@@ -69,7 +69,7 @@ extension PolicyGate {
 
     /// Whether the caller is unauthenticated although authentication is available. Without any authentication, all
     /// callers are anonymous, and each of their requests is recorded.
-    private func isStranger(_ identity: PluginIdentity) -> Bool {
+    private func isUnauthenticated(_ identity: PluginIdentity) -> Bool {
         identity.user.isEmpty
             && (plugins.set.hasAuthn || context.node.status.authRevision.load(ordering: .acquiring) != 0)
     }
@@ -96,11 +96,11 @@ extension PolicyGate {
         var record = newRecord(request, identity)
         record.isAllowed = isAllowed
         record.ignoresStages = true
-        var fate = isStranger(identity) ? AuditTrail.Fate.limitedIfRejected : .written
+        var fate = isUnauthenticated(identity) ? AuditTrail.Disposition.limitedIfRejected : .written
         if fate != .written && !isAllowed {
             // Decided now, so the client gets no id of a record that will not exist.
-            record.isOfStranger = true
-            fate = outbox.node.admitsStranger() ? .written : .summed
+            record.isOfUnauthenticatedClient = true
+            fate = outbox.node.admitsUnauthenticated() ? .written : .summed
         }
         return AuditTrail(
             outbox, record, admittedAt: monotonicNanoseconds(), isWanted: isWanted, isRecorded: isWanted,

@@ -15,25 +15,25 @@ extension PolicyGate {
         request.metadata = call.metadata.strings.filter {
             $0.name != "token" && $0.name != "authorization" && !$0.name.hasPrefix(":")
         }
-        plugins.beginRequest(hasReadPoint: context.isReadable(serializable: false))
+        plugins.beginRequest(hasReadIndex: context.isReadable(serializable: false))
         switch plugins.authenticate(request) {
         case .identity(let identity):
             if plugins.identityHolds > 0 {
                 call.connectionState = KnownToken(token, identity, until: plugins.identityHolds, generation)
             }
             return .known(identity)
-        case .pass, .deny, .needsWorker: return .refused(.invalidToken)
-        case .needsReadPoint: return .unread(UnreadToken(request))
+        case .pass, .deny, .needsWorker: return .rejected(.invalidToken)
+        case .needsReadIndex: return .unread(PendingToken(request))
         }
     }
 
     /// The identity of a client; nil if a plugin must read the store and needs a read index first.
-    func resolve(_ caller: CallerIdentity, hasReadPoint: Bool) -> Result<PluginIdentity, RPCStatus>? {
+    func resolve(_ caller: CallerIdentity, hasReadIndex: Bool) -> Result<PluginIdentity, RPCStatus>? {
         switch caller {
         case .known(let identity): return .success(identity)
-        case .refused(let status): return .failure(status)
+        case .rejected(let status): return .failure(status)
         case .unread(let token):
-            if token.identity == nil && hasReadPoint {
+            if token.identity == nil && hasReadIndex {
                 plugins.beginRequest()
                 if case .identity(let identity) = plugins.authenticate(token.request) {
                     token.identity = .success(identity)
@@ -84,7 +84,7 @@ extension PolicyGate {
     func userName(_ call: ServerCall, isCurrent: Bool) -> String? {
         refreshIfReloaded()
         guard plugins.set.hasAuthn else { return "" }
-        return resolve(identity(call), hasReadPoint: isCurrent).map { (try? $0.get())?.user ?? "" }
+        return resolve(identity(call), hasReadIndex: isCurrent).map { (try? $0.get())?.user ?? "" }
     }
 
     /// The caller of a request that no hook has evaluated, for its audit record.
@@ -99,7 +99,7 @@ extension PolicyGate {
         }
         guard !call.metadata.isEmpty, let token = Self.token(call) else { return anonymous(call) }
         if let known = lastIdentity(call, token) ?? engine.tokens.find(token) { return known }
-        return (asksPlugins ? try? resolve(identity(call), hasReadPoint: true)?.get() : nil) ?? anonymous(call)
+        return (asksPlugins ? try? resolve(identity(call), hasReadIndex: true)?.get() : nil) ?? anonymous(call)
     }
 
     /// The identity that a plugin has accepted for this token on this connection, if it is still valid.
@@ -128,7 +128,7 @@ extension PolicyGate {
         let revision = context.node.store.currentRevision
         let loop = context.loop
         let generation = engine.holder.generation
-        let back = LoopReturn { (outcome: AuthnOutcome) in
+        let back = LoopContinuation { (outcome: AuthnOutcome) in
             // Ignore the decision of a plugin set that has been replaced in the meantime.
             guard case .identity(let identity) = outcome,
                 engine.holder.generation == generation
@@ -139,7 +139,7 @@ extension PolicyGate {
             }
             done(.success(engine.tokens.issue(identity, revision: revision)))
         }
-        let dropped = LoopReturn { (_: Void) in done(.failure(.tooManyRequests)) }
+        let dropped = LoopContinuation { (_: Void) in done(.failure(.tooManyRequests)) }
         let ask = { [request] (problem: RPCStatus?) in
             if let problem { return done(.failure(problem)) }
             engine.worker.authenticate(request, for: call) { outcome in

@@ -88,7 +88,7 @@ final class PolicyGate {
         return engine.auditProblem.map { "audit records cannot be written: \($0)" } ?? engine.thread.criticalProblem
     }
 
-    /// What plugins in mode `warn` would have refused recently, one line each.
+    /// What plugins in mode `warn` would have rejected recently, one line each.
     var recentWarnings: [String] { engine.holder.current.recentWarnings }
 
     /// A stall that rejects no request, and the state of the change feeds; one line each.

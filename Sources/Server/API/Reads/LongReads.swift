@@ -1,5 +1,5 @@
 // Queues long ranges for the range thread, and large ranges until their client has read earlier responses. So no range
-// is refused only because many arrive at once.
+// is rejected only because many arrive at once.
 
 import MoonraftRPC
 import MoonraftReplica
@@ -13,15 +13,15 @@ import NIOCore
 final class LongReads {
     private let context: LoopContext
     private let rangeThread: RangeThread
-    private var lines: [ObjectIdentifier: ReadLine] = [:]
+    private var lines: [ObjectIdentifier: ConnectionReadQueue] = [:]
     /// The queues whose next read may start. Paused queues are not included.
-    private var ready = CircularBuffer<ReadLine>()
+    private var ready = CircularBuffer<ConnectionReadQueue>()
     private var underWay = 0
     private var heldBytes = 0
 
     /// Two, so that the thread can read one range while the result of the other is returned.
     private static let maxUnderWay = 2
-    /// The maximum number of bytes that the loop's waiting reads may hold. Further reads are refused.
+    /// The maximum number of bytes that the loop's waiting reads may hold. Further reads are rejected.
     private static let maxHeldBytes = 64 << 20
 
     init(_ context: LoopContext, _ rangeThread: RangeThread) {
@@ -31,10 +31,10 @@ final class LongReads {
 
     /// Queues a range. The request is served when its turn comes.
     func add(_ message: [UInt8], _ request: Request) {
-        guard let connection = request.call.connectionID else { return request.refuse(.abandoned) }
-        let line = lines[connection] ?? ReadLine(connection)
+        guard let connection = request.call.connectionID else { return request.reject(.abandoned) }
+        let line = lines[connection] ?? ConnectionReadQueue(connection)
         let read = WaitingRead(message, request, line, self)
-        guard heldBytes + read.heldBytes <= Self.maxHeldBytes else { return request.refuse(.tooManyRequests) }
+        guard heldBytes + read.heldBytes <= Self.maxHeldBytes else { return request.reject(.tooManyRequests) }
         heldBytes += read.heldBytes
         request.call.handler = read
         line.reads.append(read)
@@ -66,19 +66,22 @@ final class LongReads {
         let begun = context.loop.now
         rangeThread.read(read.message, context) { [self] outcome in
             underWay -= 1
-            func about(keys: Int64 = 0, replyBytes: Int = 0) -> SlowRequest {
-                var about = read.message.withUnsafeBytes { SlowRequest(range: $0, keys: keys, replyBytes: replyBytes) }
+            func about(keys: Int64 = 0, responseBytes: Int = 0) -> SlowRequest {
+                var about = read.message.withUnsafeBytes {
+                    SlowRequest(range: $0, keys: keys, responseBytes: responseBytes)
+                }
                 about.steps.confirm = UInt64(max(0, (begun - read.call.arrivedAt).nanoseconds))
                 about.steps.read = UInt64(max(0, (context.loop.now - begun).nanoseconds))
                 return about
             }
-            let refusal = read.message.withUnsafeBytes { read.request.refusal(.range, $0) }
+            let rejection = read.message.withUnsafeBytes { read.request.rejection(.range, $0) }
             switch outcome {
-            case .success where refusal != nil: read.request.refuse(refusal ?? .permissionDenied, about: about())
+            case .success where rejection != nil: read.request.reject(rejection ?? .permissionDenied, about: about())
             case .success(let result):
-                read.request.reply(
-                    result.reply, hadRoom: true, about: about(keys: result.keys, replyBytes: result.reply.count))
-            case .failure(let status): read.request.refuse(status, about: about())
+                read.request.respond(
+                    result.response, hadRoom: true,
+                    about: about(keys: result.keys, responseBytes: result.response.count))
+            case .failure(let status): read.request.reject(status, about: about())
             }
             startNext()
         }
@@ -89,17 +92,17 @@ final class LongReads {
         heldBytes -= read.heldBytes
         read.line.abandonedOne()
         forgetIfEmpty(read.line)
-        read.request.refuse(.abandoned, about: read.message.withUnsafeBytes { SlowRequest(range: $0) })
+        read.request.reject(.abandoned, about: read.message.withUnsafeBytes { SlowRequest(range: $0) })
     }
 
     /// Forgets an empty queue. It may still be in `ready`. The next read of its connection creates a new queue.
-    private func forgetIfEmpty(_ line: ReadLine) {
+    private func forgetIfEmpty(_ line: ConnectionReadQueue) {
         if line.first == nil && lines[line.connection] === line { lines[line.connection] = nil }
     }
 }
 
 /// The waiting reads of one connection, oldest first.
-private final class ReadLine {
+private final class ConnectionReadQueue {
     let connection: ObjectIdentifier
     var reads = CircularBuffer<WaitingRead>()
     /// Reads in this queue whose calls have ended.
@@ -130,11 +133,11 @@ private final class ReadLine {
 private final class WaitingRead: CallHandler {
     let message: [UInt8]
     let request: Request
-    let line: ReadLine
+    let line: ConnectionReadQueue
     private(set) var isAbandoned = false
     private unowned let owner: LongReads
 
-    init(_ message: [UInt8], _ request: Request, _ line: ReadLine, _ owner: LongReads) {
+    init(_ message: [UInt8], _ request: Request, _ line: ConnectionReadQueue, _ owner: LongReads) {
         self.message = message
         self.request = request
         self.line = line

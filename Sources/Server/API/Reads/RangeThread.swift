@@ -20,7 +20,7 @@ package final class RangeThread: Sendable {
         let context: LoopContext
         /// Called with the result, on the event loop.
         let done: (Work) -> Void
-        var reply: [UInt8] = []
+        var response: [UInt8] = []
         var revision: Int64 = 0
         var keys: Int64 = 0
         var status = RPCStatus.ok
@@ -41,7 +41,7 @@ package final class RangeThread: Sendable {
         self.node = node
         self.fatal = fatal
         // The event loops limit the number of jobs. Each has only a few reads here and queues the others (LongReads,
-        // QueueReads).
+        // ConcurrencyReads).
         jobs = Mailbox(capacity: Int(Int32.max))
         header = ResponseHeader(clusterID: node.clusterID, memberID: node.memberID)
     }
@@ -56,12 +56,12 @@ package final class RangeThread: Sendable {
     /// Reads a range. Must be called on the loop of `context`, which also runs `then`.
     func read(
         _ message: [UInt8], _ context: LoopContext,
-        _ then: @escaping (Result<(reply: [UInt8], revision: Int64, keys: Int64), RPCStatus>) -> Void
+        _ then: @escaping (Result<(response: [UInt8], revision: Int64, keys: Int64), RPCStatus>) -> Void
     ) {
         let work = Work(message, context) { work in
             then(
                 work.status.code == .ok
-                    ? .success((work.reply, work.revision, work.keys)) : .failure(work.status))
+                    ? .success((work.response, work.revision, work.keys)) : .failure(work.status))
         }
         jobs.post(.range(work))
     }
@@ -96,18 +96,18 @@ package final class RangeThread: Sendable {
                     RangeQuery(request), reader: reader, into: &body)
                 body.bool(3, result.more)
                 body.int64(4, result.count)
-                var reply = ByteWriter(capacity: body.count + ResponseHeader.maximumSize)
+                var response = ByteWriter(capacity: body.count + ResponseHeader.maximumSize)
                 header.append(
-                    to: &reply, revision: result.revision,
+                    to: &response, revision: result.revision,
                     term: node.status.term.load(ordering: .relaxed))
-                reply.raw(body.bytes)
+                response.raw(body.bytes)
                 work.revision = result.revision
                 work.keys = result.count
                 let bound = work.context.options.maxResponseBytes
-                if reply.count > bound {
-                    work.status = .tooLarge(reply.count, bound)
+                if response.count > bound {
+                    work.status = .tooLarge(response.count, bound)
                 } else {
-                    work.reply = reply.bytes
+                    work.response = response.bytes
                 }
             } catch let error as MVCCError {
                 work.status = RPCStatus(error)

@@ -1,8 +1,9 @@
 // Ends streams that require a leader (`hasleader: true`) when there has been none for a while. Their clients then try
 // another member (etcd api/v3rpc/interceptor.go, monitorLeader).
 //
-// Streams that begin without a leader are held for a moment before they are refused. Kubernetes reopens a refused watch
-// without a pause, which uses a whole core and fills its log. If a leader appears in time, the streams are served.
+// Streams that begin without a leader are held for a moment before they are rejected. Kubernetes reopens a rejected
+// watch without a pause, which uses a whole core and fills its log. If a leader appears in time, the streams are
+// served.
 
 import MoonraftRPC
 import NIOCore
@@ -17,10 +18,10 @@ final class LeaderWatch {
     /// Streams get more time than unary calls, because it is more expensive to open them again.
     private static let maxTimeoutsWithoutLeader = 3
 
-    /// Streams that wait for a leader, and the time at which each is refused.
+    /// Streams that wait for a leader, and the time at which each is rejected.
     private var held: [ObjectIdentifier: (call: ServerCall, until: NIODeadline)] = [:]
     private var holdTimer: RepeatedTask?
-    /// The maximum number of held streams. Further ones are refused at once.
+    /// The maximum number of held streams. Further ones are rejected at once.
     private static let maxHeld = 4096
     /// How often held streams are checked.
     private static let holdInterval = TimeAmount.milliseconds(50)
@@ -51,7 +52,7 @@ final class LeaderWatch {
         call.pauseReceiving()
         held[ObjectIdentifier(call)] = (call, .now() + holdTime)
         guard holdTimer == nil else { return }
-        let tick = LoopReturn { [weak self] (_: Void) in self?.lookAfterHeld() }
+        let tick = LoopContinuation { [weak self] (_: Void) in self?.lookAfterHeld() }
         holdTimer = context.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: Self.holdInterval, delay: Self.holdInterval
         ) { _ in tick.body(()) }
@@ -98,7 +99,7 @@ final class LeaderWatch {
         guard timer == nil else { return }
         timeoutsWithoutLeader = 0
         let timeout = electionTimeout
-        let tick = LoopReturn { [weak self] (_: Void) in self?.electionTimeoutPassed() }
+        let tick = LoopContinuation { [weak self] (_: Void) in self?.electionTimeoutPassed() }
         timer = context.loop.eventLoop.scheduleRepeatedTask(initialDelay: timeout, delay: timeout) {
             _ in tick.body(())
         }

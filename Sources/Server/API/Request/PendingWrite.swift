@@ -9,7 +9,7 @@ import MoonraftReplica
 import MoonraftStateMachine
 
 /// A request that waits for its command to be applied.
-final class PendingWrite: ReplyWaiter, @unchecked Sendable {
+final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     private let request: Request
     let loopIndex: Int
     /// The proposed command. ``LoopContext/waitingWriteBytes`` includes its length until the result is known.
@@ -19,59 +19,59 @@ final class PendingWrite: ReplyWaiter, @unchecked Sendable {
     private var notes: Notes?
 
     private final class Notes {
-        let asker: String?
+        let requester: String?
         let late: SlowProposal?
 
-        init(asker: String?, late: SlowProposal?) {
-            self.asker = asker
+        init(requester: String?, late: SlowProposal?) {
+            self.requester = requester
             self.late = late
         }
     }
 
-    init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, asker: String?) {
-        if let asker { notes = Notes(asker: asker, late: nil) }
+    init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, requester: String?) {
+        if let requester { notes = Notes(requester: requester, late: nil) }
         self.request = request
         self.entry = entry
         self.showsRevision = showsRevision
         loopIndex = request.context.loop.index
     }
 
-    var asker: String? { notes?.asker }
+    var requester: String? { notes?.requester }
 
-    func isLate(_ proposal: SlowProposal) { notes = Notes(asker: notes?.asker, late: proposal) }
+    func isLate(_ proposal: SlowProposal) { notes = Notes(requester: notes?.requester, late: proposal) }
 
     private func description(_ changed: EventBatch? = nil) -> SlowRequest {
         SlowRequest(notes?.late, changed, arrivedAt: request.call.arrivedAt.uptimeNanoseconds)
     }
 
-    func replicaAnswered(_ answer: ReplicaAnswer) {
+    func replicaResponded(_ response: ReplicaResponse) {
         request.context.waitingWriteBytes -= entry.count
-        switch answer {
+        switch response {
         case .applied(let result, let index, let term):
             let position = Request.LogPosition(revision: result.revision, index: index, term: term)
             request.trail?.applied(result)
             let denial = result.unmet.isEmpty ? nil : request.trail?.failed(result.unmet, request.call)
             if result.error == .pluginsChanged {
                 // This command had no effect.
-                Command.body(of: entry).withUnsafeBytes { request.judgeAgain($0, at: position) }
+                Command.body(of: entry).withUnsafeBytes { request.evaluateAgain($0, at: position) }
             } else if let error = result.error {
-                if error == .permissionDenied { request.reportRefusal() }
+                if error == .permissionDenied { request.reportRejection() }
                 if error == .noSpace { request.context.raiseAlarmIfFull(cost: Int64(entry.count)) }
-                request.refuse(denial ?? RPCStatus(error), at: position, about: description())
+                request.reject(denial ?? RPCStatus(error), at: position, about: description())
             } else {
-                request.reply(
+                request.respond(
                     revision: showsRevision ? result.revision : 0, term: term, body: result.body, at: position,
                     about: description(result.events))
             }
-        case .refused(let error):
-            request.refuse(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
-        default: preconditionFailure("a command got the response \(answer)")
+        case .rejected(let error):
+            request.reject(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
+        default: preconditionFailure("a command got the response \(response)")
         }
     }
 }
 
 /// A request that waits until a linearizable read is allowed.
-final class PendingRead: ReplyWaiter, @unchecked Sendable {
+final class PendingRead: ResponseWaiter, @unchecked Sendable {
     private let request: Request
     let loopIndex: Int
     private let about: () -> SlowRequest
@@ -91,17 +91,17 @@ final class PendingRead: ReplyWaiter, @unchecked Sendable {
     }
 
     func run() {
-        do { try body() } catch { request.refuse(RPCStatus(error), about: about()) }
+        do { try body() } catch { request.reject(RPCStatus(error), about: about()) }
     }
 
-    func replicaAnswered(_ answer: ReplicaAnswer) {
-        switch answer {
+    func replicaResponded(_ response: ReplicaResponse) {
+        switch response {
         case .readReady:
             // A member that was behind has just learned of other plugins.
-            guard let message, request.isJudgedByOldPlugins else { return run() }
-            message.withUnsafeBytes { request.judgeAgain($0) }
-        case .refused(let error): request.refuse(RPCStatus(error), about: about())
-        default: preconditionFailure("a read got the response \(answer)")
+            guard let message, request.isEvaluatedByOldPlugins else { return run() }
+            message.withUnsafeBytes { request.evaluateAgain($0) }
+        case .rejected(let error): request.reject(RPCStatus(error), about: about())
+        default: preconditionFailure("a read got the response \(response)")
         }
     }
 }

@@ -23,45 +23,46 @@ extension LoopContext {
 
 extension Request {
     /// The client's address and user, for the log.
-    var asker: String { user.map { "\(call.peer) as \($0.name)" } ?? "\(call.peer)" }
+    var requester: String { user.map { "\(call.peer) as \($0.name)" } ?? "\(call.peer)" }
 
     /// Sends a query to the replica. `body` gets the response on this loop. An error ends the request.
     ///
-    /// - Parameter refused: called with the error before the request ends.
+    /// - Parameter rejected: called with the error before the request ends.
     func ask(
-        asker: String? = nil, _ question: (PendingQuery) -> Bool, refused: @escaping (RPCStatus) -> Void = { _ in },
-        _ body: @escaping (ReplicaAnswer) throws -> Void
+        requester: String? = nil, _ question: (PendingQuery) -> Bool,
+        rejected: @escaping (RPCStatus) -> Void = { _ in },
+        _ body: @escaping (ReplicaResponse) throws -> Void
     ) {
-        func refuse(_ error: any Error) {
+        func reject(_ error: any Error) {
             let status = RPCStatus(error)
-            refused(status)
-            self.refuse(status)
+            rejected(status)
+            self.reject(status)
         }
-        let query = PendingQuery(loopIndex: context.loop.index, asker: asker) { answer in
+        let query = PendingQuery(loopIndex: context.loop.index, requester: requester) { response in
             do {
-                switch answer {
-                case .refused(let error): throw error
+                switch response {
+                case .rejected(let error): throw error
                 case .applied(let result, _, _):
                     if let error = result.error { throw error }
-                    try body(answer)
-                default: try body(answer)
+                    try body(response)
+                default: try body(response)
                 }
             } catch {
-                refuse(error)
+                reject(error)
             }
         }
-        if !question(query) { refuse(RPCStatus.tooManyRequests) }
+        if !question(query) { reject(RPCStatus.tooManyRequests) }
     }
 
-    /// Runs slow work on the backend's thread. `reply` then encodes the result on this loop.
+    /// Runs slow work on the backend's thread. `response` then encodes the result on this loop.
     func onBackend<Value: Sendable>(
-        _ work: @escaping @Sendable (Backend) throws -> Value, reply: @escaping (Value) -> [UInt8]
+        _ work: @escaping @Sendable (Backend) throws -> Value, response: @escaping (Value) -> [UInt8]
     ) {
         let loop = context.loop
-        let back = LoopReturn { (outcome: Result<Value, RPCStatus>) in
+        let back = LoopContinuation { (outcome: Result<Value, RPCStatus>) in
             switch outcome {
-            case .success(let value): self.reply(reply(value))
-            case .failure(let status): refuse(status)
+            case .success(let value): self.respond(response(value))
+            case .failure(let status): reject(status)
             }
         }
         let isQueued = context.node.onBackend { backend in
@@ -69,6 +70,6 @@ extension Request {
             do { outcome = .success(try work(backend)) } catch { outcome = .failure(RPCStatus(error)) }
             loop.eventLoop.execute { loop.batch { back.body(outcome) } }
         }
-        if !isQueued { refuse(.tooManyRequests) }
+        if !isQueued { reject(.tooManyRequests) }
     }
 }

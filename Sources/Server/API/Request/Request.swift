@@ -10,7 +10,7 @@ import MoonraftStateMachine
 /// A client's request.
 ///
 /// A service decodes the message, queries the node and encodes the response. It ends the request exactly once: with
-/// ``reply``, with ``refuse``, or by throwing. This sends the response, completes the audit record and reports a slow
+/// ``respond``, with ``reject``, or by throwing. This sends the response, completes the audit record and reports a slow
 /// request. The call itself measures its duration.
 struct Request {
     let call: ServerCall
@@ -18,7 +18,7 @@ struct Request {
     /// Completes the audit record. Nil if no audit plugin wants the result.
     var trail: AuditTrail?
     /// Whether the request has already waited for a read index. If so, a linearizable read needs no further wait.
-    var hasReadPoint = false
+    var hasReadIndex = false
     /// The user who makes the request. Nil while authentication is off.
     var user: SignedInUser?
     /// The activation of the cluster's plugins that evaluate the request. A later one means that it must be evaluated
@@ -37,7 +37,7 @@ struct Request {
     var context: LoopContext { path.context }
 
     /// Whether the plugins have been replaced since they evaluated the request.
-    var isJudgedByOldPlugins: Bool {
+    var isEvaluatedByOldPlugins: Bool {
         path.gate.map { $0.engine.required.load(ordering: .acquiring) > activation } ?? false
     }
 
@@ -45,13 +45,13 @@ struct Request {
     /// effect.
     ///
     /// - Parameter message: the request as it was executed.
-    func judgeAgain(_ message: UnsafeRawBufferPointer, at position: LogPosition = LogPosition()) {
+    func evaluateAgain(_ message: UnsafeRawBufferPointer, at position: LogPosition = LogPosition()) {
         let status = RPCStatus(ApplyError.pluginsChanged)
-        guard call.isOpen else { return refuse(status, at: position) }
+        guard call.isOpen else { return reject(status, at: position) }
         trail?.completed(status, revision: position.revision, index: position.index, term: position.term)
         // The warnings of the old plugins do not count any more.
         call.dropTrailers()
-        path.gate?.engine.judgedAgain.add(1, ordering: .relaxed)
+        path.gate?.engine.evaluatedAgain.add(1, ordering: .relaxed)
         if let original {
             original.withUnsafeBytes { path.serveAgain(call, $0) }
         } else {
@@ -67,15 +67,15 @@ struct Request {
     /// Checks the user again after a wait: its permissions may have changed since the request arrived.
     ///
     /// - Returns: why the request must not be served; nil if it may.
-    func refusal(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
+    func rejection(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
         guard let user, path.access.isOn, method.needsUser else { return nil }
         guard let now = path.access.user(user.caller) else { return .invalidToken }
-        return now.refusal(method, message)
+        return now.rejection(method, message)
     }
 
-    /// Reports that the state machine refused the user: because of a lease, or because its permissions have just
+    /// Reports that the state machine rejected the user: because of a lease, or because its permissions have just
     /// changed.
-    func reportRefusal() {
+    func reportRejection() {
         guard let user, let method = Method(call) else { return }
         path.report(call, method, user.name, rule: Self.leaseRule)
     }
@@ -94,46 +94,46 @@ struct Request {
         _ body: @escaping () throws -> Void
     ) {
         let read = PendingRead(self, about, again: message, body)
-        if context.isReadable(serializable: serializable || hasReadPoint) { return read.run() }
-        if !context.node.confirmRead(read, context.turns) { refuse(.tooManyRequests, about: about()) }
+        if context.isReadable(serializable: serializable || hasReadIndex) { return read.run() }
+        if !context.node.confirmRead(read, context.turns) { reject(.tooManyRequests, about: about()) }
     }
 
     /// Proposes a command and responds with its result.
     ///
     /// - Parameters:
     ///   - cost: the most bytes that the command adds to the database; 0 for commands that are allowed without space.
-    ///   - asker: the client, for changes that are logged with their requester.
-    func propose(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer, cost: Int64 = 0, asker: String? = nil) {
+    ///   - requester: the client, for changes that are logged with their requester.
+    func propose(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer, cost: Int64 = 0, requester: String? = nil) {
         let command = Command.encode(kind: kind, body: body, caller: caller, activation: activation)
-        propose(judged: command, cost: cost, showsRevision: true, asker: asker)
+        propose(evaluated: command, cost: cost, showsRevision: true, requester: requester)
     }
 
     /// - Parameter showsRevision: whether the response's header contains the store's revision.
-    func propose(_ command: [UInt8], cost: Int64 = 0, showsRevision: Bool = true, asker: String? = nil) {
-        let command = Command.judged(command, under: activation)
-        propose(judged: command, cost: cost, showsRevision: showsRevision, asker: asker)
+    func propose(_ command: [UInt8], cost: Int64 = 0, showsRevision: Bool = true, requester: String? = nil) {
+        let command = Command.evaluated(command, under: activation)
+        propose(evaluated: command, cost: cost, showsRevision: showsRevision, requester: requester)
     }
 
-    private func propose(judged command: [UInt8], cost: Int64, showsRevision: Bool, asker: String?) {
-        if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, asker) }
+    private func propose(evaluated command: [UInt8], cost: Int64, showsRevision: Bool, requester: String?) {
+        if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, requester) }
         context.waitForSpace(cost: cost, holding: command.count) { error in
-            if let error { return refuse(error) }
+            if let error { return reject(error) }
             // A client that has cancelled may have written a newer value by now.
-            call.isOpen ? offer(command, showsRevision, asker) : refuse(call.status)
+            call.isOpen ? offer(command, showsRevision, requester) : reject(call.status)
         }
     }
 
-    private func offer(_ command: [UInt8], _ showsRevision: Bool, _ asker: String?) {
+    private func offer(_ command: [UInt8], _ showsRevision: Bool, _ requester: String?) {
         let entry = trail?.withRequirements(command) ?? command
         // A single write may exceed the limit. Otherwise a long one could never run.
         let context = context
         let waiting = context.waitingWriteBytes
         if waiting > 0 && waiting + entry.count > context.options.maxWaitingWriteBytes {
-            return refuse(.tooManyRequests)
+            return reject(.tooManyRequests)
         }
-        let write = PendingWrite(self, entry, showsRevision: showsRevision, asker: asker)
+        let write = PendingWrite(self, entry, showsRevision: showsRevision, requester: requester)
         context.waitingWriteBytes = waiting + entry.count
-        if let error = context.offer(entry, write) { write.replicaAnswered(.refused(error)) }
+        if let error = context.offer(entry, write) { write.replicaResponded(.rejected(error)) }
     }
 
     // MARK: End
@@ -148,7 +148,7 @@ struct Request {
     /// Ends the request with an error.
     ///
     /// - Parameter about: describes the request; evaluated only if it was slow.
-    func refuse(
+    func reject(
         _ status: RPCStatus, at position: LogPosition = LogPosition(),
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
@@ -163,11 +163,11 @@ struct Request {
     }
 
     /// Ends the request with a header and the fields that follow it.
-    func reply(
+    func respond(
         revision: Int64, term: UInt64, body: [UInt8] = [], at position: LogPosition = LogPosition(),
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
-        let wasOpen = beginReply()
+        let wasOpen = beginResponse()
         context.respond(call, revision: revision, term: term, body: body)
         end(outcome(wasOpen), position, about())
     }
@@ -176,26 +176,26 @@ struct Request {
     ///
     /// - Parameter hadRoom: whether the client had room for the response when it was started. The response is then sent
     ///   in any case.
-    func reply(_ message: [UInt8], hadRoom: Bool = false, about: @autoclosure () -> SlowRequest = SlowRequest()) {
-        let wasOpen = beginReply()
+    func respond(_ message: [UInt8], hadRoom: Bool = false, about: @autoclosure () -> SlowRequest = SlowRequest()) {
+        let wasOpen = beginResponse()
         call.respond(message, hadRoom: hadRoom)
         end(outcome(wasOpen), LogPosition(), about())
     }
 
     /// Ends the request with a response that `body` builds in the loop's buffer
     /// (``LoopContext/respond(_:build:)``). If `body` throws, the request stays open.
-    func reply<Failure: Error>(
+    func respond<Failure: Error>(
         about: @autoclosure () -> SlowRequest, build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {
-        let wasOpen = beginReply()
+        let wasOpen = beginResponse()
         try context.respond(call, build: body)
         end(outcome(wasOpen), LogPosition(), about())
     }
 
     /// Returns whether the call is still open.
-    private func beginReply() -> Bool {
+    private func beginResponse() -> Bool {
         // If no hook is bound to its keys, nothing has looked at the token of the request yet.
-        if call.isFromStranger, Method(call)?.usesKeys == true { _ = call.proveIdentity() }
+        if call.isFromUnauthenticatedClient, Method(call)?.usesKeys == true { _ = call.proveIdentity() }
         return call.isOpen
     }
 
@@ -208,7 +208,8 @@ struct Request {
     ) {
         // The policy lets this client write without authentication, so it gets ordinary limits. A public read is not
         // enough.
-        if call.isFromStranger, position.index != 0, status().code == .ok, Method(call)?.writesKeys == true {
+        if call.isFromUnauthenticatedClient, position.index != 0, status().code == .ok, Method(call)?.writesKeys == true
+        {
             call.trustConnection()
         }
         trail?.completed(status(), revision: position.revision, index: position.index, term: position.term)

@@ -21,7 +21,7 @@ final class RequestOrder {
     }
 
     /// Sets the effect of the request at `place`. It runs after all earlier ones.
-    func judged(_ place: Int, _ effect: @escaping () -> Void) {
+    func evaluated(_ place: Int, _ effect: @escaping () -> Void) {
         effects[place - first] = effect
         run()
     }

@@ -34,10 +34,10 @@ extension RequestPath {
     func report(
         _ call: ServerCall, _ method: Method, key: [UInt8] = [], rangeEnd: [UInt8] = [], _ user: AuthName?, rule: String
     ) {
-        let refusal = RefusedRequest(
+        let rejection = RejectedRequest(
             method: method.path, user: user?.text ?? "", key: key, rangeEnd: rangeEnd, rule: rule,
             client: "\(call.peer)")
-        context.node.report(.requestRefused(refusal))
+        context.node.report(.requestRejected(rejection))
     }
 
     /// Checks whether a user may renew a lease. `body` gets nil if it may: if it owns the lease or may write all its
@@ -45,15 +45,15 @@ extension RequestPath {
     func checkLease(
         _ id: Int64, _ user: SignedInUser?, _ call: ServerCall, _ body: @escaping (RPCStatus?) -> Void
     ) {
-        guard let user, !user.rights.isRoot else { return body(nil) }
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] answer in
-            switch answer {
+        guard let user, !user.permissions.isRoot else { return body(nil) }
+        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+            switch response {
             case .leaseAccess(isAllowed: true): body(nil)
             case .leaseAccess:
                 report(call, .leaseKeepAlive, user.name, rule: Request.leaseRule)
                 body(.permissionDenied)
-            case .refused(let error): body(RPCStatus(error))
-            default: body(.unexpected(answer))
+            case .rejected(let error): body(RPCStatus(error))
+            default: body(.unexpected(response))
             }
         }
         if !context.node.leaseAccess(id, user: user.name, query, context.turns) { body(.tooManyRequests) }

@@ -30,7 +30,7 @@ extension PolicyGate {
     /// itself root anyway. Call this after a read index, because the hooks may read the store.
     fileprivate func administratorRejection(_ call: ServerCall) -> RPCStatus? {
         let caller: PluginIdentity
-        switch resolve(identity(call), hasReadPoint: true) {
+        switch resolve(identity(call), hasReadIndex: true) {
         case .success(let found): caller = found
         case .failure(let status): return status
         case nil: return .invalidToken

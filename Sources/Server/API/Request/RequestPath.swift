@@ -28,25 +28,26 @@ final class RequestPath {
     /// A method with a ``CallHandler``: a stream, or a unary call that may wait for any length of time.
     func handled(_ make: @escaping (ServerCall) -> any CallHandler) -> MethodKind {
         .stream { [self] call in
-            if let status = refusal(call) {
+            if let status = rejection(call) {
                 call.finish(status)
                 return nil
             }
             // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
             let isStream = Method(call)?.flow != .unary
-            let handler = call.isFromStranger ? ScreenedStream(make(call), screen: screenAtOnce) : make(call)
+            let handler =
+                call.isFromUnauthenticatedClient ? ScreenedStream(make(call), screen: screenAtOnce) : make(call)
             return isStream ? leaderWatch.guarding(call, handler) : handler
         }
     }
 
-    /// Refuses a request that the plugins have not seen, and reports it to the audit plugins.
-    func refuse(_ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer) {
+    /// Rejects a request that the plugins have not seen, and reports it to the audit plugins.
+    func reject(_ request: Request, _ status: RPCStatus, _ message: UnsafeRawBufferPointer) {
         var request = request
         if let gate, let method = Method(request.call) {
             request.trail = gate.trail(
                 request.call, method, message, request.user, isAllowed: false, asksPlugins: status != .invalidToken)
         }
-        request.refuse(status)
+        request.reject(status)
     }
 
     /// Rejects a long transaction with too many operations before anything decodes it.
@@ -57,16 +58,16 @@ final class RequestPath {
         return RPCStatus(ApplyError.tooManyOperations)
     }
 
-    /// Checks role and metadata. Refuses methods that a learner does not serve, calls that require a leader when none
+    /// Checks role and metadata. Rejects methods that a learner does not serve, calls that require a leader when none
     /// is known, and malformed client versions.
-    func refusal(_ call: ServerCall) -> RPCStatus? {
+    func rejection(_ call: ServerCall) -> RPCStatus? {
         let method = Method(call)
         let isUnary = method?.flow == .unary
         if context.isLearner, method?.isServedByLearner != true { return .notForLearner }
         if context.node.store.isSealed, method?.isServedWhileImporting != true {
             return RPCStatus(ApplyError.importing)
         }
-        // The leader watch holds streams for a moment before it refuses them.
+        // The leader watch holds streams for a moment before it rejects them.
         let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }
         let isSound = call.metadata.withValue("client-api-version") { version -> Bool in

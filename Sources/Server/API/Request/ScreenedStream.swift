@@ -15,7 +15,7 @@ final class ScreenedStream: CallHandler {
     }
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {
-        if call.isFromStranger {
+        if call.isFromUnauthenticatedClient {
             let cost = message.count > Self.maxUnscreenedBytes ? .manyFields : DecodingCost(message, isTxn: false)
             guard screen(call, cost) else { return }
         }

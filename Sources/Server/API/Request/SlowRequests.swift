@@ -33,12 +33,12 @@ extension SlowRequest {
     }
 
     /// Describes a range and, if there is one, the size of its response.
-    init(range message: UnsafeRawBufferPointer, keys: Int64? = nil, replyBytes: Int = 0) {
+    init(range message: UnsafeRawBufferPointer, keys: Int64? = nil, responseBytes: Int = 0) {
         self.init()
         guard let request = try? RangeRequestView(message) else { return }
         (key, rangeEnd) = (request.key.array, request.rangeEnd.array)
         self.keys = keys
-        self.replyBytes = replyBytes
+        self.responseBytes = responseBytes
     }
 
     /// Describes a read-only transaction.

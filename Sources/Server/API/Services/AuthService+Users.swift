@@ -15,7 +15,7 @@ extension AuthService {
         request.admit(.userAdd, message) { [self] request, _ in
             func propose(_ hash: String) {
                 request.propose(
-                    Command.userAdd(add.name, passwordHash: hash, caller: request.caller), asker: request.asker)
+                    Command.userAdd(add.name, passwordHash: hash, caller: request.caller), requester: request.requester)
             }
             if add.options.noPassword { return propose("") }
             hash(add.password, add.hashedPassword, request, propose)
@@ -28,7 +28,7 @@ extension AuthService {
             hash(change.password, change.hashedPassword, request) { hash in
                 request.propose(
                     Command.userChangePassword(change.name, passwordHash: hash, caller: request.caller),
-                    asker: request.asker)
+                    requester: request.requester)
             }
         }
     }
@@ -46,19 +46,19 @@ extension AuthService {
                 }),
                 PasswordThread.isHash(hash)
             else {
-                return request.refuse(RPCStatus(.invalidArgument, "moonraft: the hashed password is not a bcrypt hash"))
+                return request.reject(RPCStatus(.invalidArgument, "moonraft: the hashed password is not a bcrypt hash"))
             }
             return propose(hash)
         }
         let bytes = [UInt8](password.utf8)
         if bytes.count > PasswordThread.maximumPasswordBytes || bytes.contains(0) {
-            return request.refuse(.unusablePassword)
+            return request.reject(.unusablePassword)
         }
         let loop = context.loop
-        let back = LoopReturn { (result: Result<String, RPCStatus>) in
+        let back = LoopContinuation { (result: Result<String, RPCStatus>) in
             switch result {
             case .success(let hash): propose(hash)
-            case .failure(let status): request.refuse(status)
+            case .failure(let status): request.reject(status)
             }
         }
         passwords.hash(bytes, for: request.call) { result in
@@ -85,20 +85,20 @@ extension AuthService {
         let get: Etcdserverpb_AuthUserGetRequest = try decodeMessage(message)
         read(request, .userGet, message) { [context] auth in
             guard let user = auth.users[AuthName(get.name)] else { throw ApplyError.userNotFound }
-            var reply = Etcdserverpb_AuthUserGetResponse()
-            reply.header = context.generatedHeader()
-            reply.roles = user.roles.map(\.text)
-            return encodeMessage(reply)
+            var response = Etcdserverpb_AuthUserGetResponse()
+            response.header = context.generatedHeader()
+            response.roles = user.roles.map(\.text)
+            return encodeMessage(response)
         }
     }
 
     func userList(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_AuthUserListRequest = try decodeMessage(message)
         read(request, .userList, message) { [context] auth in
-            var reply = Etcdserverpb_AuthUserListResponse()
-            reply.header = context.generatedHeader()
-            reply.users = auth.sortedUsers.map(\.name.text)
-            return encodeMessage(reply)
+            var response = Etcdserverpb_AuthUserListResponse()
+            response.header = context.generatedHeader()
+            response.users = auth.sortedUsers.map(\.name.text)
+            return encodeMessage(response)
         }
     }
 
@@ -137,26 +137,26 @@ extension AuthService {
         let get: Etcdserverpb_AuthRoleGetRequest = try decodeMessage(message)
         read(request, .roleGet, message) { [context] auth in
             guard let permissions = auth.permissions(ofRole: AuthName(get.role)) else { throw ApplyError.roleNotFound }
-            var reply = Etcdserverpb_AuthRoleGetResponse()
-            reply.header = context.generatedHeader()
-            reply.perm = permissions.map { permission in
+            var response = Etcdserverpb_AuthRoleGetResponse()
+            response.header = context.generatedHeader()
+            response.perm = permissions.map { permission in
                 var perm = Authpb_Permission()
                 perm.permType = .init(rawValue: Int(permission.kind.rawValue)) ?? .read
                 perm.key = .init(permission.key)
                 perm.rangeEnd = .init(permission.rangeEnd)
                 return perm
             }
-            return encodeMessage(reply)
+            return encodeMessage(response)
         }
     }
 
     func roleList(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_AuthRoleListRequest = try decodeMessage(message)
         read(request, .roleList, message) { [context] auth in
-            var reply = Etcdserverpb_AuthRoleListResponse()
-            reply.header = context.generatedHeader()
-            reply.roles = auth.sortedRoles.map(\.name.text)
-            return encodeMessage(reply)
+            var response = Etcdserverpb_AuthRoleListResponse()
+            response.header = context.generatedHeader()
+            response.roles = auth.sortedRoles.map(\.name.text)
+            return encodeMessage(response)
         }
     }
 
@@ -166,15 +166,17 @@ extension AuthService {
         _ request: Request, _ method: Method, _ message: UnsafeRawBufferPointer,
         _ command: @escaping (Caller?) -> [UInt8]
     ) {
-        request.admit(method, message) { request, _ in request.propose(command(request.caller), asker: request.asker) }
+        request.admit(method, message) { request, _ in
+            request.propose(command(request.caller), requester: request.requester)
+        }
     }
 
     private func read(
         _ request: Request, _ method: Method, _ message: UnsafeRawBufferPointer,
-        _ reply: @escaping (AuthState) throws -> [UInt8]
+        _ response: @escaping (AuthState) throws -> [UInt8]
     ) {
         request.admit(method, message) { [context] request, _ in
-            request.whenReadable(serializable: false) { request.reply(try reply(context.node.auth)) }
+            request.whenReadable(serializable: false) { request.respond(try response(context.node.auth)) }
         }
     }
 }

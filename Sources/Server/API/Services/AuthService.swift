@@ -32,11 +32,11 @@ final class AuthService {
         request.admit(.authStatus, message) { [context] request, _ in
             request.whenReadable(serializable: false) {
                 let auth = context.node.auth
-                var reply = Etcdserverpb_AuthStatusResponse()
-                reply.header = context.generatedHeader()
-                reply.enabled = auth.isEnabled
-                reply.authRevision = auth.revision
-                request.reply(encodeMessage(reply))
+                var response = Etcdserverpb_AuthStatusResponse()
+                response.header = context.generatedHeader()
+                response.enabled = auth.isEnabled
+                response.authRevision = auth.revision
+                request.respond(encodeMessage(response))
             }
         }
     }
@@ -44,14 +44,14 @@ final class AuthService {
     func enable(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_AuthEnableRequest = try decodeMessage(message)
         request.admit(.authEnable, message) { request, _ in
-            request.propose(Command.authEnable(caller: request.caller), asker: request.asker)
+            request.propose(Command.authEnable(caller: request.caller), requester: request.requester)
         }
     }
 
     func disable(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_AuthDisableRequest = try decodeMessage(message)
         request.admit(.authDisable, message) { request, _ in
-            request.propose(Command.authDisable(caller: request.caller), asker: request.asker)
+            request.propose(Command.authDisable(caller: request.caller), requester: request.requester)
         }
     }
 
@@ -72,7 +72,7 @@ final class AuthService {
     private func logIn(_ request: Request, _ login: Etcdserverpb_AuthenticateRequest, attempts: Int) {
         let auth = context.node.auth
         let hash = auth.users[AuthName(login.name)].flatMap { $0.hasPassword ? $0.passwordHash : nil }
-        let back = LoopReturn { [self] (result: Result<Bool, RPCStatus>) in
+        let back = LoopContinuation { [self] (result: Result<Bool, RPCStatus>) in
             do {
                 if try result.get() { return signIn(request, login, auth.revision, attempts: attempts) }
                 if hash != nil {
@@ -81,7 +81,7 @@ final class AuthService {
                 }
                 try askPlugins(request, login, else: .authenticationFailed)
             } catch {
-                request.refuse(RPCStatus(error))
+                request.reject(RPCStatus(error))
             }
         }
         let loop = context.loop
@@ -94,10 +94,10 @@ final class AuthService {
     }
 
     private func reportFailure(_ request: Request, _ user: String) {
-        let refusal = RefusedRequest(
+        let rejection = RejectedRequest(
             method: Method.authenticate.path, user: user, key: [], rangeEnd: [], rule: "the password is wrong",
             client: "\(request.call.peer)")
-        context.node.report(.requestRefused(refusal))
+        context.node.report(.requestRejected(rejection))
     }
 
     /// Issues a token: a signed one, or one that all members learn from the log.
@@ -106,24 +106,24 @@ final class AuthService {
     ) {
         if let signed = context.options.signedTokens {
             guard let token = signed.sign(login.name, revision) else {
-                return request.refuse(RPCStatus(.unknown, "moonraft: this member has no key to sign tokens with"))
+                return request.reject(RPCStatus(.unknown, "moonraft: this member has no key to sign tokens with"))
             }
-            return reply(request, token)
+            return respond(request, token)
         }
         let token = Self.newToken(context.node.status.commitIndex.load(ordering: .relaxed))
-        let waiter = PendingQuery(loopIndex: context.loop.index) { [self] answer in
-            switch answer {
+        let waiter = PendingQuery(loopIndex: context.loop.index) { [self] response in
+            switch response {
             case .applied(let result, _, _) where result.error == .authRevisionOld && attempts > 1:
                 logIn(request, login, attempts: attempts - 1)
             case .applied(let result, _, _):
-                if let error = result.error { return request.refuse(RPCStatus(error)) }
-                reply(request, token)
-            case .refused(let error): request.refuse(RPCStatus(error))
-            default: request.refuse(.unexpected(answer))
+                if let error = result.error { return request.reject(RPCStatus(error)) }
+                respond(request, token)
+            case .rejected(let error): request.reject(RPCStatus(error))
+            default: request.reject(.unexpected(response))
             }
         }
         let entry = Command.authenticate(login.name, token: token, revision: revision)
-        if let error = context.offer(entry, waiter) { request.refuse(RPCStatus(error)) }
+        if let error = context.offer(entry, waiter) { request.reject(RPCStatus(error)) }
     }
 
     /// A simple token in etcd's form: 16 letters, a dot, and a number that grows with the log.
@@ -140,17 +140,17 @@ final class AuthService {
         gate.authenticate(request.call, user: login.name, password: login.password, trail: request.trail) {
             [self] result in
             switch result {
-            case .success(let token): reply(request, token)
-            case .failure(let status): request.refuse(status)
+            case .success(let token): respond(request, token)
+            case .failure(let status): request.reject(status)
             }
         }
     }
 
-    private func reply(_ request: Request, _ token: String) {
+    private func respond(_ request: Request, _ token: String) {
         request.call.trustConnection()
-        var reply = Etcdserverpb_AuthenticateResponse()
-        reply.header = context.generatedHeader()
-        reply.token = token
-        request.reply(encodeMessage(reply))
+        var response = Etcdserverpb_AuthenticateResponse()
+        response.header = context.generatedHeader()
+        response.token = token
+        request.respond(encodeMessage(response))
     }
 }

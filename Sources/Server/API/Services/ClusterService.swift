@@ -34,11 +34,11 @@ final class ClusterService {
             let member = Member(id: id, name: "", peerURLs: urls, clientURLs: [], isLearner: add.isLearner)
             request.trail?.describe(nil, [("member", .id(id)), ("learner", .boolean(add.isLearner))])
             try change(request, .add(member)) { [context] members in
-                var reply = Etcdserverpb_MemberAddResponse()
-                reply.header = context.generatedHeader(revision: 0)
-                reply.member = Etcdserverpb_Member(member)
-                reply.members = members
-                return encodeMessage(reply)
+                var response = Etcdserverpb_MemberAddResponse()
+                response.header = context.generatedHeader(revision: 0)
+                response.member = Etcdserverpb_Member(member)
+                response.members = members
+                return encodeMessage(response)
             }
         }
     }
@@ -47,10 +47,10 @@ final class ClusterService {
         let remove: Etcdserverpb_MemberRemoveRequest = try decodeMessage(message)
         request.admit(.memberRemove, message) { [self] request, _ in
             try change(request, .remove(remove.id)) { [context] members in
-                var reply = Etcdserverpb_MemberRemoveResponse()
-                reply.header = context.generatedHeader(revision: 0)
-                reply.members = members
-                return encodeMessage(reply)
+                var response = Etcdserverpb_MemberRemoveResponse()
+                response.header = context.generatedHeader(revision: 0)
+                response.members = members
+                return encodeMessage(response)
             }
         }
     }
@@ -59,13 +59,13 @@ final class ClusterService {
         let promote: Etcdserverpb_MemberPromoteRequest = try decodeMessage(message)
         let sharedCounters = context.sharedCounters
         request.admit(.memberPromote, message) { [self] request, _ in
-            try change(request, .promote(promote.id), refused: { sharedCounters.promoted(failure: $0.message) }) {
+            try change(request, .promote(promote.id), rejected: { sharedCounters.promoted(failure: $0.message) }) {
                 [context] members in
                 sharedCounters.promoted(failure: nil)
-                var reply = Etcdserverpb_MemberPromoteResponse()
-                reply.header = context.generatedHeader(revision: 0)
-                reply.members = members
-                return encodeMessage(reply)
+                var response = Etcdserverpb_MemberPromoteResponse()
+                response.header = context.generatedHeader(revision: 0)
+                response.members = members
+                return encodeMessage(response)
             }
         }
     }
@@ -79,23 +79,23 @@ final class ClusterService {
             if update.id == 0 { throw ApplyError.memberNotFound }
             request.propose(
                 Command.memberURLs(id: update.id, urls, caller: request.caller), showsRevision: false,
-                asker: request.asker)
+                requester: request.requester)
         }
     }
 
     private func change(
-        _ request: Request, _ change: MembershipChange, refused: @escaping (RPCStatus) -> Void = { _ in },
-        reply: @escaping ([Etcdserverpb_Member]) -> [UInt8]
+        _ request: Request, _ change: MembershipChange, rejected: @escaping (RPCStatus) -> Void = { _ in },
+        response: @escaping ([Etcdserverpb_Member]) -> [UInt8]
     ) throws {
         // No member has id 0, and a log entry cannot express it.
         if change.memberID == 0 {
-            refused(RPCStatus(ApplyError.memberNotFound))
+            rejected(RPCStatus(ApplyError.memberNotFound))
             throw ApplyError.memberNotFound
         }
         let node = context.node
-        request.ask(asker: request.asker, { node.changeMembership(change, $0) }, refused: refused) { answer in
-            guard case .membershipChanged(let members) = answer else { throw RPCStatus.unexpected(answer) }
-            request.reply(reply(members.map(Etcdserverpb_Member.init)))
+        request.ask(requester: request.requester, { node.changeMembership(change, $0) }, rejected: rejected) { result in
+            guard case .membershipChanged(let members) = result else { throw RPCStatus.unexpected(result) }
+            request.respond(response(members.map(Etcdserverpb_Member.init)))
         }
     }
 
@@ -116,12 +116,12 @@ final class ClusterService {
         let list: Etcdserverpb_MemberListRequest = try decodeMessage(message)
         request.admit(.memberList, message) { [context] request, _ in
             request.whenReadable(serializable: !list.linearizable) {
-                request.ask(context.node.members) { answer in
-                    guard case .members(let members) = answer else { throw RPCStatus.unexpected(answer) }
-                    var reply = Etcdserverpb_MemberListResponse()
-                    reply.header = context.generatedHeader(revision: 0)
-                    reply.members = members.map(Etcdserverpb_Member.init)
-                    request.reply(encodeMessage(reply))
+                request.ask(context.node.members) { result in
+                    guard case .members(let members) = result else { throw RPCStatus.unexpected(result) }
+                    var response = Etcdserverpb_MemberListResponse()
+                    response.header = context.generatedHeader(revision: 0)
+                    response.members = members.map(Etcdserverpb_Member.init)
+                    request.respond(encodeMessage(response))
                 }
             }
         }

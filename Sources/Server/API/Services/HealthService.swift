@@ -10,13 +10,13 @@ enum HealthService {
     static func check(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let check: Grpc_Health_V1_HealthCheckRequest = try decodeMessage(message)
         guard check.service.isEmpty else { throw RPCStatus(.notFound, "unknown service") }
-        request.reply(reply(.serving))
+        request.respond(encodeResponse(.serving))
     }
 
-    private static func reply(_ status: Grpc_Health_V1_HealthCheckResponse.ServingStatus) -> [UInt8] {
-        var reply = Grpc_Health_V1_HealthCheckResponse()
-        reply.status = status
-        return encodeMessage(reply)
+    private static func encodeResponse(_ status: Grpc_Health_V1_HealthCheckResponse.ServingStatus) -> [UInt8] {
+        var response = Grpc_Health_V1_HealthCheckResponse()
+        response.status = status
+        return encodeMessage(response)
     }
 
     /// Sends the status once, because it does not change while the server runs. Sends `NOT_SERVING` when the server
@@ -29,14 +29,14 @@ enum HealthService {
             hasRequest = true
             do throws(RPCStatus) {
                 let request: Grpc_Health_V1_HealthCheckRequest = try decodeMessage(message)
-                call.send(HealthService.reply(request.service.isEmpty ? .serving : .serviceUnknown))
+                call.send(HealthService.encodeResponse(request.service.isEmpty ? .serving : .serviceUnknown))
             } catch {
                 call.finish(error)
             }
         }
 
         func draining(_ call: ServerCall) {
-            call.send(HealthService.reply(.notServing))
+            call.send(HealthService.encodeResponse(.notServing))
             call.finish(.serverStopped)
         }
 

@@ -47,9 +47,9 @@ final class KVService {
 
     func compact(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try CompactionRequestView(message)
-        let asker = request.asker
-        guard gate?.selects(.compact) == true else { return request.propose(.compact, message, asker: asker) }
-        request.admit(.compact, message) { $0.propose(.compact, $1, asker: asker) }
+        let requester = request.requester
+        guard gate?.selects(.compact) == true else { return request.propose(.compact, message, requester: requester) }
+        request.admit(.compact, message) { $0.propose(.compact, $1, requester: requester) }
     }
 
     // MARK: Transactions
@@ -65,20 +65,20 @@ final class KVService {
 
     private func run(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
         guard isReadOnly(txn) else { return request.propose(.txn, message, cost: QuotaCost.txn(txn)) }
-        if context.isReadable(serializable: request.hasReadPoint || isSerializable(txn)) {
-            return request.isJudgedByOldPlugins ? request.judgeAgain(message) : answer(request, txn, message)
+        if context.isReadable(serializable: request.hasReadIndex || isSerializable(txn)) {
+            return request.isEvaluatedByOldPlugins ? request.evaluateAgain(message) : respond(request, txn, message)
         }
         let kept = [UInt8](message)
         request.whenReadable(
             serializable: false, about: { kept.withUnsafeBytes { SlowRequest(txn: $0) } }, again: kept
         ) { [self] in
-            try kept.withUnsafeBytes { answer(request, try TxnRequestView($0), $0) }
+            try kept.withUnsafeBytes { respond(request, try TxnRequestView($0), $0) }
         }
     }
 
-    private func answer(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
+    private func respond(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
         do throws(ApplyError) {
-            try request.reply(about: SlowRequest(txn: message)) { writer throws(ApplyError) in
+            try request.respond(about: SlowRequest(txn: message)) { writer throws(ApplyError) in
                 let start = writer.count
                 let revision = try TxnReader.execute(
                     txn, store: context.node.store, reader: context.reader, into: &writer)
@@ -86,7 +86,7 @@ final class KVService {
                 return revision
             }
         } catch {
-            request.refuse(RPCStatus(error), about: SlowRequest(txn: message))
+            request.reject(RPCStatus(error), about: SlowRequest(txn: message))
         }
     }
 
@@ -103,35 +103,35 @@ final class KVService {
     }
 
     private func read(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
-        if context.isReadable(serializable: range.serializable || request.hasReadPoint) {
-            return request.isJudgedByOldPlugins ? request.judgeAgain(message) : answer(request, range, message)
+        if context.isReadable(serializable: range.serializable || request.hasReadIndex) {
+            return request.isEvaluatedByOldPlugins ? request.evaluateAgain(message) : respond(request, range, message)
         }
         let kept = [UInt8](message)
         request.whenReadable(
             serializable: false, about: { kept.withUnsafeBytes { SlowRequest(range: $0) } }, again: kept
         ) { [self] in
-            try kept.withUnsafeBytes { answer(request, try RangeRequestView($0), $0) }
+            try kept.withUnsafeBytes { respond(request, try RangeRequestView($0), $0) }
         }
     }
 
-    private func answer(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
+    private func respond(_ request: Request, _ range: RangeRequestView, _ message: UnsafeRawBufferPointer) {
         // The client may have cancelled while the request waited, for example for a leader.
-        guard request.call.isOpen else { return request.refuse(.abandoned, about: SlowRequest(range: message)) }
+        guard request.call.isOpen else { return request.reject(.abandoned, about: SlowRequest(range: message)) }
         if isLong(range) || (!request.call.hasRoom && !isSmall(range)) {
             return longReads.add([UInt8](message), request)
         }
-        var (keys, replyBytes) = (Int64(0), 0)
+        var (keys, responseBytes) = (Int64(0), 0)
         do throws(MVCCError) {
-            try request.reply(about: SlowRequest(range: message, keys: keys, replyBytes: replyBytes)) {
+            try request.respond(about: SlowRequest(range: message, keys: keys, responseBytes: responseBytes)) {
                 writer throws(MVCCError) in
                 let result = try context.node.store.range(RangeQuery(range), reader: context.reader, into: &writer)
                 writer.bool(3, result.more)
                 writer.int64(4, result.count)
-                (keys, replyBytes) = (result.count, writer.count)
+                (keys, responseBytes) = (result.count, writer.count)
                 return result.revision
             }
         } catch {
-            request.refuse(RPCStatus(error), about: SlowRequest(range: message))
+            request.reject(RPCStatus(error), about: SlowRequest(range: message))
         }
     }
 
@@ -152,6 +152,6 @@ final class KVService {
         guard request.rangeEnd.isEmpty else { return false }
         var body = ByteWriter(capacity: 256)
         let result = try? context.node.store.range(RangeQuery(request), reader: context.reader, into: &body)
-        return result == nil || body.count < ServerCall.smallReplyBytes - ResponseHeader.maximumSize - 16
+        return result == nil || body.count < ServerCall.smallResponseBytes - ResponseHeader.maximumSize - 16
     }
 }

@@ -16,7 +16,7 @@ final class KeepAliveStream: CallHandler {
     private var isHalfClosed = false
     private let order = RequestOrder()
     /// Keeps the responses in order. A renewal that must be logged takes longer than one that need not.
-    private let answers = RequestOrder()
+    private let responses = RequestOrder()
     private static let maxOutstanding = 1024
 
     init(_ path: RequestPath) { self.path = path }
@@ -33,41 +33,41 @@ final class KeepAliveStream: CallHandler {
         if outstanding >= Self.maxOutstanding { call.pauseReceiving() }
         guard path.needsAdmission(.leaseKeepAlive) else { return renew(id, call, nil) }
         let place = order.enter()
-        func refuse(_ status: RPCStatus, _ trail: AuditTrail?) {
+        func reject(_ status: RPCStatus, _ trail: AuditTrail?) {
             // The responses to earlier renewals are sent first.
-            order.judged(place) { [self] in answers.next { [self] in end(call, status, trail) } }
+            order.evaluated(place) { [self] in responses.next { [self] in end(call, status, trail) } }
         }
         path.admit(call, .leaseKeepAlive, message) { [self] request, rejection, _ in
-            if let rejection { return refuse(rejection, request.trail) }
-            path.checkLease(id, request.user, call) { [self] refusal in
-                if let refusal { return refuse(refusal, request.trail) }
-                order.judged(place) { [self] in renew(id, call, request.trail) }
+            if let rejection { return reject(rejection, request.trail) }
+            path.checkLease(id, request.user, call) { [self] denial in
+                if let denial { return reject(denial, request.trail) }
+                order.evaluated(place) { [self] in renew(id, call, request.trail) }
             }
         }
     }
 
     private func renew(_ id: Int64, _ call: ServerCall, _ trail: AuditTrail?) {
         _ = call.proveIdentity()
-        let place = answers.enter()
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] answer in
-            answers.judged(place) { [self] in answered(id, answer, call, trail) }
+        let place = responses.enter()
+        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+            responses.evaluated(place) { [self] in responded(id, response, call, trail) }
         }
         if !context.node.leaseRenew(id, query, context.turns) {
-            answers.judged(place) { [self] in end(call, .tooManyRequests, trail) }
+            responses.evaluated(place) { [self] in end(call, .tooManyRequests, trail) }
         }
     }
 
-    /// A refused renewal ends the stream, as in etcd.
+    /// A rejected renewal ends the stream, as in etcd.
     private func end(_ call: ServerCall, _ status: RPCStatus, _ trail: AuditTrail?) {
         call.finish(trail?.shown(status, on: call) ?? status)
         trail?.completed(status)
     }
 
-    private func answered(
-        _ id: Int64, _ answer: ReplicaAnswer, _ call: ServerCall, _ trail: AuditTrail?
+    private func responded(
+        _ id: Int64, _ response: ReplicaResponse, _ call: ServerCall, _ trail: AuditTrail?
     ) {
         outstanding -= 1
-        switch answer {
+        switch response {
         case .leaseRenewed(let seconds):
             // An unknown lease gets TTL 0, not an error.
             var message = ByteWriter(capacity: 64)
@@ -77,9 +77,9 @@ final class KeepAliveStream: CallHandler {
             message.int64(3, seconds ?? 0)
             message.bytes.withUnsafeBytes { call.send($0) }
             trail?.completed(.ok)
-        case .refused(let error): end(call, RPCStatus(error), trail)
+        case .rejected(let error): end(call, RPCStatus(error), trail)
         default:
-            preconditionFailure("a renewal got the response \(answer)")
+            preconditionFailure("a renewal got the response \(response)")
         }
         if outstanding == Self.maxOutstanding / 2 { call.resumeReceiving() }
         if isHalfClosed && outstanding == 0 { call.finish(.ok) }

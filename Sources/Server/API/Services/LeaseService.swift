@@ -9,7 +9,7 @@ import MoonraftStateMachine
 /// The Lease service of one event loop.
 final class LeaseService {
     private let context: LoopContext
-    /// Chooses a random lease id if the client sent none. A collision is very unlikely, and the state machine refuses
+    /// Chooses a random lease id if the client sent none. A collision is very unlikely, and the state machine rejects
     /// an id that exists.
     private var generator = SystemRandomNumberGenerator()
 
@@ -39,14 +39,14 @@ final class LeaseService {
     func timeToLive(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (id, withKeys) = try LeaseNumbers.decode(message)
         request.admit(.leaseTimeToLive, message) { [context] request, _ in
-            request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0) }) { answer in
-                guard case .leaseTimeToLive(let lease) = answer else { throw RPCStatus.unexpected(answer) }
+            request.ask({ context.node.leaseTimeToLive(id, withKeys: withKeys != 0, $0) }) { response in
+                guard case .leaseTimeToLive(let lease) = response else { throw RPCStatus.unexpected(response) }
                 let keys = lease?.keys ?? []
                 // The user's current state, after the query to the leader.
                 let access = request.path.access
                 let user = request.user.flatMap { access.user($0.caller) }
                 if request.user != nil, access.isOn, !keys.allSatisfy({ user?.mayRead($0, []) == true }) {
-                    request.reportRefusal()
+                    request.reportRejection()
                     throw RPCStatus.permissionDenied
                 }
                 var body = ByteWriter(capacity: 64)
@@ -55,7 +55,7 @@ final class LeaseService {
                 body.int64(3, lease?.remainingSeconds ?? -1)
                 body.int64(4, lease?.grantedTTLSeconds ?? 0)
                 for key in keys { body.message(5, key) }
-                request.reply(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
+                request.respond(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
             }
         }
     }
@@ -63,15 +63,15 @@ final class LeaseService {
     func leases(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         _ = try LeaseNumbers.decode(message)
         request.admit(.leaseLeases, message) { [context] request, _ in
-            request.ask({ context.node.leases(for: request.user?.name, $0) }) { answer in
-                guard case .leases(let found) = answer else { throw RPCStatus.unexpected(answer) }
+            request.ask({ context.node.leases(for: request.user?.name, $0) }) { response in
+                guard case .leases(let found) = response else { throw RPCStatus.unexpected(response) }
                 guard let ids = found else {
-                    request.reportRefusal()
+                    request.reportRejection()
                     throw RPCStatus.permissionDenied
                 }
                 var body = ByteWriter(capacity: 16 * ids.count)
                 for id in ids { body.nested(2) { $0.int64(1, id) } }
-                request.reply(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
+                request.respond(revision: context.node.store.currentRevision, term: context.term, body: body.bytes)
             }
         }
     }

@@ -26,35 +26,35 @@ final class MaintenanceService {
     func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_StatusRequest = try decodeMessage(message)
         request.admit(.status, message) { [self] request, _ in
-            request.ask(context.node.alarms) { [self] answer in
-                guard case .alarms(let alarms) = answer else { throw RPCStatus.unexpected(answer) }
-                request.reply(encodeMessage(statusReply(alarms)))
+            request.ask(context.node.alarms) { [self] response in
+                guard case .alarms(let alarms) = response else { throw RPCStatus.unexpected(response) }
+                request.respond(encodeMessage(statusResponse(alarms)))
             }
         }
     }
 
-    private func statusReply(_ alarms: [Alarm]) -> Etcdserverpb_StatusResponse {
+    private func statusResponse(_ alarms: [Alarm]) -> Etcdserverpb_StatusResponse {
         let status = context.node.status
-        var reply = Etcdserverpb_StatusResponse()
-        reply.header = context.generatedHeader()
-        reply.version = ProductVersion.server
-        reply.dbSize = Int64(clamping: status.backendBytes.load(ordering: .relaxed))
-        reply.dbSizeInUse = Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
-        reply.leader = status.leader.load(ordering: .relaxed)
-        reply.raftIndex = status.commitIndex.load(ordering: .relaxed)
-        reply.raftTerm = context.term
-        reply.raftAppliedIndex = status.appliedIndex.load(ordering: .relaxed)
-        reply.storageVersion = ProductVersion.storage
-        reply.dbSizeQuota = context.options.quotaBytes ?? 0
-        reply.isLearner = status.isLearner.load(ordering: .relaxed)
-        reply.downgradeInfo = Etcdserverpb_DowngradeInfo()
-        if reply.leader == 0 { reply.errors.append("etcdserver: no leader") }
+        var response = Etcdserverpb_StatusResponse()
+        response.header = context.generatedHeader()
+        response.version = ProductVersion.server
+        response.dbSize = Int64(clamping: status.backendBytes.load(ordering: .relaxed))
+        response.dbSizeInUse = Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
+        response.leader = status.leader.load(ordering: .relaxed)
+        response.raftIndex = status.commitIndex.load(ordering: .relaxed)
+        response.raftTerm = context.term
+        response.raftAppliedIndex = status.appliedIndex.load(ordering: .relaxed)
+        response.storageVersion = ProductVersion.storage
+        response.dbSizeQuota = context.options.quotaBytes ?? 0
+        response.isLearner = status.isLearner.load(ordering: .relaxed)
+        response.downgradeInfo = Etcdserverpb_DowngradeInfo()
+        if response.leader == 0 { response.errors.append("etcdserver: no leader") }
         for alarm in alarms {
-            reply.errors.append("memberID:\(alarm.member) alarm:\(alarm.type.wireName) ")
+            response.errors.append("memberID:\(alarm.member) alarm:\(alarm.type.wireName) ")
         }
         // etcdctl does not show the warning of a request, but it shows these lines.
-        reply.errors += gate?.recentWarnings ?? []
-        return reply
+        response.errors += gate?.recentWarnings ?? []
+        return response
     }
 
     // MARK: Alarm
@@ -68,8 +68,9 @@ final class MaintenanceService {
             if alarm.action != .get {
                 request.trail?.describe("\(alarm.action) \(alarm.alarm)", [("member", .id(alarm.memberID))])
             }
-            // The state machine refuses unknown actions and types, so that all members agree.
-            request.propose(Command.encode(kind: .alarm, body: body, caller: request.caller), asker: request.asker)
+            // The state machine rejects unknown actions and types, so that all members agree.
+            request.propose(
+                Command.encode(kind: .alarm, body: body, caller: request.caller), requester: request.requester)
         }
     }
 
@@ -94,8 +95,8 @@ final class MaintenanceService {
     func hash(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_HashRequest = try decodeMessage(message)
         request.admit(.hash, message) { [context] request, _ in
-            request.ask(context.node.commitToBackend) { answer in
-                guard case .committedToBackend = answer else { throw RPCStatus.unexpected(answer) }
+            request.ask(context.node.commitToBackend) { result in
+                guard case .committedToBackend = result else { throw RPCStatus.unexpected(result) }
                 guard request.call.isOpen else { throw RPCStatus.abandoned }
                 request.onBackend { backend throws -> UInt32 in
                     do throws(BackendError) {
@@ -103,11 +104,11 @@ final class MaintenanceService {
                     } catch {
                         throw RPCStatus(.unknown, "\(error)")
                     }
-                } reply: { hash in
-                    var reply = Etcdserverpb_HashResponse()
-                    reply.header = context.generatedHeader()
-                    reply.hash = hash
-                    return encodeMessage(reply)
+                } response: { hash in
+                    var response = Etcdserverpb_HashResponse()
+                    response.header = context.generatedHeader()
+                    response.hash = hash
+                    return encodeMessage(response)
                 }
             }
         }
@@ -131,13 +132,13 @@ final class MaintenanceService {
                 } catch {
                     throw RPCStatus(.unknown, "\(error)")
                 }
-            } reply: { found in
-                var reply = Etcdserverpb_HashKVResponse()
-                reply.header = context.generatedHeader()
-                reply.hash = found.hash
-                reply.compactRevision = found.compactRevision
-                reply.hashRevision = found.hashRevision
-                return encodeMessage(reply)
+            } response: { found in
+                var response = Etcdserverpb_HashKVResponse()
+                response.header = context.generatedHeader()
+                response.hash = found.hash
+                response.compactRevision = found.compactRevision
+                response.hashRevision = found.hashRevision
+                return encodeMessage(response)
             }
         }
     }
@@ -154,12 +155,12 @@ final class MaintenanceService {
     func defragment(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Etcdserverpb_DefragmentRequest = try decodeMessage(message)
         request.admit(.defragment, message) { [context] request, _ in
-            request.ask(context.node.defragment) { answer in
-                guard case .defragmented(let failure) = answer else { throw RPCStatus.unexpected(answer) }
+            request.ask(context.node.defragment) { result in
+                guard case .defragmented(let failure) = result else { throw RPCStatus.unexpected(result) }
                 if let failure { throw RPCStatus(.failedPrecondition, failure) }
-                var reply = Etcdserverpb_DefragmentResponse()
-                reply.header = context.generatedHeader()
-                request.reply(encodeMessage(reply))
+                var response = Etcdserverpb_DefragmentResponse()
+                response.header = context.generatedHeader()
+                request.respond(encodeMessage(response))
             }
         }
     }
@@ -171,10 +172,10 @@ final class MaintenanceService {
     func moveLeader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let move: Etcdserverpb_MoveLeaderRequest = try decodeMessage(message)
         request.admit(.moveLeader, message) { [context] request, _ in
-            request.ask({ context.node.transferLeadership(to: move.targetID, $0) }) { answer in
-                guard case .leadershipTransferred = answer else { throw RPCStatus.unexpected(answer) }
+            request.ask({ context.node.transferLeadership(to: move.targetID, $0) }) { response in
+                guard case .leadershipTransferred = response else { throw RPCStatus.unexpected(response) }
                 // As in etcd, only this response has no header.
-                request.reply(encodeMessage(Etcdserverpb_MoveLeaderResponse()))
+                request.respond(encodeMessage(Etcdserverpb_MoveLeaderResponse()))
             }
         }
     }

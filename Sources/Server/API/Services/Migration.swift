@@ -12,7 +12,7 @@ enum Migration {
     /// data, because a cluster's policies apply to new writes.
     static func step(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let step = [UInt8](message)
-        // Data that does not fit must be refused now, not after the cut-over.
+        // Data that does not fit must be rejected now, not after the cut-over.
         let decoded = try ImportStep(message)
         let (action, source) = (decoded.action, decoded.source)
         let cost = action == .records ? step.count : 0

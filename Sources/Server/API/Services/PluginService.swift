@@ -30,19 +30,19 @@ final class PluginService {
 
     func status(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Google_Protobuf_Empty = try decodeMessage(message)
-        request.reply(encodeMessage(Google_Protobuf_StringValue(admin?.list() ?? "[]")))
+        request.respond(encodeMessage(Google_Protobuf_StringValue(admin?.list() ?? "[]")))
     }
 
     func reload(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let _: Google_Protobuf_Empty = try decodeMessage(message)
         guard pendingReloads < Self.maxPendingReloads else {
-            return request.path.refuse(request, .tooManyRequests, message)
+            return request.path.reject(request, .tooManyRequests, message)
         }
         pendingReloads += 1
-        let back = LoopReturn { [self] (problem: String?) in
+        let back = LoopContinuation { [self] (problem: String?) in
             pendingReloads -= 1
             let json = problem.map { "{\"ok\":false,\"error\":\($0.quotedForJSON)}" } ?? "{\"ok\":true}"
-            request.reply(encodeMessage(Google_Protobuf_StringValue(json)))
+            request.respond(encodeMessage(Google_Protobuf_StringValue(json)))
         }
         guard let admin else { return back.body("no plugin is bound") }
         let (loop, caller) = (context.loop, request.administrator)
@@ -56,10 +56,10 @@ final class PluginService {
     // MARK: The cluster
 
     func putPiece(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
-        let piece: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message)
+        let chunk: Moonraftpb_PluginPutPieceRequest = try decodeMessage(message)
         request.propose(
-            Command.pluginPiece(
-                [UInt8](piece.data), Int(piece.index), of: Int(piece.count), digest: piece.digest,
+            Command.pluginChunk(
+                [UInt8](chunk.data), Int(chunk.index), of: Int(chunk.count), digest: chunk.digest,
                 caller: request.caller))
     }
 
@@ -71,7 +71,8 @@ final class PluginService {
                 PluginPackageRecord(name: $0.name, version: $0.version, digest: $0.digest)
             }, created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000))
         request.propose(
-            Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller), asker: request.asker)
+            Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller),
+            requester: request.requester)
     }
 
     func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -83,7 +84,7 @@ final class PluginService {
         case .none: target = .none
         case .UNRECOGNIZED: throw ApplyError.malformed
         }
-        request.propose(Command.pluginActivate(target, caller: request.caller), asker: request.asker)
+        request.propose(Command.pluginActivate(target, caller: request.caller), requester: request.requester)
     }
 
     /// An operator does not expect a rollback to remove all policies. The state machine must still apply such entries
@@ -97,7 +98,7 @@ final class PluginService {
                     "moonraft: no set was active before set \(active), so a rollback would remove all shared "
                         + "plugins; if you want that, use `moonctl plugin deactivate`")
             }
-            request.propose(Command.pluginActivate(.previous, caller: request.caller), asker: request.asker)
+            request.propose(Command.pluginActivate(.previous, caller: request.caller), requester: request.requester)
         }
     }
 
@@ -105,16 +106,16 @@ final class PluginService {
         let _: Moonraftpb_PluginListRequest = try decodeMessage(message)
         request.whenReadable(serializable: false) { [context] in
             let plugins = context.node.status.plugins.withLock { $0 }
-            var reply = Moonraftpb_PluginListResponse()
-            reply.header = context.generatedHeader()
-            reply.sets = plugins.sortedSets.map(Moonraftpb_PluginSet.init)
-            reply.head = plugins.head
-            reply.active = plugins.active
-            reply.activation = plugins.activation
-            if let pending = plugins.pending { reply.pending = Moonraftpb_PluginActivation(pending) }
-            reply.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
-            reply.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()
-            request.reply(encodeMessage(reply))
+            var response = Moonraftpb_PluginListResponse()
+            response.header = context.generatedHeader()
+            response.sets = plugins.sortedSets.map(Moonraftpb_PluginSet.init)
+            response.head = plugins.head
+            response.active = plugins.active
+            response.activation = plugins.activation
+            if let pending = plugins.pending { response.pending = Moonraftpb_PluginActivation(pending) }
+            response.ended = plugins.outcomes.map(Moonraftpb_PluginActivation.init)
+            response.packages = plugins.packages.filter(\.value.isComplete).keys.sorted()
+            request.respond(encodeMessage(response))
         }
     }
 
@@ -122,14 +123,14 @@ final class PluginService {
         let wanted: Moonraftpb_PluginGetPieceRequest = try decodeMessage(message)
         request.whenReadable(serializable: false) { [context] in
             let package = context.node.status.plugins.withLock { $0.packages[wanted.digest] }
-            guard let package, package.isComplete, package.pieces.indices.contains(Int(wanted.index)) else {
+            guard let package, package.isComplete, package.chunks.indices.contains(Int(wanted.index)) else {
                 throw ApplyError.pluginPackageMissing
             }
-            var reply = Moonraftpb_PluginGetPieceResponse()
-            reply.header = context.generatedHeader()
-            reply.count = UInt32(package.pieces.count)
-            reply.data = Data(package.pieces[Int(wanted.index)] ?? [])
-            request.reply(encodeMessage(reply))
+            var response = Moonraftpb_PluginGetPieceResponse()
+            response.header = context.generatedHeader()
+            response.count = UInt32(package.chunks.count)
+            response.data = Data(package.chunks[Int(wanted.index)] ?? [])
+            request.respond(encodeMessage(response))
         }
     }
 }

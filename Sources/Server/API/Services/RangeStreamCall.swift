@@ -46,7 +46,7 @@ final class RangeStreamCall: CallHandler {
             path.admit(call, .rangeStream, bytes) { [self] request, rejection, message in
                 if let rejection { return request.rejectStream(rejection) }
                 trail = request.trail
-                begin([UInt8](message), call, request.hasReadPoint)
+                begin([UInt8](message), call, request.hasReadIndex)
             }
         } catch let error as DecodeError {
             call.finish(.undecodableMessage(error))
@@ -55,8 +55,8 @@ final class RangeStreamCall: CallHandler {
         }
     }
 
-    /// - Parameter hasReadPoint: whether the plugins have already waited for a read index.
-    private func begin(_ message: [UInt8], _ call: ServerCall, _ hasReadPoint: Bool) {
+    /// - Parameter hasReadIndex: whether the plugins have already waited for a read index.
+    private func begin(_ message: [UInt8], _ call: ServerCall, _ hasReadIndex: Bool) {
         self.message = message
         // The call can end while it waits for the plugins.
         guard call.isOpen else { return closed(call) }
@@ -66,8 +66,8 @@ final class RangeStreamCall: CallHandler {
             remaining = request.limit > 0 ? request.limit : nil
             return request.serializable
         }
-        // This `Request` has no audit trail. If it is refused, the call ends, and `closed` completes the record.
-        Request(call, path).whenReadable(serializable: isSerializable || hasReadPoint) { [self] in
+        // This `Request` has no audit trail. If it is rejected, the call ends, and `closed` completes the record.
+        Request(call, path).whenReadable(serializable: isSerializable || hasReadIndex) { [self] in
             sendChunks(call)
         }
     }
@@ -150,8 +150,8 @@ final class RangeStreamCall: CallHandler {
         let (sent, last) = Self.keys(body.bytes)
         if let remaining { self.remaining = remaining - sent }
         let isLast = !result.more || remaining == 0
-        var reply = ByteWriter(capacity: body.count + 64)
-        reply.nested(1) { inner in
+        var response = ByteWriter(capacity: body.count + 64)
+        response.nested(1) { inner in
             if isLast {
                 context.header.append(to: &inner, revision: headerRevision, term: context.term)
             }
@@ -161,7 +161,7 @@ final class RangeStreamCall: CallHandler {
                 inner.int64(4, totalCount)
             }
         }
-        call.send(reply.bytes)
+        call.send(response.bytes)
         if isLast { return true }
         nextKey = last + [0]
         // Aim for chunks as large as the largest request.

@@ -21,7 +21,7 @@ final class SnapshotStream: CallHandler {
     private var worker: SnapshotWorker?
     private var trail: AuditTrail?
     /// Whether the worker waits for permission to send more chunks.
-    private var owesAnswer = false
+    private var owesResponse = false
 
     private static let formatHeader: StaticString = "moonraft-snapshot-format"
 
@@ -32,37 +32,37 @@ final class SnapshotStream: CallHandler {
         hasRequest = true
         if let name = call.metadata.string(Self.formatHeader) {
             guard let chosen = BackendCopyFormat(rawValue: name) else {
-                return refuse(call, RPCStatus(.invalidArgument, "moonraft: there is no snapshot format \"\(name)\""))
+                return reject(call, RPCStatus(.invalidArgument, "moonraft: there is no snapshot format \"\(name)\""))
             }
             format = chosen
         }
         guard path.needsAdmission(.snapshot) else { return begin(call) }
         path.admit(call, .snapshot, message) { [self] request, rejection, _ in
             trail = request.trail
-            if let rejection { refuse(call, rejection) } else { begin(call) }
+            if let rejection { reject(call, rejection) } else { begin(call) }
         }
     }
 
     /// Commits the backend first, as etcd does, so that the snapshot contains all acknowledged writes.
     private func begin(_ call: ServerCall) {
-        let query = PendingQuery(loopIndex: context.loop.index) { [self] answer in
-            switch answer {
+        let query = PendingQuery(loopIndex: context.loop.index) { [self] response in
+            switch response {
             case .committedToBackend: copy(call)
-            case .refused(let error): refuse(call, RPCStatus(error))
-            default: preconditionFailure("a commit got the response \(answer)")
+            case .rejected(let error): reject(call, RPCStatus(error))
+            default: preconditionFailure("a commit got the response \(response)")
             }
         }
-        if !context.node.commitToBackend(query) { refuse(call, .tooManyRequests) }
+        if !context.node.commitToBackend(query) { reject(call, .tooManyRequests) }
     }
 
-    private func refuse(_ call: ServerCall, _ status: RPCStatus) {
+    private func reject(_ call: ServerCall, _ status: RPCStatus) {
         call.finish(trail?.shown(status, on: call) ?? status)
         completed(status)
     }
 
     private func copy(_ call: ServerCall) {
         guard call.isOpen else { return completed(.abandoned) }
-        let back = LoopReturn { [self] (output: SnapshotWorker.Output) in take(output, call) }
+        let back = LoopContinuation { [self] (output: SnapshotWorker.Output) in take(output, call) }
         let loop = context.loop
         let worker = SnapshotWorker(
             sharedCounters: context.sharedCounters, directory: context.node.snapshotDirectory, format: format
@@ -72,7 +72,7 @@ final class SnapshotStream: CallHandler {
         // Only the backend's thread may use the backend. It finishes waiting commits first.
         guard let worker, context.node.onBackend({ worker.start($0) }) else {
             worker?.giveUp()
-            return refuse(call, .tooManyRequests)
+            return reject(call, .tooManyRequests)
         }
         self.worker = worker
     }
@@ -80,9 +80,9 @@ final class SnapshotStream: CallHandler {
     private func take(_ output: SnapshotWorker.Output, _ call: ServerCall) {
         guard worker != nil else { return }
         switch output {
-        case .pieces(let messages):
+        case .chunks(let messages):
             for message in messages { call.send(message) }
-            owesAnswer = true
+            owesResponse = true
             writable(call)
         case .ended(let status):
             worker = nil
@@ -92,13 +92,13 @@ final class SnapshotStream: CallHandler {
     }
 
     func writable(_ call: ServerCall) {
-        guard owesAnswer, call.isOpen, call.isWritable else { return }
-        owesAnswer = false
-        worker?.answer(.more)
+        guard owesResponse, call.isOpen, call.isWritable else { return }
+        owesResponse = false
+        worker?.respond(.more)
     }
 
     func closed(_ call: ServerCall) {
-        worker?.answer(.stop)
+        worker?.respond(.stop)
         worker = nil
         completed(.abandoned)
     }

@@ -10,19 +10,19 @@ import Synchronization
 /// Makes and reads one copy, on a thread that ends afterwards.
 final class SnapshotWorker: Sendable {
     enum Output: Sendable {
-        /// Encoded responses. The receiver calls ``answer(_:)`` when it can take more.
-        case pieces([[UInt8]])
+        /// Encoded responses. The receiver calls ``response(_:)`` when it can take more.
+        case chunks([[UInt8]])
         case ended(RPCStatus)
     }
 
-    enum Answer: Sendable { case more, stop }
+    enum Response: Sendable { case more, stop }
 
     /// The maximum number of copies at a time. Each needs disk space and a thread.
     static let maxCopies = 4
-    private static let pieceBytes = 32 << 10
-    private static let piecesAtOnce = 8
+    private static let chunkBytes = 32 << 10
+    private static let chunksAtOnce = 8
 
-    private let answers = Mailbox<Answer>(capacity: 4)
+    private let responses = Mailbox<Response>(capacity: 4)
     private let sharedCounters: SharedCounters
     private let directory: String
     private let format: BackendCopyFormat
@@ -41,7 +41,7 @@ final class SnapshotWorker: Sendable {
     }
 
     /// Called on the call's event loop.
-    func answer(_ answer: Answer) { answers.post(answer) }
+    func respond(_ response: Response) { responses.post(response) }
 
     /// Must be called if `start` will not be.
     func giveUp() { sharedCounters.endCopy() }
@@ -72,15 +72,15 @@ final class SnapshotWorker: Sendable {
         var sent: UInt64 = 0
         while sent < copy.byteCount {
             var messages: [[UInt8]] = []
-            while messages.count < Self.piecesAtOnce, sent < copy.byteCount {
-                let piece = try copy.next(Self.pieceBytes)
-                sent += UInt64(piece.count)
-                messages.append(Self.message(piece, remaining: copy.byteCount - sent))
+            while messages.count < Self.chunksAtOnce, sent < copy.byteCount {
+                let chunk = try copy.next(Self.chunkBytes)
+                sent += UInt64(chunk.count)
+                messages.append(Self.message(chunk, remaining: copy.byteCount - sent))
             }
-            output(.pieces(messages))
+            output(.chunks(messages))
             if wait() == .stop { return RPCStatus(.cancelled, "context canceled") }
         }
-        output(.pieces([Self.message(copy.digest, remaining: 0)]))
+        output(.chunks([Self.message(copy.digest, remaining: 0)]))
         return .ok
     }
 
@@ -93,13 +93,13 @@ final class SnapshotWorker: Sendable {
         return writer.bytes
     }
 
-    private func wait() -> Answer {
+    private func wait() -> Response {
         while true {
-            var batch: [Answer] = []
-            answers.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            var batch: [Response] = []
+            responses.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
             // `stop` takes precedence.
             if batch.contains(.stop) { return .stop }
-            if let answer = batch.first { return answer }
+            if let response = batch.first { return response }
         }
     }
 }

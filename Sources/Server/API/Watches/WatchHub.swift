@@ -93,7 +93,7 @@ final class WatchHub {
         // watcher then reads it from history.
         move(watcher, to: watcher.nextRevision > deliveredRevision ? .synced : .unsynced)
         // Users may have changed between the check of the request and the start of the subscription.
-        endIfRefused(watcher)
+        endIfRejected(watcher)
     }
 
     func remove(_ watcher: Watcher) {
@@ -151,7 +151,7 @@ final class WatchHub {
                 deliveredRevision = max(deliveredRevision, batch.revision)
             case .auth:
                 // This event precedes all later changes, so a watcher that lost its permission receives none of them.
-                for watcher in all.watchers { endIfRefused(watcher) }
+                for watcher in all.watchers { endIfRejected(watcher) }
             default: break
             }
         }
@@ -168,11 +168,11 @@ final class WatchHub {
     }
 
     /// Ends a watcher whose user may no longer read its range.
-    private func endIfRefused(_ watcher: Watcher) {
+    private func endIfRejected(_ watcher: Watcher) {
         guard let range = group(of: watcher) else { return }
         let (key, rangeEnd) = (range.key.array, range.rangeEnd.array)
-        if let refusal = access.refusal(ofWatch: key, rangeEnd, by: watcher.caller) {
-            watcher.stream.refused(watcher, key: key, rangeEnd: rangeEnd, refusal)
+        if let rejection = access.rejection(ofWatch: key, rangeEnd, by: watcher.caller) {
+            watcher.stream.rejected(watcher, key: key, rangeEnd: rangeEnd, rejection)
         }
     }
 

@@ -58,9 +58,9 @@ final class WatchStream: CallHandler, WatcherStream {
         guard isSelected || path.needsUser(.watch) else { return order.next { [self] in create(request, for: nil) } }
         let place = order.enter()
         path.admit(call, .watch, bytes) { [self] admitted, rejection, _ in
-            judged(place) { [self] in
+            evaluated(place) { [self] in
                 if let rejection {
-                    refuseCreation((admitted.trail?.shown(rejection) ?? rejection).description)
+                    rejectCreation((admitted.trail?.shown(rejection) ?? rejection).description)
                 } else {
                     create(request, for: admitted.caller)
                 }
@@ -69,28 +69,28 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
-    private func judged(_ place: Int, _ effect: @escaping () -> Void) {
-        order.judged(place, effect)
+    private func evaluated(_ place: Int, _ effect: @escaping () -> Void) {
+        order.evaluated(place, effect)
         if order.count < RequestOrder.limit && call.isWritable { call.resumeReceiving() }
     }
 
     private func create(_ request: WatchCreateRequest, for caller: Caller?) {
         if isClosed { return }
         // Permissions may have changed while the plugins ran.
-        if let status = path.access.refusal(ofWatch: request.firstKey, request.rangeEnd, by: caller) {
-            return refuseCreation(status.description)
+        if let status = path.access.rejection(ofWatch: request.firstKey, request.rangeEnd, by: caller) {
+            return rejectCreation(status.description)
         }
         let key = request.firstKey
         if request.startRevision < 0 {
-            return refuseCreation("etcdserver: mvcc: required revision has been compacted")
+            return rejectCreation("etcdserver: mvcc: required revision has been compacted")
         }
         if !request.rangeEnd.isEmpty && request.rangeEnd != [0]
             && !key.lexicographicallyPrecedes(request.rangeEnd)
         {
-            return refuseCreation("mvcc: watcher range is empty")
+            return rejectCreation("mvcc: watcher range is empty")
         }
         if watchers.count + endedIDs.count >= context.options.maxWatchersPerStream {
-            return refuseCreation("moonraft: too many watchers on the stream")
+            return rejectCreation("moonraft: too many watchers on the stream")
         }
         var id = request.watchID
         if id == 0 {
@@ -98,7 +98,7 @@ final class WatchStream: CallHandler, WatcherStream {
             id = nextID
             nextID += 1
         } else if isTaken(id) {
-            return refuseCreation("mvcc: duplicate watch ID provided on the WatchStream")
+            return rejectCreation("mvcc: duplicate watch ID provided on the WatchStream")
         }
         let current = context.node.store.currentRevision
         let startsNow = request.startRevision == 0 || request.startRevision > current
@@ -111,7 +111,7 @@ final class WatchStream: CallHandler, WatcherStream {
                 : request.startRevision)
         watchers[id] = watcher
         _ = call.proveIdentity()
-        reply(revision: current) { writer in
+        respond(revision: current) { writer in
             writer.int64(2, id)
             writer.bool(3, true)
         }
@@ -119,9 +119,9 @@ final class WatchStream: CallHandler, WatcherStream {
         if request.progressNotify { startProgressTimer() }
     }
 
-    /// Refuses a watcher but keeps the stream open. The response says `created` and `canceled` and has id −1.
-    private func refuseCreation(_ reason: String) {
-        reply(revision: context.node.store.currentRevision) { writer in
+    /// Rejects a watcher but keeps the stream open. The response says `created` and `canceled` and has id −1.
+    private func rejectCreation(_ reason: String) {
+        respond(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, -1)
             writer.bool(3, true)
             writer.bool(4, true)
@@ -138,7 +138,7 @@ final class WatchStream: CallHandler, WatcherStream {
         } else if endedIDs.remove(id) == nil {
             return
         }
-        reply(revision: context.node.store.currentRevision) { writer in
+        respond(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, id)
             writer.bool(4, true)
         }
@@ -152,7 +152,7 @@ final class WatchStream: CallHandler, WatcherStream {
             watchers.isEmpty
             ? context.node.store.currentRevision : hub.deliveredRevision
         guard watchers.values.allSatisfy({ hasProgress($0, revision) }) else { return }
-        reply(revision: revision) { $0.int64(2, -1) }
+        respond(revision: revision) { $0.int64(2, -1) }
     }
 
     /// Whether a watcher has received all events up to `revision`. A watcher that waits for a later start revision has
@@ -165,7 +165,7 @@ final class WatchStream: CallHandler, WatcherStream {
 
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool {
         guard call.isWritable else { return false }
-        watcher.wasToldSinceTick = true
+        watcher.wasNotifiedSinceTick = true
         if watcher.fragments && payload.shared.count > fragmentBytes {
             sendFragments(watcher, &head, payload)
         } else {
@@ -203,21 +203,21 @@ final class WatchStream: CallHandler, WatcherStream {
         endedIDs.insert(watcher.id)
         hub.remove(watcher)
         // As in etcd, the header's revision is 0.
-        reply(revision: 0) { writer in
+        respond(revision: 0) { writer in
             writer.int64(2, watcher.id)
             writer.bool(4, true)
             writer.int64(5, revision)
         }
     }
 
-    func refused(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus) {
+    func rejected(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus) {
         watchers[watcher.id] = nil
         stalledWatchers.removeAll { $0 === watcher }
         hub.remove(watcher)
         path.report(
             call, .watch, key: key, rangeEnd: rangeEnd, watcher.caller?.user,
             rule: "the user has lost permission for this watch, or its session has ended")
-        reply(revision: context.node.store.currentRevision) { writer in
+        respond(revision: context.node.store.currentRevision) { writer in
             writer.int64(2, watcher.id)
             writer.bool(4, true)
             writer.string(6, status.description)
@@ -243,10 +243,10 @@ final class WatchStream: CallHandler, WatcherStream {
             hub.drain()
             for id in watchers.keys.sorted() {
                 guard let watcher = watchers[id], watcher.notifiesProgress else { continue }
-                if !watcher.wasToldSinceTick && hasProgress(watcher, hub.deliveredRevision) {
-                    reply(revision: hub.deliveredRevision) { $0.int64(2, id) }
+                if !watcher.wasNotifiedSinceTick && hasProgress(watcher, hub.deliveredRevision) {
+                    respond(revision: hub.deliveredRevision) { $0.int64(2, id) }
                 }
-                watcher.wasToldSinceTick = false
+                watcher.wasNotifiedSinceTick = false
             }
         }
     }
@@ -279,7 +279,7 @@ final class WatchStream: CallHandler, WatcherStream {
         hub.streamClosed()
     }
 
-    private func reply(revision: Int64, _ body: (inout ByteWriter) -> Void) {
+    private func respond(revision: Int64, _ body: (inout ByteWriter) -> Void) {
         var writer = ByteWriter(capacity: 96)
         context.header.append(to: &writer, revision: revision, term: context.term)
         body(&writer)

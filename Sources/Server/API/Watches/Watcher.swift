@@ -32,7 +32,7 @@ final class Watcher {
     let notifiesProgress: Bool
     let fragments: Bool
     /// Whether something was sent since the last progress tick.
-    var wasToldSinceTick = false
+    var wasNotifiedSinceTick = false
 
     init(
         id: Int64, stream: any WatcherStream, variant: EventVariant, notifiesProgress: Bool, fragments: Bool,
@@ -69,5 +69,5 @@ protocol WatcherStream: AnyObject {
     /// Called when a watcher still needs events from before `revision`, which have been compacted.
     func compacted(_ watcher: Watcher, _ revision: Int64)
     /// Called when the user of a watcher may no longer read its range.
-    func refused(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus)
+    func rejected(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus)
 }

@@ -8,7 +8,7 @@ import MoonraftText
 
 enum EtcdCommands {
     /// Why an entry cannot be translated.
-    struct Refusal: Error, CustomStringConvertible {
+    struct Rejection: Error, CustomStringConvertible {
         let description: String
     }
 
@@ -21,7 +21,7 @@ enum EtcdCommands {
 
     /// The commands with which a member reaches the state after these entries of etcd.
     ///
-    /// - Parameter alarms: the alarms that are active before the first one. While an alarm is active, etcd refuses
+    /// - Parameter alarms: the alarms that are active before the first one. While an alarm is active, etcd rejects
     ///   writes, so the same must happen here. A new cluster has no alarms, so they are cleared afterwards.
     static func translate(_ entries: [EtcdLog.Entry], alarms: [Alarm]) throws -> [[UInt8]] {
         var active = Set(alarms)
@@ -98,7 +98,7 @@ enum EtcdCommands {
             }
         }
         if isPlain && !hasHash {
-            throw Refusal(
+            throw Rejection(
                 description:
                     "the log of etcd has a new password that its database lacks. Start this etcd once and stop it, "
                     + "then try again")

@@ -23,7 +23,7 @@ struct EtcdContents {
 
 /// One pass through a file. Used by one thread.
 final class EtcdImport {
-    typealias Pair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(BackendFileFault) -> Void
+    typealias Pair = (BackendBucket, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(BackendFileError) -> Void
 
     /// Our own `meta` has some ten short pairs.
     private static let maxOwnMetaBytes = 64 << 10
@@ -45,7 +45,7 @@ final class EtcdImport {
     /// Yields all pairs that a new cluster keeps: records in ascending order, and no members and alarms.
     ///
     /// - Throws: the first error. Do not use the pairs that were yielded before it.
-    static func read(_ file: BoltFile, _ body: @escaping Pair) throws(BackendFileFault) -> EtcdContents {
+    static func read(_ file: BoltFile, _ body: @escaping Pair) throws(BackendFileError) -> EtcdContents {
         try EtcdImport(file, body).run()
     }
 
@@ -54,22 +54,22 @@ final class EtcdImport {
         self.body = body
     }
 
-    private func run() throws(BackendFileFault) -> EtcdContents {
+    private func run() throws(BackendFileError) -> EtcdContents {
         var hasRecords = false
-        try file.walk { bucket throws(BackendFileFault) in
+        try file.walk { bucket throws(BackendFileError) in
             try finishOwnMeta()
             name = bucket
             place = EtcdBuckets.bucket(named: bucket)
             hasRecords = hasRecords || place?.bucket == .key
             contents.hash = moonraft_crc32c(contents.hash, bucket, bucket.count)
-        } pair: { key, value throws(BackendFileFault) in
+        } pair: { key, value throws(BackendFileError) in
             contents.hash = moonraft_crc32c(contents.hash, key.baseAddress, key.count)
             contents.hash = moonraft_crc32c(contents.hash, value.baseAddress, value.count)
             try take(key, value)
         }
         try finishOwnMeta()
         guard hasRecords else {
-            throw BackendFileFault("file", "is a bbolt database, but has no bucket \"key\": it is not one of etcd")
+            throw BackendFileError("file", "is a bbolt database, but has no bucket \"key\": it is not one of etcd")
         }
         if !contents.isOwn {
             contents.meta.currentRevision = max(1, newest, contents.meta.compactRevision)
@@ -79,7 +79,7 @@ final class EtcdImport {
 
     private func take(
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         guard let place else {
             if name.elementsEqual(EtcdBuckets.ownMeta.utf8) { try keepOwnMeta(key, value) }
             return
@@ -110,7 +110,7 @@ final class EtcdImport {
                 contents.storageVersion = String(decoding: value.prefix(32), as: UTF8.self)
             }
             guard contents.meta.read(key, value) else {
-                throw BackendFileFault(
+                throw BackendFileError(
                     "bucket meta, \(String(decoding: key.prefix(32), as: UTF8.self))", "the value is malformed")
             }
         }
@@ -118,36 +118,36 @@ final class EtcdImport {
 
     private func pass(
         _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ value: [UInt8]?
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         let entry = "bucket \(bucket.name), \(String(decoding: key.prefix(64), as: UTF8.self))"
         guard key.count <= AuthState.maximumNameBytes else {
-            throw BackendFileFault(entry, "the name is longer than \(AuthState.maximumNameBytes) bytes")
+            throw BackendFileError(entry, "the name is longer than \(AuthState.maximumNameBytes) bytes")
         }
-        guard let value else { throw BackendFileFault(entry, "cannot be decoded") }
-        try value.withRawBytes { value throws(BackendFileFault) in try body(bucket, key, value) }
+        guard let value else { throw BackendFileError(entry, "cannot be decoded") }
+        try value.withRawBytes { value throws(BackendFileError) in try body(bucket, key, value) }
     }
 
     // MARK: Files that we wrote
 
     private func keepOwnMeta(
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         ownMetaBytes += key.count + value.count
         guard ownMetaBytes <= Self.maxOwnMetaBytes else {
-            throw BackendFileFault("bucket \(EtcdBuckets.ownMeta)", "is longer than \(Self.maxOwnMetaBytes) bytes")
+            throw BackendFileError("bucket \(EtcdBuckets.ownMeta)", "is longer than \(Self.maxOwnMetaBytes) bytes")
         }
         ownMeta.append(([UInt8](key), [UInt8](value)))
     }
 
     /// Uses our own `meta` if etcd has not run on the file since.
-    private func finishOwnMeta() throws(BackendFileFault) {
+    private func finishOwnMeta() throws(BackendFileError) {
         if ownMeta.isEmpty { return }
         defer { ownMeta = [] }
         var meta = StoredMeta()
         for (key, value) in ownMeta {
             let isSound = key.withUnsafeBytes { key in value.withUnsafeBytes { meta.read(key, $0) } }
             guard isSound else {
-                throw BackendFileFault("bucket \(EtcdBuckets.ownMeta)", "a value is malformed")
+                throw BackendFileError("bucket \(EtcdBuckets.ownMeta)", "a value is malformed")
             }
         }
         contents.isOwn =
@@ -156,8 +156,8 @@ final class EtcdImport {
         guard contents.isOwn else { return }
         contents.meta = meta
         for (key, value) in ownMeta {
-            try key.withRawBytes { key throws(BackendFileFault) in
-                try value.withRawBytes { value throws(BackendFileFault) in try body(.meta, key, value) }
+            try key.withRawBytes { key throws(BackendFileError) in
+                try value.withRawBytes { value throws(BackendFileError) in try body(.meta, key, value) }
             }
         }
     }

@@ -9,13 +9,13 @@ enum EtcdInstallation {
     static func fill(_ backend: Backend, from file: BoltFile) throws {
         var batch = PairBatch()
         var failure: BackendError?
-        do throws(BackendFileFault) {
-            _ = try EtcdImport.read(file) { bucket, key, value throws(BackendFileFault) in
+        do throws(BackendFileError) {
+            _ = try EtcdImport.read(file) { bucket, key, value throws(BackendFileError) in
                 batch.add(bucket, key, value)
                 guard batch.bytes.count >= batchBytes else { return }
                 do throws(BackendError) { try batch.write(to: backend) } catch {
                     failure = error
-                    throw BackendFileFault("bucket \(bucket.name)", "\(error)")
+                    throw BackendFileError("bucket \(bucket.name)", "\(error)")
                 }
             }
         } catch {

@@ -10,7 +10,8 @@ package struct BackupName: Hashable, Sendable {
     /// The history that the file belongs to. A cluster that starts again without its data has the same id, but another
     /// history.
     package var history: UInt32
-    /// The data folder from which the file was made (`BackupView.number`). Several members can share `backup.folder`.
+    /// The data directory from which the file was made (`BackupView.number`). Several members can share
+    /// `backup.folder`.
     package var writer: UInt32
 
     package init(cluster: UInt64, time: Int64, revision: Int64, history: UInt32, writer: UInt32) {

@@ -5,9 +5,9 @@ import MoonraftRaftCore
 /// The settings of scheduled backups.
 package struct BackupOptions: Equatable, Sendable {
     /// Empty: this member makes no backups.
-    package var folder = ""
+    package var directory = ""
     package var intervalSeconds: Int64 = 3600
-    /// How many backups of the same data stay in the folder; at least 1.
+    /// How many backups of the same data stay in the directory; at least 1.
     package var keep = 24
     /// Every member makes backups, not only one.
     package var everyMember = false
@@ -35,14 +35,14 @@ package struct BackupPlan: Sendable {
     private let options: BackupOptions
 
     /// - Parameters:
-    ///   - files: the names in the folder. Files of other clusters, and unrelated files, are ignored.
+    ///   - files: the names in the directory. Files of other clusters, and unrelated files, are ignored.
     ///   - known: histories that earlier scans have found. The member that confirmed them may be gone.
     package init(
         _ files: [String], cluster: UInt64, view: BackupView, known: Set<UInt32> = [], options: BackupOptions
     ) {
         let all = files.compactMap { BackupName($0) }.filter { $0.cluster == cluster }
         let proven = all.filter { view.writers.contains($0.writer) }
-        let histories = known.union(view.told.map(\.history)).union(proven.map(\.history))
+        let histories = known.union(view.reported.map(\.history)).union(proven.map(\.history))
         let current = histories.filter { !histories.contains($0 &+ 1) }
         self.histories = histories
         self.current = current
@@ -55,7 +55,7 @@ package struct BackupPlan: Sendable {
 
     // MARK: When
 
-    /// The newest backup in the folder. A time in the future comes from a clock that was wrong, and would stop the
+    /// The newest backup in the directory. A time in the future comes from a clock that was wrong, and would stop the
     /// backups until then.
     package func newest(at now: Int64) -> BackupName? {
         names.filter { $0.time <= now + Self.clockTolerance }.max { $0.time < $1.time }
@@ -68,8 +68,8 @@ package struct BackupPlan: Sendable {
     /// - Parameter since: when it got its rank.
     package func secondsLeft(at now: Int64, since: Int64) -> Int64? {
         guard let place else { return nil }
-        let told = options.everyMember ? [] : view.told.map(\.time)
-        let newest = (told + [newest(at: now)?.time].compactMap(\.self)).map { min($0, now) }.max()
+        let reported = options.everyMember ? [] : view.reported.map(\.time)
+        let newest = (reported + [newest(at: now)?.time].compactMap(\.self)).map { min($0, now) }.max()
         var due = newest.map { $0 + options.intervalSeconds } ?? min(since, now)
         if place > 0 { due = max(due, min(since, now)) + Int64(place) * patience }
         return max(0, due - now)
@@ -109,7 +109,7 @@ package struct BackupPlan: Sendable {
         strangers + (hasGoneBack(to: revision) ? names : [])
     }
 
-    /// How far the clocks of members that share a folder may differ, in seconds.
+    /// How far the clocks of members that share a directory may differ, in seconds.
     private static let clockTolerance: Int64 = 60
     private static let leastPatience: Int64 = 10
     private static let mostPatience: Int64 = 600

@@ -21,19 +21,19 @@ package struct BackupStatistics: Sendable {
 }
 
 /// Why no backup was made.
-private struct BackupFault: Error, CustomStringConvertible {
+private struct BackupError: Error, CustomStringConvertible {
     let description: String
 }
 
 /// The thread that makes the backups of this member.
 package final class BackupThread: Sendable {
-    fileprivate enum Answer: Sendable {
-        case replica(ReplicaAnswer)
+    fileprivate enum Response: Sendable {
+        case replica(ReplicaResponse)
         case backend(Backend)
     }
 
     private enum Item: Sendable {
-        case answer(to: UInt64, Answer)
+        case response(to: UInt64, Response)
         case stop
     }
 
@@ -55,7 +55,7 @@ package final class BackupThread: Sendable {
     /// Longest pause after a failure, in seconds.
     private static let retrySeconds: Int64 = 300
     /// Longest time for this member to catch up with the cluster, in seconds.
-    private static let answerSeconds: UInt64 = 60
+    private static let responseTimeoutSeconds: UInt64 = 60
     private static let chunkBytes = 1 << 20
 
     package let options: BackupOptions
@@ -68,7 +68,7 @@ package final class BackupThread: Sendable {
     private let disk = PosixDisk()
 
     /// - Parameters:
-    ///   - shared: receives the newest backup in the folder.
+    ///   - shared: receives the newest backup in the directory.
     ///   - view: what this member knows about its cluster now. Any thread.
     package init(
         _ options: BackupOptions, node: Node, shared: SharedBackups, view: @escaping @Sendable () -> BackupView
@@ -115,7 +115,7 @@ package final class BackupThread: Sendable {
             if memory.place != plan.place { (memory.place, memory.since) = (plan.place, now) }
             let newest = plan.newest(at: now)
             state.withLock { $0.lastTime = newest?.time ?? 0 }
-            shared.tell(newest.map { BackupNews(time: $0.time, history: $0.history) })
+            shared.report(newest.map { BackupAnnouncement(time: $0.time, history: $0.history) })
             // While members differ, this one may have the wrong data, which must not replace good backups.
             guard let left = plan.secondsLeft(at: now, since: memory.since), !node.status.hasCorruptAlarm
             else { return Self.checkSeconds }
@@ -128,18 +128,18 @@ package final class BackupThread: Sendable {
             return 0
         } catch {
             state.withLock { $0.failures += 1 }
-            node.report(.backupFailed(folder: options.folder, reason: "\(error)"))
+            node.report(.backupFailed(directory: options.directory, reason: "\(error)"))
             return min(options.intervalSeconds, Self.retrySeconds)
         }
     }
 
     private func look(_ memory: Memory) throws -> BackupPlan {
-        // Only the folder itself is created: a missing parent is probably a disk that is not mounted.
-        if mkdir(options.folder, 0o700) != 0, errno != EEXIST {
-            throw DiskError(.createDirectory, path: options.folder, .system(errno))
+        // Only the directory itself is created: a missing parent is probably a disk that is not mounted.
+        if mkdir(options.directory, 0o700) != 0, errno != EEXIST {
+            throw DiskError(.createDirectory, path: options.directory, .system(errno))
         }
         return BackupPlan(
-            try disk.list(options.folder), cluster: node.clusterID, view: view(), known: memory.histories,
+            try disk.list(options.directory), cluster: node.clusterID, view: view(), known: memory.histories,
             options: options)
     }
 
@@ -155,27 +155,27 @@ package final class BackupThread: Sendable {
         }
         let revision = node.store.currentRevision
         try ask { [node] in node.commitToBackend(BackupWaiter($0)) }
-        guard let backend = try ask({ [node] answer in node.onBackend { answer(.backend($0)) } }) else {
-            throw BackupFault(description: "the database is busy")
+        guard let backend = try ask({ [node] response in node.onBackend { response(.backend($0)) } }) else {
+            throw BackupError(description: "the database is busy")
         }
         return (backend, revision)
     }
 
     /// Waits for a response. Returns the backend if the response carries one.
     @discardableResult
-    private func ask(_ request: (@escaping @Sendable (Answer) -> Void) -> Bool) throws -> Backend? {
+    private func ask(_ request: (@escaping @Sendable (Response) -> Void) -> Bool) throws -> Backend? {
         let number = questions.wrappingAdd(1, ordering: .relaxed).newValue
-        guard request({ [items] in items.post(.answer(to: number, $0)) }) else {
-            throw BackupFault(description: "this member is too busy")
+        guard request({ [items] in items.post(.response(to: number, $0)) }) else {
+            throw BackupError(description: "this member is too busy")
         }
-        let deadline = monotonicNanoseconds() &+ Self.answerSeconds &* 1_000_000_000
+        let deadline = monotonicNanoseconds() &+ Self.responseTimeoutSeconds &* 1_000_000_000
         while monotonicNanoseconds() < deadline {
             var batch: [Item] = []
             items.take(into: &batch, deadline: deadline)
-            var found: Answer?
+            var found: Response?
             for item in batch {
                 switch item {
-                case .answer(let question, let answer): if question == number { found = answer }
+                case .response(let question, let response): if question == number { found = response }
                 case .stop:
                     items.post(.stop)
                     throw Stopped()
@@ -183,16 +183,16 @@ package final class BackupThread: Sendable {
             }
             switch found {
             case .backend(let backend): return backend
-            case .replica(.refused(let error)): throw Self.behind("\(error)")
+            case .replica(.rejected(let error)): throw Self.behind("\(error)")
             case .replica: return nil
             case nil: continue
             }
         }
-        throw Self.behind("no response within \(Self.answerSeconds) s")
+        throw Self.behind("no response within \(Self.responseTimeoutSeconds) s")
     }
 
-    private static func behind(_ reason: String) -> BackupFault {
-        BackupFault(
+    private static func behind(_ reason: String) -> BackupError {
+        BackupError(
             description: "this member may lack recent writes, because it has not caught up with a leader: \(reason)")
     }
 
@@ -204,9 +204,9 @@ package final class BackupThread: Sendable {
         // A member that was offline learns only now of an alarm that was raised meanwhile.
         if node.status.hasCorruptAlarm { return }
         var name = plan.name(cluster: node.clusterID, at: time, revision: revision)
-        let part = "\(options.folder)/\(name.text)\(Self.unfinished)"
+        let part = "\(options.directory)/\(name.text)\(Self.unfinished)"
         let path: String
-        try DiskSpace.check(options.folder, for: try backend.sizes().inUseBytes)
+        try DiskSpace.check(options.directory, for: try backend.sizes().inUseBytes)
         let report: SnapshotReport
         do {
             try backend.copy(toFile: part, compacting: true, durable: false)
@@ -215,12 +215,12 @@ package final class BackupThread: Sendable {
             try file.checkDigest()
             report = try file.inspect(countsKeys: false)
             guard report.revision >= revision else {
-                throw BackupFault(description: "the copy ends at revision \(report.revision), but \(revision) exists")
+                throw BackupError(description: "the copy ends at revision \(report.revision), but \(revision) exists")
             }
             name.revision = report.revision
-            path = "\(options.folder)/\(name.text)"
+            path = "\(options.directory)/\(name.text)"
             try disk.rename(part, to: path)
-            try disk.synchronizeDirectory(options.folder)
+            try disk.synchronizeDirectory(options.directory)
         } catch {
             try? disk.remove(part)
             throw error
@@ -240,10 +240,10 @@ package final class BackupThread: Sendable {
                 file: path, revision: report.revision, bytes: report.totalBytes, took: took, removed: surplus.count))
         let others = plan.otherData(at: revision)
         if others.count > memory.mentioned, let best = others.max(by: { $0.revision < $1.revision }) {
-            node.report(.backupsOfOtherData(folder: options.folder, count: others.count, newest: best.text))
+            node.report(.backupsOfOtherData(directory: options.directory, count: others.count, newest: best.text))
         }
         memory.mentioned = others.count
-        for old in surplus { try disk.remove("\(options.folder)/\(old.text)") }
+        for old in surplus { try disk.remove("\(options.directory)/\(old.text)") }
     }
 
     /// Adds the SHA-256 that `snapshot verify` and `snapshot restore` expect, and makes the file durable.
@@ -274,21 +274,21 @@ package final class BackupThread: Sendable {
     /// Removes unfinished files from an earlier run of this member.
     private func removeUnfinished() {
         let writer = view().writer
-        for file in (try? disk.list(options.folder)) ?? [] where file.hasSuffix(Self.unfinished) {
+        for file in (try? disk.list(options.directory)) ?? [] where file.hasSuffix(Self.unfinished) {
             guard let name = BackupName(String(file.dropLast(Self.unfinished.count))),
                 name.cluster == node.clusterID, name.writer == writer
             else { continue }
-            try? disk.remove("\(options.folder)/\(file)")
+            try? disk.remove("\(options.directory)/\(file)")
         }
     }
 }
 
 /// Hands a response of the replica to the thread.
-private final class BackupWaiter: ReplyWaiter {
+private final class BackupWaiter: ResponseWaiter {
     let loopIndex = 0
-    private let body: @Sendable (BackupThread.Answer) -> Void
+    private let body: @Sendable (BackupThread.Response) -> Void
 
-    init(_ body: @escaping @Sendable (BackupThread.Answer) -> Void) { self.body = body }
+    init(_ body: @escaping @Sendable (BackupThread.Response) -> Void) { self.body = body }
 
-    func replicaAnswered(_ answer: ReplicaAnswer) { body(.replica(answer)) }
+    func replicaResponded(_ response: ReplicaResponse) { body(.replica(response)) }
 }

@@ -9,28 +9,28 @@ package struct BackupView: Sendable {
     package var voters: [NodeID]
     /// The members to which this one has a connection.
     package var reachable: Set<NodeID>
-    /// The number of this member's data folder.
+    /// The number of this member's data directory.
     package var writer: UInt32
-    /// The numbers of the data folders of all members that this one has had a handshake with, and its own.
+    /// The numbers of the data directories of all members that this one has had a handshake with, and its own.
     package var writers: Set<UInt32>
     /// The newest backups that the other members know.
-    package var told: [BackupNews]
+    package var reported: [BackupAnnouncement]
 
     package init(
-        member: NodeID, leader: NodeID, voters: [NodeID], reachable: Set<NodeID>, standing: Standing,
-        told: [BackupNews] = []
+        member: NodeID, leader: NodeID, voters: [NodeID], reachable: Set<NodeID>, peerInfo: PeerInfo,
+        reported: [BackupAnnouncement] = []
     ) {
         self.member = member
         self.leader = leader
         self.voters = voters
         self.reachable = reachable
-        self.told = told
-        writer = Self.number(standing.instance)
-        writers = Set(standing.roster.entries.map { Self.number($0.instance) }).union([writer])
+        self.reported = reported
+        writer = Self.number(peerInfo.incarnation)
+        writers = Set(peerInfo.incarnations.entries.map { Self.number($0.incarnation) }).union([writer])
     }
 
     /// Half of the incarnation of a data directory. It keeps names short and still distinguishes directories.
-    private static func number(_ instance: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: instance) }
+    private static func number(_ incarnation: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: incarnation) }
 
     /// How many members come before this one when a backup is due. Nil if this one never makes it.
     ///

@@ -2,7 +2,7 @@ import MoonraftRaftCore
 import Synchronization
 
 /// The newest backup that a member knows.
-package struct BackupNews: Hashable, Sendable {
+package struct BackupAnnouncement: Hashable, Sendable {
     /// Seconds since 1970.
     package var time: Int64
     package var history: UInt32
@@ -30,12 +30,12 @@ package struct BackupNews: Hashable, Sendable {
 package final class SharedBackups: Sendable {
     private struct Report {
         var line: String
-        var news: BackupNews
+        var news: BackupAnnouncement
     }
 
     private let reports = Mutex([NodeID: Report]())
     private let sender = Mutex<(@Sendable ([String]) -> Void)?>(nil)
-    private let told = Mutex<BackupNews?>(nil)
+    private let reported = Mutex<BackupAnnouncement?>(nil)
 
     package init() {}
 
@@ -45,7 +45,7 @@ package final class SharedBackups: Sendable {
     /// Records the lines of another member. Its clock may be ahead, so nothing counts as newer than its arrival.
     package func received(_ lines: [String], from member: NodeID, at now: Int64) {
         reports.withLock { reports in
-            guard let line = lines.first, var news = BackupNews(line) else { return reports[member] = nil }
+            guard let line = lines.first, var news = BackupAnnouncement(line) else { return reports[member] = nil }
             if reports[member]?.line == line { return }
             news.time = min(news.time, now)
             reports[member] = Report(line: line, news: news)
@@ -58,13 +58,13 @@ package final class SharedBackups: Sendable {
     }
 
     /// The reports of the other members.
-    package var news: [BackupNews] { reports.withLock { $0.values.map(\.news) } }
+    package var news: [BackupAnnouncement] { reports.withLock { $0.values.map(\.news) } }
 
     /// Reports to the other members if something has changed.
-    func tell(_ news: BackupNews?) {
-        let isNew = told.withLock { told in
-            defer { told = news }
-            return told != news
+    func report(_ news: BackupAnnouncement?) {
+        let isNew = reported.withLock { reported in
+            defer { reported = news }
+            return reported != news
         }
         if isNew { sender.withLock { $0 }?(news.map { [$0.line] } ?? []) }
     }

@@ -104,7 +104,7 @@ package final class BackupFile {
 
     /// Compares the data with the digest that follows it.
     ///
-    /// - Parameter isRequired: refuse a file without a digest, with etcd's message.
+    /// - Parameter isRequired: reject a file without a digest, with etcd's message.
     package func checkDigest(isRequired: Bool = true) throws(SnapshotError) {
         guard hasDigest else {
             if !isRequired { return }
@@ -132,17 +132,17 @@ package final class BackupFile {
     package func inspect(countsKeys: Bool = true) throws(SnapshotError) -> SnapshotReport {
         begin("Checking the records")
         var inspection = SnapshotInspection(countsKeys: countsKeys)
-        do throws(BackendFileFault) {
+        do throws(BackendFileError) {
             if try form() == .bolt {
                 let data = try BoltFile(self)
-                let contents = try EtcdImport.read(data) { bucket, key, value throws(BackendFileFault) in
+                let contents = try EtcdImport.read(data) { bucket, key, value throws(BackendFileError) in
                     try inspection.check(bucket.name, key, value)
                 }
                 inspection.report.pages = data.pageCount
                 return try inspection.finish(contents, dataBytes: dataBytes, hasDigest: hasDigest)
             }
             let data = try BackendFile(disk: disk, file: file, byteCount: dataBytes)
-            try data.walk { bucket, key, value throws(BackendFileFault) in
+            try data.walk { bucket, key, value throws(BackendFileError) in
                 try inspection.take(bucket, key, value)
                 advance(key.count + value.count)
             }
@@ -154,20 +154,20 @@ package final class BackupFile {
     }
 
     /// A damaged first page does not change the result, because both formats repeat their magic number on the second.
-    private func form() throws(BackendFileFault) -> Form {
+    private func form() throws(BackendFileError) -> Form {
         var start = [UInt8](repeating: 0, count: Int(min(dataBytes, 2 * 4096)))
         do throws(DiskError) {
             try start.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
                 try read(at: 0, into: UnsafeMutableRawBufferPointer(buffer))
             }
         } catch {
-            throw BackendFileFault("file", "\(error)")
+            throw BackendFileError("file", "\(error)")
         }
         for page in [start[...], start.dropFirst(4096)] {
             if BoltFile.isBolt([UInt8](page.prefix(64))) { return .bolt }
             if BackendFile.isBackend([UInt8](page.prefix(64))) { return .lmdb }
         }
-        throw BackendFileFault("file", "is neither a backup of Moonraft nor a snapshot of etcd")
+        throw BackendFileError("file", "is neither a backup of Moonraft nor a snapshot of etcd")
     }
 
     // MARK: Reading

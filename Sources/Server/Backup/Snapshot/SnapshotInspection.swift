@@ -21,7 +21,7 @@ struct SnapshotInspection {
 
     mutating func take(
         _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         hash.add(bucket: bucket, key: key, value: value)
         try check(String(decoding: bucket, as: UTF8.self), key, value)
     }
@@ -29,7 +29,7 @@ struct SnapshotInspection {
     /// Checks a pair that does not count for the hash in this form.
     mutating func check(
         _ name: String, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         switch name {
         case BackendBucket.key.name: try takeRecord(key, value)
         case BackendBucket.meta.name:
@@ -37,7 +37,7 @@ struct SnapshotInspection {
                 format = value.reduce(0) { $0 << 8 | UInt32($1) }
             }
             guard !key.elementsEqual(StateKey.importing.utf8) else {
-                throw BackendFileFault(
+                throw BackendFileError(
                     "bucket meta", "was saved while data was being imported from etcd, so it is incomplete")
             }
             guard report.meta.read(key, value) else { throw Self.fault(name, key) }
@@ -47,31 +47,31 @@ struct SnapshotInspection {
         }
     }
 
-    private static func fault(_ bucket: String, _ key: UnsafeRawBufferPointer) -> BackendFileFault {
-        BackendFileFault(
+    private static func fault(_ bucket: String, _ key: UnsafeRawBufferPointer) -> BackendFileError {
+        BackendFileError(
             "bucket \(bucket), key 0x\(Hex.encode(Array(key.prefix(32))))", "the value is not valid in this version")
     }
 
     /// A record is an encoded KeyValue. It must meet the same rules as when the store restores it.
     private mutating func takeRecord(
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
-    ) throws(BackendFileFault) {
+    ) throws(BackendFileError) {
         guard let revision = RevisionKey(key), revision.main > 0, revision.sub >= 0 else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "bucket key, record \(report.records)", "the key of \(key.count) bytes is not a revision")
         }
         let place = "bucket key, revision \(revision.main)_\(revision.sub)"
         guard let view = try? KeyValueView(value) else {
-            throw BackendFileFault(place, "the record cannot be decoded")
+            throw BackendFileError(place, "the record cannot be decoded")
         }
-        guard view.key.count > 0 else { throw BackendFileFault(place, "the record has no key") }
+        guard view.key.count > 0 else { throw BackendFileError(place, "the record has no key") }
         if revision.isTombstone {
             if countsKeys { keys.remove([UInt8](view.key)) }
         } else {
             guard view.modRevision == revision.main, view.version > 0, view.createRevision > 0,
                 view.createRevision <= view.modRevision
             else {
-                throw BackendFileFault(
+                throw BackendFileError(
                     place,
                     "the record has version \(view.version), create revision \(view.createRevision) and modify "
                         + "revision \(view.modRevision)")
@@ -86,7 +86,7 @@ struct SnapshotInspection {
     /// Checks what must hold between the buckets, and returns the report.
     mutating func finish(
         dataBytes: UInt64, hasDigest: Bool
-    ) throws(BackendFileFault) -> SnapshotReport {
+    ) throws(BackendFileError) -> SnapshotReport {
         try checkOwnMeta()
         try checkRevisions()
         report.hash = hash.finish()
@@ -97,7 +97,7 @@ struct SnapshotInspection {
     /// The same for a database in etcd's form.
     mutating func finish(
         _ contents: EtcdContents, dataBytes: UInt64, hasDigest: Bool
-    ) throws(BackendFileFault) -> SnapshotReport {
+    ) throws(BackendFileError) -> SnapshotReport {
         if contents.isOwn { try checkOwnMeta() }
         report.meta = contents.meta
         try checkRevisions()
@@ -116,29 +116,29 @@ struct SnapshotInspection {
         return report
     }
 
-    private func checkOwnMeta() throws(BackendFileFault) {
-        guard let format else { throw BackendFileFault("bucket meta", "has no format version") }
+    private func checkOwnMeta() throws(BackendFileError) {
+        guard let format else { throw BackendFileError("bucket meta", "has no format version") }
         guard format >= 1, format <= Backend.formatVersion else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "bucket meta",
                 "has format version \(format); this release reads up to \(Backend.formatVersion)")
         }
         guard report.meta.appliedIndex > 0 else {
-            throw BackendFileFault("bucket meta", "has no applied index")
+            throw BackendFileError("bucket meta", "has no applied index")
         }
         guard ConfState(stored: report.meta.confState) != nil else {
-            throw BackendFileFault("bucket meta", "the membership cannot be read")
+            throw BackendFileError("bucket meta", "the membership cannot be read")
         }
     }
 
-    private func checkRevisions() throws(BackendFileFault) {
+    private func checkRevisions() throws(BackendFileError) {
         let meta = report.meta
         guard meta.currentRevision >= max(1, newest) else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "bucket meta", "the revision is \(meta.currentRevision), but a record has \(newest)")
         }
         guard meta.compactRevision <= meta.currentRevision else {
-            throw BackendFileFault(
+            throw BackendFileError(
                 "bucket meta",
                 "is compacted at \(meta.compactRevision), after its revision \(meta.currentRevision)")
         }

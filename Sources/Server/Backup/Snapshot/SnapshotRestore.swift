@@ -1,5 +1,5 @@
 // Restores a backup into the data directory of one member of a new cluster. A backup can also be a snapshot of etcd, or
-// the data folder of a stopped etcd.
+// the data directory of a stopped etcd.
 //
 // Every member of the new cluster is restored from the same file. The flags are the same except for the name, so all
 // members start equal. The new cluster gets its own ids, so no member of the old cluster can connect to it. Its members
@@ -24,7 +24,7 @@ package struct SnapshotRestore {
     /// More revisions than a busy cluster writes in years. Leaves room for nine billion restores.
     package static let defaultRevisionBump: UInt64 = 1_000_000_000
 
-    /// A backup, or a data folder of etcd.
+    /// A backup, or a data directory of etcd.
     package var snapshot: String
     /// Must be empty or not exist.
     package var dataDirectory: String
@@ -78,26 +78,27 @@ package struct SnapshotRestore {
             throw SnapshotError("two members of the initial cluster have the same peer URLs")
         }
         try checkTarget()
-        let folder = EtcdDataFolder(snapshot)
-        if folder?.isInUse == true {
+        let etcdDirectory = EtcdDataDirectory(snapshot)
+        if etcdDirectory?.isInUse == true {
             throw SnapshotError(
                 "etcd is running on \"\(snapshot)\". Stop it first, or save a snapshot with etcdctl and restore that")
         }
-        let file = try BackupFile(folder?.database ?? snapshot, progress: progress)
-        // The database in a data folder has no digest.
-        if !skipsDigest, folder == nil { try file.checkDigest() }
+        let file = try BackupFile(etcdDirectory?.database ?? snapshot, progress: progress)
+        // The database in a data directory has no digest.
+        if !skipsDigest, etcdDirectory == nil { try file.checkDigest() }
         let report = try file.inspect()
-        let commands = try Self.laterCommands(folder, report)
-        if folder != nil, let revisionBump, revisionBump > 0 {
-            throw SnapshotError("--bump-revision is for snapshots. A data folder lacks no revision, so none is skipped")
+        let commands = try Self.laterCommands(etcdDirectory, report)
+        if etcdDirectory != nil, let revisionBump, revisionBump > 0 {
+            throw SnapshotError(
+                "--bump-revision is for snapshots. A data directory lacks no revision, so none is skipped")
         }
         let bump = revisionBump ?? (report.isFromEtcd ? 0 : Self.defaultRevisionBump)
-        let meta = try foundingMeta(report.meta, voters: voters.map(\.id), revisionBump: bump)
+        let meta = try bootstrapMeta(report.meta, voters: voters.map(\.id), revisionBump: bump)
 
         var clusterID = Identity.clusterID(memberIDs: voters.map(\.id))
-        if folder != nil, voters.count > 1 {
-            // The folders of an etcd cluster differ in their last entries. Members made from different ones would not be
-            // equal, so they get different clusters, and refuse each other.
+        if etcdDirectory != nil, voters.count > 1 {
+            // The directories of an etcd cluster differ in their last entries. Members made from different ones would not be
+            // equal, so they get different clusters, and reject each other.
             clusterID ^= UInt64(Self.checksum(commands, report.hash)) << 16
         }
         do {
@@ -133,10 +134,10 @@ package struct SnapshotRestore {
     }
 
     private static func laterCommands(
-        _ folder: EtcdDataFolder?, _ report: SnapshotReport
+        _ directory: EtcdDataDirectory?, _ report: SnapshotReport
     ) throws(SnapshotError) -> [[UInt8]] {
         do {
-            return try folder?.commands(after: report.meta, alarms: report.alarms) ?? []
+            return try directory?.commands(after: report.meta, alarms: report.alarms) ?? []
         } catch {
             throw (error as? SnapshotError) ?? SnapshotError("\(error)")
         }
@@ -174,12 +175,12 @@ package struct SnapshotRestore {
     }
 
     /// The `meta` of a member that has applied only the bootstrap entry.
-    private func foundingMeta(
+    private func bootstrapMeta(
         _ old: StoredMeta, voters: [NodeID], revisionBump: UInt64
     ) throws(SnapshotError) -> StoredMeta {
         var meta = old
-        meta.appliedIndex = RaftLog.founding.snapshotIndex
-        meta.appliedTerm = RaftLog.founding.snapshotTerm
+        meta.appliedIndex = RaftLog.bootstrap.snapshotIndex
+        meta.appliedTerm = RaftLog.bootstrap.snapshotTerm
         meta.confState = ConfState(voters: voters).encoded()
         meta.forcedMembershipIndex = 0
         if revisionBump > 0 {

@@ -40,7 +40,7 @@ package enum SnapshotSave {
     static func missingEntries(
         _ backend: Backend, _ directory: DataDirectory, _ configuration: WALConfiguration
     ) throws -> UInt64 {
-        let applied = max(try backend.committedIndex(), RaftLog.founding.snapshotIndex)
+        let applied = max(try backend.committedIndex(), RaftLog.bootstrap.snapshotIndex)
         let (log, replay) = try WAL.open(
             disk: PosixDisk(), directory: directory.wal, configuration: configuration, replayFrom: applied + 1
         ) { _ in }

@@ -112,11 +112,11 @@ package final class StoredHistory {
     /// disappears with this process.
     private static func open(_ backup: BackupFile, _ configuration: BackendConfiguration) throws -> Backend {
         try backup.checkDigest(isRequired: false)
-        let folder = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
-        try DiskSpace.check(folder, for: backup.dataBytes)
-        var template = Array("\(folder)/moonraft-history-XXXXXX".utf8CString)
+        let directory = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
+        try DiskSpace.check(directory, for: backup.dataBytes)
+        var template = Array("\(directory)/moonraft-history-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else {
-            throw DiskError(.createDirectory, path: folder, .system(errno))
+            throw DiskError(.createDirectory, path: directory, .system(errno))
         }
         let scratch = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
         defer {

@@ -13,7 +13,7 @@ package struct EventDelivery: Sendable {
     /// Revisions after `events` that the subscriber must read from history.
     package var gap: ClosedRange<Int64>?
     /// Events without history that were dropped since the last delivery.
-    package var droppedFacts: Int
+    package var droppedEvents: Int
 }
 
 /// A bounded queue from the replica to one subscriber.
@@ -22,7 +22,7 @@ package final class EventSubscriber: Sendable {
         var events: [NodeEvent] = []
         var queuedBytes = 0
         var gap: ClosedRange<Int64>?
-        var droppedFacts = 0
+        var droppedEvents = 0
         var isActive: Bool
         var isNotified = false
         /// The last published revision, whether it was queued or not.
@@ -102,11 +102,11 @@ package final class EventSubscriber: Sendable {
     package func take() -> EventDelivery {
         state.withLock { state in
             let delivery = EventDelivery(
-                events: state.events, gap: state.gap, droppedFacts: state.droppedFacts)
+                events: state.events, gap: state.gap, droppedEvents: state.droppedEvents)
             state.events = []
             state.queuedBytes = 0
             state.gap = nil
-            state.droppedFacts = 0
+            state.droppedEvents = 0
             state.isNotified = false
             return delivery
         }
@@ -122,7 +122,7 @@ package final class EventSubscriber: Sendable {
                 if isFull, case .auth? = state.events.last { state.events.removeLast() }
                 state.events.append(event)
             } else if isFull {
-                state.droppedFacts += 1
+                state.droppedEvents += 1
             } else {
                 state.events.append(event)
             }

@@ -16,7 +16,7 @@ extension JWTKeySet {
     /// Verifies a compact token and its claims. `now` is in seconds since 1970.
     ///
     /// - Returns: the claims, a JSON object.
-    /// - Throws: the first reason to refuse the token.
+    /// - Throws: the first reason to reject the token.
     package func verify(_ token: [UInt8], _ options: JWTOptions, now: Double) throws(JWTError) -> JSONValue {
         guard token.count <= Self.maximumTokenBytes else { throw JWTError("the token is too large") }
         let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)

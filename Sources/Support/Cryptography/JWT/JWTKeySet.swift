@@ -6,10 +6,10 @@ import MoonraftText
 // - The type of the key and the configured list decide about the algorithm. The token's header must agree with them.
 // - The algorithm `none` is not supported.
 // - A public key is never used as an HMAC secret.
-// - Critical header extensions are refused.
+// - Critical header extensions are rejected.
 // - The sizes of tokens and key sets are limited.
 
-/// Why a key set cannot be loaded, or why a token is refused. The message contains no secrets.
+/// Why a key set cannot be loaded, or why a token is rejected. The message contains no secrets.
 package struct JWTError: Error, Equatable, Sendable {
     package let message: String
     package init(_ message: String) { self.message = message }
@@ -127,7 +127,7 @@ package final class JWTKeySet: Sendable {
         return Key(id: nil, algorithm: nil, material: .key(try checked(key)))
     }
 
-    /// Refuses keys that are too short to be safe, or so long that each verification is slow.
+    /// Rejects keys that are too short to be safe, or so long that each verification is slow.
     static func checked(_ key: PublicKey) throws(JWTError) -> PublicKey {
         guard key.kind != .rsa || (minimumRSABits...16384).contains(key.bits) else {
             throw JWTError("RSA keys have 2048 to 16384 bits, this one has \(key.bits)")

@@ -76,7 +76,7 @@ package struct TokenSigner: Sendable {
         return token
     }
 
-    /// The claims of a token that this key signed and that has not expired. Throws the reason to refuse any other.
+    /// The claims of a token that this key signed and that has not expired. Throws the reason to reject any other.
     package func verify(_ token: [UInt8], now: Double) throws(JWTError) -> TokenClaims {
         var options = JWTOptions()
         options.required = ["username", "revision"]

@@ -147,13 +147,13 @@ typedef struct {
 enum {
     // The hook returned a value that is not allowed.
     MOONRAFT_VERDICT_BAD = -1,
-    // The same, for a hook that meant to refuse.
-    MOONRAFT_VERDICT_BAD_REFUSAL = -2,
+    // The same, for a hook that meant to reject.
+    MOONRAFT_VERDICT_BAD_REJECTION = -2,
 };
 
 // The result of a call. The pointers are valid until the next call into the VM.
 typedef struct {
-    // 0: allowed (no result or true; from authn: not mine). 1: refused. 2: a table, encoded in `data`. Or one of the
+    // 0: allowed (no result or true; from authn: not mine). 1: rejected. 2: a table, encoded in `data`. Or one of the
     // negative values above.
     int32_t verdict;
     const uint8_t *text;
@@ -201,7 +201,7 @@ int32_t moonraft_vm_call(
 // Caches the decisions of a hook that depends on nothing but its arguments and the configuration.
 void moonraft_vm_remember(moonraft_vm *vm, int32_t phase);
 // Whether such a hook is known to allow the request in the view, so that it need not be called.
-int32_t moonraft_vm_recall(moonraft_vm *vm, int32_t phase, const moonraft_view *view);
+int32_t moonraft_vm_look_up_cache(moonraft_vm *vm, int32_t phase, const moonraft_view *view);
 
 // The functions that a driver chunk registered with test(name, fn), by number.
 int32_t moonraft_vm_test_count(const moonraft_vm *vm);

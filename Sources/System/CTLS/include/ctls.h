@@ -124,7 +124,7 @@ void ctls_clear_output(ctls_session *_Nonnull session);
 // Why it failed, in a few words.
 const char *_Nonnull ctls_session_failure(const ctls_session *_Nonnull session);
 // Whether the peer failed this side's checks of its certificate.
-int ctls_session_refused_certificate(const ctls_session *_Nonnull session);
+int ctls_session_rejected_certificate(const ctls_session *_Nonnull session);
 // The last common name of the peer's verified certificate, in UTF-8. `start` is null if there is none.
 struct ctls_bytes ctls_peer_name(ctls_session *_Nonnull session);
 struct ctls_bytes ctls_protocol(const ctls_session *_Nonnull session);
@@ -145,7 +145,7 @@ void ctls_peer_dns_names(
 
 // ---- certificate files ----
 
-struct ctls_certificate_facts {
+struct ctls_certificate_info {
     // Unix time.
     int64_t expires;
     // The common name, or the whole subject; cut if it is longer.
@@ -153,8 +153,8 @@ struct ctls_certificate_facts {
 };
 
 // Describes certificate `index` of a PEM file. Returns 0 if the file has fewer.
-int ctls_certificate_facts(
-    struct ctls_bytes pem, size_t index, struct ctls_certificate_facts *_Nonnull facts);
+int ctls_certificate_info(
+    struct ctls_bytes pem, size_t index, struct ctls_certificate_info *_Nonnull info);
 // When the first of the revocation lists should have been replaced; 0 if none says so.
 int64_t ctls_revocations_expiry(struct ctls_bytes lists);
 

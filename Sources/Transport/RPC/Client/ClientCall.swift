@@ -91,7 +91,7 @@ final class ClientCall {
         let length = assembly.withUnsafeBytes {
             UInt32(bigEndian: $0.loadUnaligned(fromByteOffset: 1, as: UInt32.self))
         }
-        // `parse` must see a message that is too long, to refuse it.
+        // `parse` must see a message that is too long, to reject it.
         return Int(length) > limit ? nil : 5 + Int(length)
     }
 

@@ -301,9 +301,9 @@ final class ClientConnection: ChannelInboundHandler, @unchecked Sendable {
             out = context.channel.allocator.buffer(capacity: 4096)
             isMore = collect(session)
             if out.readableBytes > 0 {
-                let piece = out
+                let chunk = out
                 out = ByteBuffer()
-                context.write(wrapOutboundOut(piece), promise: nil)
+                context.write(wrapOutboundOut(chunk), promise: nil)
                 context.flush()
             }
         }

@@ -2,7 +2,7 @@ import NIOCore
 import NIOPosix
 
 /// A successful unary response.
-package struct UnaryReply: Sendable {
+package struct UnaryResponse: Sendable {
     package let message: [UInt8]
     package let trailers: [(name: String, value: String)]
 }
@@ -84,7 +84,7 @@ package final class RPCClient: Sendable {
     package func unary(
         _ path: String, _ message: [UInt8], metadata: [(String, String)] = [],
         timeout: TimeAmount? = nil
-    ) -> Result<UnaryReply, RPCStatus> {
+    ) -> Result<UnaryResponse, RPCStatus> {
         do {
             return try unaryFuture(path, message, metadata: metadata, timeout: timeout).wait()
         } catch {
@@ -96,21 +96,21 @@ package final class RPCClient: Sendable {
     package func unaryFuture(
         _ path: String, _ message: [UInt8], metadata: [(String, String)] = [],
         timeout: TimeAmount? = nil
-    ) -> EventLoopFuture<Result<UnaryReply, RPCStatus>> {
-        let promise = eventLoop.makePromise(of: Result<UnaryReply, RPCStatus>.self)
+    ) -> EventLoopFuture<Result<UnaryResponse, RPCStatus>> {
+        let promise = eventLoop.makePromise(of: Result<UnaryResponse, RPCStatus>.self)
         eventLoop.execute { [connection] in
-            var reply: [UInt8]?
+            var response: [UInt8]?
             var extra = false
             let call = ClientCall(consumesAtOnce: true) { event in
                 switch event {
                 case .writable: break
                 case .message(let bytes):
-                    if reply == nil { reply = bytes } else { extra = true }
+                    if response == nil { response = bytes } else { extra = true }
                 case .closed(let status, let trailers):
                     if status.code != .ok {
                         promise.succeed(.failure(status))
-                    } else if let reply, !extra {
-                        promise.succeed(.success(UnaryReply(message: reply, trailers: trailers)))
+                    } else if let response, !extra {
+                        promise.succeed(.success(UnaryResponse(message: response, trailers: trailers)))
                     } else {
                         promise.succeed(
                             .failure(
@@ -131,7 +131,7 @@ package final class RPCClient: Sendable {
     package func unary(
         _ path: String, _ message: [UInt8], metadata: [(String, String)] = [],
         timeout: TimeAmount? = nil
-    ) async -> Result<UnaryReply, RPCStatus> {
+    ) async -> Result<UnaryResponse, RPCStatus> {
         do {
             return try await unaryFuture(path, message, metadata: metadata, timeout: timeout).get()
         } catch {

@@ -11,7 +11,7 @@ package struct RPCClientConfiguration: Sendable {
     package var maxHeaderListBytes = 64 << 10
     /// A blocking `send` waits while a stream has more unsent bytes than this.
     package var writeBufferHighWaterBytes = 1 << 20
-    /// The client pings after this time without input while it has open calls; nil disables pings. etcd refuses
+    /// The client pings after this time without input while it has open calls; nil disables pings. etcd rejects
     /// intervals below 5 s.
     package var keepaliveInterval: TimeAmount? = nil
     package var keepaliveTimeout = TimeAmount.seconds(20)

@@ -6,8 +6,8 @@ import NIOCore
 
 /// Whether one connection is unauthenticated, and how much memory it holds in that state.
 package final class ClientShare: @unchecked Sendable {
-    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `StrangerMemory` guards the other
-    // properties.
+    // Unchecked: only the event loop uses `isTrusted` and `owedTime`. The lock of `UnauthenticatedMemory` guards the
+    // other properties.
     let loop: ServerLoop
     /// Time that requests used after a wait. It is charged to the connection's next turn.
     var owedTime = TimeAmount.zero
@@ -17,14 +17,14 @@ package final class ClientShare: @unchecked Sendable {
 
     init(_ loop: ServerLoop) { self.loop = loop }
 
-    var isStranger: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
+    var isUnauthenticated: Bool { !isTrusted && loop.loginPolicy?.requiresLogin == true }
 
     /// Whether the connection has ended. Any thread may read this.
-    package var isClosed: Bool { loop.strangerMemory.lock.withLock { hasClosed } }
+    package var isClosed: Bool { loop.unauthenticatedMemory.lock.withLock { hasClosed } }
 
     /// Whether the connection holds less than its guaranteed minimum.
     var isBelowAssured: Bool {
-        loop.strangerMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerStranger
+        loop.unauthenticatedMemory.lock.withLock { bytes } < loop.configuration.assuredBytesPerUnauthenticatedClient
     }
 
     /// From now on, the connection has the limits of an ordinary client. Its memory no longer counts towards the limit
@@ -34,15 +34,17 @@ package final class ClientShare: @unchecked Sendable {
         release(.max)
     }
 
-    func closed() { loop.strangerMemory.lock.withLock { hasClosed = true } }
+    func closed() { loop.unauthenticatedMemory.lock.withLock { hasClosed = true } }
 
     /// Unauthenticated clients that have used up their memory must not keep a new client from logging in. So each
     /// connection has a small guaranteed minimum, and may exceed that by one item, such as a page.
     fileprivate func take(_ count: Int) -> Bool {
-        let (memory, limits) = (loop.strangerMemory, loop.configuration)
+        let (memory, limits) = (loop.unauthenticatedMemory, loop.configuration)
         return memory.lock.withLock {
-            let fits = bytes + count <= limits.maxBytesPerStranger && memory.bytes + count <= limits.maxBytesOfStrangers
-            guard fits || bytes < limits.assuredBytesPerStranger else { return false }
+            let fits =
+                bytes + count <= limits.maxBytesPerUnauthenticatedClient
+                && memory.bytes + count <= limits.maxUnauthenticatedBytes
+            guard fits || bytes < limits.assuredBytesPerUnauthenticatedClient else { return false }
             bytes += count
             memory.bytes += count
             return true
@@ -50,7 +52,7 @@ package final class ClientShare: @unchecked Sendable {
     }
 
     fileprivate func release(_ count: Int) {
-        let memory = loop.strangerMemory
+        let memory = loop.unauthenticatedMemory
         memory.lock.withLock {
             let released = min(count, bytes)
             bytes -= released
@@ -75,7 +77,7 @@ final class Reservation {
 
     /// Returns false if the connection is unauthenticated and has no room for `count` more bytes.
     func add(_ count: Int) -> Bool {
-        guard share.isStranger else { return true }
+        guard share.isUnauthenticated else { return true }
         guard share.take(count) else { return false }
         bytes += count
         return true

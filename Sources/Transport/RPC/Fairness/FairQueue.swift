@@ -6,7 +6,7 @@ package struct FairQueue<Sender: Hashable, Job> {
         case added
         /// The queue was full. This job of the sender with the most jobs was dropped for the new one.
         case replaced(Job)
-        case refused
+        case rejected
     }
 
     private var jobs: [Sender: Deque<Job>] = [:]
@@ -26,11 +26,11 @@ package struct FairQueue<Sender: Hashable, Job> {
 
     package mutating func add(_ job: Job, from sender: Sender) -> Outcome {
         let waiting = jobs[sender]?.count ?? 0
-        if waiting >= limitForEach { return .refused }
+        if waiting >= limitForEach { return .rejected }
         var dropped: Job?
         if count >= limit {
             guard let most = jobs.max(by: { $0.value.count < $1.value.count }), most.value.count > waiting + 1 else {
-                return .refused
+                return .rejected
             }
             dropped = jobs[most.key]?.removeLast()
             count -= 1

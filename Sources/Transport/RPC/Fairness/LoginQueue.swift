@@ -21,11 +21,11 @@ package final class LoginQueue<Job: Sendable>: Sendable {
         // Local processes share an address, so each local connection counts as a separate client.
         let client = call.peer
         let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
-        let entry = Entry(job: job, stranger: call.strangerShare, drop: drop)
+        let entry = Entry(job: job, stranger: call.unauthenticatedShare, drop: drop)
         switch entries.withLock({ $0.add(entry, from: sender) }) {
         case .added: return true
         case .replaced(let other): other.drop()
-        case .refused: drop()
+        case .rejected: drop()
         }
         return false
     }

@@ -38,15 +38,17 @@ final class ReadPacer: ChannelDuplexHandler {
             countedUntil = now
         }
 
-        fileprivate var nextStrangerTurn: NIODeadline { budget.nextStrangerTurn(rivals: share.loop.turns.pausing) }
+        fileprivate var nextUnauthenticatedTurn: NIODeadline {
+            budget.nextUnauthenticatedTurn(rivals: share.loop.turns.pausing)
+        }
 
-        fileprivate func mayContinue(isStranger: Bool) -> Bool {
-            if isStranger {
+        fileprivate func mayContinue(isUnauthenticated: Bool) -> Bool {
+            if isUnauthenticated {
                 budget.spend(share.owedTime)
                 share.owedTime = .zero
             }
-            guard budget.isUsedUp(isStranger: isStranger) else { return true }
-            guard isStranger, nextStrangerTurn <= clock() else { return false }
+            guard budget.isUsedUp(isUnauthenticated: isUnauthenticated) else { return true }
+            guard isUnauthenticated, nextUnauthenticatedTurn <= clock() else { return false }
             budget.beginTurn(now: clock())
             return true
         }
@@ -112,9 +114,9 @@ final class ReadPacer: ChannelDuplexHandler {
 
     private func deliver(_ input: inout ByteBuffer, _ context: ChannelHandlerContext) {
         while input.readableBytes > 0, self.context != nil {
-            let isStranger = meter.share.isStranger
-            guard meter.mayContinue(isStranger: isStranger) else { return }
-            let limit = isStranger ? loop.configuration.strangerSliceBytes : loop.configuration.sliceBytes
+            let isUnauthenticated = meter.share.isUnauthenticated
+            guard meter.mayContinue(isUnauthenticated: isUnauthenticated) else { return }
+            let limit = isUnauthenticated ? loop.configuration.unauthenticatedSliceBytes : loop.configuration.sliceBytes
             guard let slice = input.readSlice(length: min(limit, input.readableBytes)) else { return }
             meter.measure { context.fireChannelRead(wrapInboundOut(slice)) }
         }
@@ -129,7 +131,7 @@ final class ReadPacer: ChannelDuplexHandler {
     private func endRead(_ context: ChannelHandlerContext) {
         // An unauthenticated client's time accumulates over its reads. For other clients, each round of the loop is a
         // new turn.
-        guard !meter.share.isStranger else { return meter.measure { context.fireChannelReadComplete() } }
+        guard !meter.share.isUnauthenticated else { return meter.measure { context.fireChannelReadComplete() } }
         context.fireChannelReadComplete()
         if meter.depth == 0 { meter.budget.beginTurn(now: loop.now) }
     }
@@ -160,35 +162,36 @@ final class ReadPacer: ChannelDuplexHandler {
 
     private func advance() {
         guard wantsInput, !isWaiting, let context else { return }
-        let isStranger = meter.share.isStranger
+        let isUnauthenticated = meter.share.isUnauthenticated
         if isAtSocket {
             guard context.channel.isWritable else { return }
             // Many short responses take far more memory than their bytes, so an unauthenticated client must have read
             // all of them.
-            if isStranger, let unsent = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes), unsent > 0
+            if isUnauthenticated, let unsent = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes),
+                unsent > 0
             {
                 return waitUntilSent(context)
             }
         }
-        proceed(context, isStranger: isStranger)
+        proceed(context, isUnauthenticated: isUnauthenticated)
     }
 
     private func waitUntilSent(_ context: ChannelHandlerContext) {
         isWaiting = true
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { [self] _ in
             isWaiting = false
-            if let context = self.context { proceed(context, isStranger: meter.share.isStranger) }
+            if let context = self.context { proceed(context, isUnauthenticated: meter.share.isUnauthenticated) }
         }
     }
 
-    private func proceed(_ context: ChannelHandlerContext, isStranger: Bool) {
+    private func proceed(_ context: ChannelHandlerContext, isUnauthenticated: Bool) {
         if backlog.isEmpty {
             wantsInput = false
             return context.read()
         }
         isWaiting = true
-        guard isStranger, meter.budget.isUsedUp(isStranger: true) else { return loop.turns.add(takeTurn) }
-        loop.turns.add(after: meter.nextStrangerTurn) { [self] in
+        guard isUnauthenticated, meter.budget.isUsedUp(isUnauthenticated: true) else { return loop.turns.add(takeTurn) }
+        loop.turns.add(after: meter.nextUnauthenticatedTurn) { [self] in
             meter.budget.beginTurn(now: meter.clock(), afterPause: true)
             takeTurn()
         }

@@ -11,10 +11,10 @@ package protocol ClientIdentifier: LoginPolicy {
 extension ServerCall {
     /// Whether the call began on an unauthenticated connection, and no call has proved an identity there since.
     @inline(__always)
-    package var isFromStranger: Bool { reservation?.share.isStranger == true }
+    package var isFromUnauthenticatedClient: Bool { reservation?.share.isUnauthenticated == true }
 
     /// The share of the connection, if the call began while the connection was unauthenticated.
-    package var strangerShare: ClientShare? { reservation?.share }
+    package var unauthenticatedShare: ClientShare? { reservation?.share }
 
     /// Gives the call's connection the limits of an ordinary client.
     @inline(__always)
@@ -22,7 +22,7 @@ extension ServerCall {
 
     /// Checks the credentials of an unauthenticated call. Returns false if its connection is still unauthenticated.
     package func proveIdentity() -> Bool {
-        guard isFromStranger else { return true }
+        guard isFromUnauthenticatedClient else { return true }
         guard (loop.loginPolicy as? any ClientIdentifier)?.identifies(self) == true else { return false }
         trustConnection()
         return true
@@ -37,7 +37,7 @@ extension ServerCall {
     package func reserve(_ bytes: Int) -> Bool { reservation.map { reserve(bytes, $0) } ?? true }
 
     private func reserve(_ bytes: Int, _ reservation: Reservation) -> Bool {
-        guard reservation.share.isStranger else { return true }
+        guard reservation.share.isUnauthenticated else { return true }
         if !reservation.hasAskedForIdentity, !reservation.share.isBelowAssured {
             reservation.hasAskedForIdentity = true
             return proveIdentity() || reservation.add(bytes)
@@ -47,7 +47,7 @@ extension ServerCall {
 
     /// Continues a request after a wait. For an unauthenticated client, that time counts like the time of its input.
     package func chargingTime(_ work: () -> Void) {
-        guard let share = strangerShare, share.isStranger else { return work() }
+        guard let share = unauthenticatedShare, share.isUnauthenticated else { return work() }
         let start = NIODeadline.now()
         work()
         share.owedTime = share.owedTime + (.now() - start)
@@ -56,15 +56,15 @@ extension ServerCall {
     /// Charges a new call with its metadata, if its connection is unauthenticated. Returns false if there is no room.
     @inline(__always)
     func join(_ share: ClientShare) -> Bool {
-        guard share.isStranger else { return true }
+        guard share.isUnauthenticated else { return true }
         reservation = Reservation(share)
-        return reserve(loop.configuration.strangerCallBytes + metadata.byteCount)
+        return reserve(loop.configuration.unauthenticatedCallBytes + metadata.byteCount)
     }
 
     /// A placeholder for an unauthenticated HTTP/1 request while its body arrives. It has credentials and a
     /// reservation, but no method. Nil if the connection is authenticated.
     static func placeholder(_ share: ClientShare, _ peer: PeerAddress, authorization: String?) -> ServerCall? {
-        guard share.isStranger else { return nil }
+        guard share.isUnauthenticated else { return nil }
         let call = ServerCall(loop: share.loop)
         call.formerPeer = peer
         call.reservation = Reservation(share)
@@ -78,6 +78,6 @@ extension ServerCall {
 }
 
 extension RPCStatus {
-    package static let strangerLimit = RPCStatus(
+    package static let unauthenticatedLimit = RPCStatus(
         .resourceExhausted, "moonraft: too many calls or bytes of clients without a login")
 }

@@ -7,9 +7,9 @@ import NIOCore
 /// fraction of the loop's time.
 struct TurnBudget {
     private let clientTurn: TimeAmount
-    private let strangerTurn: TimeAmount
-    private let strangerTimeDivisor: Int64
-    private let maxStrangerPause: TimeAmount
+    private let unauthenticatedTurn: TimeAmount
+    private let unauthenticatedTimeDivisor: Int64
+    private let maxUnauthenticatedPause: TimeAmount
     private var used = TimeAmount.zero
     private var beganAt: NIODeadline
     /// Consecutive turns that ended with a pause.
@@ -17,23 +17,24 @@ struct TurnBudget {
 
     init(_ limits: RPCServerConfiguration, now: NIODeadline) {
         clientTurn = limits.turnTime
-        strangerTurn = limits.strangerTurnTime
-        strangerTimeDivisor = Int64(limits.strangerTimeDivisor)
-        maxStrangerPause = limits.maxStrangerPause
+        unauthenticatedTurn = limits.unauthenticatedTurnTime
+        unauthenticatedTimeDivisor = Int64(limits.unauthenticatedTimeDivisor)
+        maxUnauthenticatedPause = limits.maxUnauthenticatedPause
         beganAt = now
     }
 
     mutating func spend(_ time: TimeAmount) { used = used + time }
 
-    func isUsedUp(isStranger: Bool) -> Bool { used >= (isStranger ? strangerTurn : clientTurn) }
+    func isUsedUp(isUnauthenticated: Bool) -> Bool { used >= (isUnauthenticated ? unauthenticatedTurn : clientTurn) }
 
     /// When the next turn of an unauthenticated client may begin. That is in the past for a client that sends little.
     ///
     /// - Parameter rivals: the other unauthenticated clients that are pausing. They count only gradually, so a client
     ///   that has one long turn while it logs in does not wait for them.
-    func nextStrangerTurn(rivals: Int) -> NIODeadline {
-        let period = TimeAmount.nanoseconds(used.nanoseconds * strangerTimeDivisor * Int64(min(rivals, pauses) + 1))
-        return beganAt + min(period, used + maxStrangerPause)
+    func nextUnauthenticatedTurn(rivals: Int) -> NIODeadline {
+        let period = TimeAmount.nanoseconds(
+            used.nanoseconds * unauthenticatedTimeDivisor * Int64(min(rivals, pauses) + 1))
+        return beganAt + min(period, used + maxUnauthenticatedPause)
     }
 
     mutating func beginTurn(now: NIODeadline, afterPause: Bool = false) {

@@ -4,14 +4,14 @@ import NIOHTTP1
 /// One HTTP/1.1 connection. It collects a whole request, passes it to the handler, and then waits for the next request.
 ///
 /// If a client sends more requests before the response, NIO's pipeline handler holds them and stops reading.
-final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer {
+final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPResponseWriter {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
     private enum Phase {
         case head(since: NIODeadline)
         case body(HTTPRequestHead, since: NIODeadline)
-        case answering
+        case responding
         case upgraded(WebSocket)
         /// The last response is being sent. Input is ignored.
         case finishing(since: NIODeadline)
@@ -29,13 +29,13 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     private var phase: Phase
     private var body: [UInt8] = []
     /// Set while an unauthenticated request is being read or served.
-    private var strangerCall: ServerCall?
+    private var unauthenticatedCall: ServerCall?
     private var responder: HTTPResponder?
     /// The request of `responder`, while the channel is not writable.
     private var waiting: HTTPRequest?
     private var isDraining = false
     private var isInputClosed = false
-    private var hasAnswered = false
+    private var hasResponded = false
     private var chargedBytes = 0
     private var unwritableSince: NIODeadline?
 
@@ -95,28 +95,31 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
             if let length = head.headers.first(name: "content-length").flatMap(Int.init),
                 length > loop.configuration.maxHTTPBodyBytes
             {
-                refuse(context, head, .payloadTooLarge)
+                reject(context, head, .payloadTooLarge)
                 return
             }
             phase = .body(head, since: loop.now)
             let token = head.headers.first(name: "sec-websocket-protocol").flatMap(WebSocket.authorization)
-            strangerCall = .placeholder(share, peer, authorization: token ?? head.headers.first(name: "authorization"))
+            unauthenticatedCall = .placeholder(
+                share, peer, authorization: token ?? head.headers.first(name: "authorization"))
             if head.headers.first(name: "expect")?.lowercased() == "100-continue" {
                 input.write(ByteBuffer(string: "HTTP/1.1 100 Continue\r\n\r\n"))
             }
         case (.body(let head, _), .body(let bytes)):
             if body.count + bytes.readableBytes > loop.configuration.maxHTTPBodyBytes {
-                refuse(context, head, .payloadTooLarge)
+                reject(context, head, .payloadTooLarge)
                 return
             }
-            if strangerCall?.reserve(bytes.readableBytes) == false { return refuse(context, head, .tooManyRequests) }
+            if unauthenticatedCall?.reserve(bytes.readableBytes) == false {
+                return reject(context, head, .tooManyRequests)
+            }
             body.append(contentsOf: bytes.readableBytesView)
             charge(body.count)
             if loop.exceedsPartialBytes(own: body.count) {
-                refuse(context, head, .serviceUnavailable)
+                reject(context, head, .serviceUnavailable)
             }
         case (.body(let head, _), .end):
-            answer(head)
+            respond(head)
         default:
             break
         }
@@ -136,12 +139,12 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard event as? ChannelEvent == .inputClosed else { return context.fireUserInboundEventTriggered(event) }
         switch phase {
-        case .answering where responder?.endsWithInput == false: isInputClosed = true
+        case .responding where responder?.endsWithInput == false: isInputClosed = true
         case .head:
             // The last response may still be unsent.
             endOutput()
         case .finishing, .ending: break
-        case .answering, .body, .upgraded: context.close(promise: nil)
+        case .responding, .body, .upgraded: context.close(promise: nil)
         }
     }
 
@@ -155,8 +158,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         }
     }
 
-    private func answer(_ head: HTTPRequestHead) {
-        phase = .answering
+    private func respond(_ head: HTTPRequestHead) {
+        phase = .responding
         input.bodyComplete()
         let request = HTTPRequest(
             method: head.method.rawValue, uri: head.uri,
@@ -184,7 +187,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         if input.hasInputEnded, responder?.endsWithInput == true { context?.close(promise: nil) }
     }
 
-    private func refuse(
+    private func reject(
         _ context: ChannelHandlerContext, _ request: HTTPRequestHead, _ status: HTTPResponseStatus
     ) {
         loop.refused(.malformed, peer, "HTTP/1.1 body too large")
@@ -208,8 +211,8 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
     /// The WebSocket's handlers go in front of the HTTP handlers and take all input. The response goes around the HTTP
     /// handlers, so NIO's pipeline handler keeps holding whatever followed the request, and they never write again.
     func upgrade(_ headers: [(String, String)]) -> WebSocket? {
-        guard case .answering = phase, let context else { return nil }
-        let webSocket = WebSocket(loop, reserve: strangerCall.take().map { call in { call.reserve($0) } })
+        guard case .responding = phase, let context else { return nil }
+        let webSocket = WebSocket(loop, reserve: unauthenticatedCall.take().map { call in { call.reserve($0) } })
         do { try webSocket.install(after: input, in: context.pipeline) } catch { return nil }
         responder = nil
         phase = .upgraded(webSocket)
@@ -250,9 +253,9 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
 
     func finish(keepsAlive: Bool) {
         responder = nil
-        strangerCall = nil
+        unauthenticatedCall = nil
         guard let context else { return }
-        hasAnswered = true
+        hasResponded = true
         let stays = keepsAlive && !isDraining && !isInputClosed
         phase = .head(since: .now())
         // Pipelined requests may follow at once.
@@ -272,7 +275,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         let isLate: Bool
         switch phase {
         case .head(let since):
-            let begun = input.headBegunAt ?? (hasAnswered ? nil : since)
+            let begun = input.headBegunAt ?? (hasResponded ? nil : since)
             if let begun {
                 isLate = begun + limits.handshakeTimeout <= now
             } else {
@@ -280,7 +283,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
             }
         case .body(_, let since):
             isLate = since + limits.requestReceiveTimeout <= now
-        case .answering: isLate = false
+        case .responding: isLate = false
         case .upgraded(let webSocket):
             isLate = webSocket.sweep(now: now)
         case .finishing(let since):
@@ -307,11 +310,11 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPAnswer 
         loop.remove(self)
         input.inputEnded = nil
         waiting = nil
-        strangerCall = nil
+        unauthenticatedCall = nil
         charge(0)
         if case .upgraded(let webSocket) = phase {
             input.webSocket = nil
-            phase = .answering
+            phase = .responding
             webSocket.closed()
         }
         responder?.connectionClosed()

@@ -4,7 +4,7 @@ import NIOHTTP1
 /// A plain HTTP request on an HTTP/2 connection, such as `GET /metrics`. Clients that may choose by ALPN prefer HTTP/2.
 ///
 /// It follows its stream like a call without gRPC messages, so the limits and timeouts of calls apply to it too.
-final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
+final class HTTP2Page: CallHandler, PageStream, HTTPResponseWriter {
     /// Headers that HTTP/2 does not have (RFC 9113, section 8.2.2).
     private static let forbidden: Set<String> = ["connection", "keep-alive", "transfer-encoding", "upgrade"]
 
@@ -15,7 +15,7 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     private var call: ServerCall?
     private var responder: HTTPResponder?
     /// The response's status and headers.
-    private var answerHead = HeaderList()
+    private var pendingHead = HeaderList()
 
     init(_ call: ServerCall, _ head: borrowing RequestHead, path: String, _ handler: @escaping HTTPRequestHandler) {
         self.call = call
@@ -29,7 +29,7 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
 
     func received(_ message: UnsafeRawBufferPointer, _ call: ServerCall) {}
 
-    func answer(body: [UInt8], headers: [(name: String, value: String)]) {
+    func respond(body: [UInt8], headers: [(name: String, value: String)]) {
         guard let call, let share = call.connection?.share else { return }
         let request = HTTPRequest(
             method: method, uri: path, headers: headers, body: body, peer: call.peer, isSecure: true, share: share)
@@ -39,15 +39,15 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
         handler(request, call.loop, responder)
     }
 
-    func refuseBody() {
+    func rejectBody() {
         send(HTTPResponseHead(version: .http2, status: .payloadTooLarge))
         finish(keepsAlive: true)
     }
 
     /// A request that exceeded a call limit has no response of its own.
     func responseHead() -> HeaderList {
-        if answerHead.isEmpty { send(HTTPResponseHead(version: .http2, status: .serviceUnavailable)) }
-        return answerHead
+        if pendingHead.isEmpty { send(HTTPResponseHead(version: .http2, status: .serviceUnavailable)) }
+        return pendingHead
     }
 
     func writable(_ call: ServerCall) { responder?.onWritable?() }
@@ -66,11 +66,11 @@ final class HTTP2Page: CallHandler, PageStream, HTTPAnswer {
     func reserve(_ bytes: Int) -> Bool { call?.reserve(bytes) ?? true }
 
     func send(_ head: HTTPResponseHead) {
-        answerHead = HeaderList()
-        answerHead.add(":status", String(head.status.code))
+        pendingHead = HeaderList()
+        pendingHead.add(":status", String(head.status.code))
         for (name, value) in head.headers {
             let name = name.lowercased()
-            if !Self.forbidden.contains(name) { answerHead.add(name, value) }
+            if !Self.forbidden.contains(name) { pendingHead.add(name, value) }
         }
     }
 

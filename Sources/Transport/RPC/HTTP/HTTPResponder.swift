@@ -2,7 +2,7 @@ import NIOCore
 import NIOHTTP1
 
 /// The destination of a response: an HTTP/1 connection or an HTTP/2 stream.
-protocol HTTPAnswer: AnyObject {
+protocol HTTPResponseWriter: AnyObject {
     var isWritable: Bool { get }
     /// Charges a body to the client. Returns false if an unauthenticated client has no room for it.
     func reserve(_ bytes: Int) -> Bool
@@ -37,14 +37,14 @@ package final class HTTPResponder: @unchecked Sendable {
     /// Whether a half-close by the client cancels the response. Otherwise the response is still sent.
     package var endsWithInput = false
     /// Nil once the response has ended or the connection is gone. The connection refers to its responder until then.
-    private var connection: (any HTTPAnswer)?
+    private var connection: (any HTTPResponseWriter)?
     private let isHead: Bool
     private let keepsAlive: Bool
     private let version: HTTPVersion
     private var state = State.waiting
 
     init(
-        _ connection: any HTTPAnswer, loop: ServerLoop, isHead: Bool, keepsAlive: Bool,
+        _ connection: any HTTPResponseWriter, loop: ServerLoop, isHead: Bool, keepsAlive: Bool,
         version: HTTPVersion
     ) {
         self.connection = connection

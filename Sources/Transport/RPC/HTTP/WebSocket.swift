@@ -81,12 +81,12 @@ package final class WebSocket: ChannelInboundHandler {
 
     /// Only one pong is queued at a time. Of the pings that arrive meanwhile, only the newest gets a pong (RFC 6455,
     /// section 5.5.3).
-    private func answer(ping payload: ByteBuffer) {
+    private func respond(ping payload: ByteBuffer) {
         if isPongUnsent { return unansweredPing = payload }
         isPongUnsent = true
         send(.pong, payload)?.assumeIsolated().whenComplete { [self] _ in
             isPongUnsent = false
-            if let next = unansweredPing.take() { answer(ping: next) }
+            if let next = unansweredPing.take() { respond(ping: next) }
         }
     }
 
@@ -100,7 +100,7 @@ package final class WebSocket: ChannelInboundHandler {
         if isClosing { return false }
         loop.statistics.bytesIn &+= UInt64(byteCount)
         undecodedBytes += byteCount
-        if reserve?(byteCount) == false { end(.tryAgainLater, RPCStatus.strangerLimit.message) }
+        if reserve?(byteCount) == false { end(.tryAgainLater, RPCStatus.unauthenticatedLimit.message) }
         return !isClosing
     }
 
@@ -116,7 +116,7 @@ package final class WebSocket: ChannelInboundHandler {
             message = (frame.opcode, [])
             append(frame)
         case .continuation: append(frame)
-        case .ping: answer(ping: frame.unmaskedData)
+        case .ping: respond(ping: frame.unmaskedData)
         case .pong: break
         case .connectionClose: end(.normalClosure)
         default: end(.protocolError, "unknown opcode")

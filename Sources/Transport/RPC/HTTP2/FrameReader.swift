@@ -4,11 +4,11 @@ import MoonraftText
 struct Violation: Error {
     var reason = ConnectionRefusal.flood
     let code: HTTP2ErrorCode
-    let text: StaticString
+    let message: StaticString
 
     /// A protocol error of the peer.
     static func malformed(_ text: StaticString, _ code: HTTP2ErrorCode = .protocolError) -> Violation {
-        Violation(reason: .malformed, code: code, text: text)
+        Violation(reason: .malformed, code: code, message: text)
     }
 }
 
@@ -41,7 +41,7 @@ struct FrameReader {
     init(maxContinuationFrames: Int) { self.maxContinuationFrames = maxContinuationFrames }
 
     /// Whether the connection preface and the first SETTINGS frame have arrived.
-    var hasGreeted: Bool {
+    var hasPreface: Bool {
         switch expected {
         case .preface, .settings: false
         case .anything, .continuation: true
@@ -51,7 +51,7 @@ struct FrameReader {
     /// Whether a header block has begun but not ended. Valid after `next` has returned nil.
     var isInsideHeaders: Bool {
         if case .continuation = expected { return true }
-        return hasGreeted && held.count >= FrameHeader.size && FrameHeader(held.bytes()).kind == .headers
+        return hasPreface && held.count >= FrameHeader.size && FrameHeader(held.bytes()).kind == .headers
     }
 
     /// Takes the next frame from `input`. Its bytes are valid until the next call, as long as those of `input` are.
@@ -185,7 +185,7 @@ struct FrameReader {
             throw .malformed("another frame inside a header block")
         }
         guard count < maxContinuationFrames else {
-            throw Violation(code: .enhanceYourCalm, text: "too_many_control_frames")
+            throw Violation(code: .enhanceYourCalm, message: "too_many_control_frames")
         }
         block.add(payload)
         let isComplete = header.flags.contains(.endHeaders)
@@ -210,8 +210,9 @@ struct FrameReader {
             try require(stream: !isForConnection, length: length == 4)
             return .reset
         case .settings:
-            let isAnswer = header.flags.contains(.acknowledgement)
-            try require(stream: isForConnection, length: isAnswer ? length == 0 : length % HTTP2Setting.size == 0)
+            let isAcknowledgement = header.flags.contains(.acknowledgement)
+            try require(
+                stream: isForConnection, length: isAcknowledgement ? length == 0 : length % HTTP2Setting.size == 0)
             return .settings(payload)
         case .ping:
             try require(stream: isForConnection, length: length == 8)

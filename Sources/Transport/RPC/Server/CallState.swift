@@ -4,7 +4,7 @@
 ///
 ///     head ─ begin ─► open ─ finish ─► finishing ─ last byte ─► ended ─ close ─► closed
 ///       │              └─ finish without a message, or reset ─────▲
-///       └─ refuse ────────────────────────────────────────────────┘
+///       └─ reject ────────────────────────────────────────────────┘
 ///
 /// An event can come too late, for example a response to a call that the client has cancelled. It then changes nothing.
 struct CallState: Equatable {
@@ -22,7 +22,7 @@ extension CallState {
 
     /// The header block is complete and the request is rejected. A status or a reset is submitted instead of calling a
     /// handler.
-    mutating func refuse() {
+    mutating func reject() {
         guard phase == .head else { return }
         phase = .ended(hasSent: false, requestEnded: false)
     }
@@ -34,7 +34,7 @@ extension CallState {
         case keep
         case drop
         /// A unary call got more than one message.
-        case refuse
+        case reject
     }
 
     /// A part of a DATA frame has arrived.
@@ -48,7 +48,7 @@ extension CallState {
         case .open(.paused, _), .open(.delivering, _):
             return .keep
         case .open(.awaitingEnd, _), .open(.complete(hasEnded: false), _):
-            return .refuse
+            return .reject
         case .head, .open(.complete(hasEnded: true), _), .finishing, .ended, .closed:
             return .drop
         }
@@ -59,7 +59,7 @@ extension CallState {
         /// Keep the message until the client ends the request.
         case hold
         /// A unary call got more than one message.
-        case refuse
+        case reject
     }
 
     /// A message of the request is complete; the phase takes messages.
@@ -69,7 +69,7 @@ extension CallState {
     ///   - endsRequest: the client ends the request with this DATA frame.
     mutating func completeMessage(isFollowed: Bool, endsRequest: Bool) -> MessageAction {
         guard case .open(.awaitingMessage, let response) = phase else { return .deliver }
-        if isFollowed { return .refuse }
+        if isFollowed { return .reject }
         phase = .open(endsRequest ? .complete(hasEnded: false) : .awaitingEnd, response)
         return endsRequest ? .deliver : .hold
     }
@@ -81,9 +81,9 @@ extension CallState {
         /// Notify the handler that the client has sent everything.
         case halfClose
         /// The request ends inside a message.
-        case refuseTruncated
+        case rejectTruncated
         /// A unary call got no message.
-        case refuseEmpty
+        case rejectEmpty
     }
 
     /// The handler has returned, and no whole message is left that it would take.
@@ -115,9 +115,9 @@ extension CallState {
         case .open(let request, let response):
             phase = .open(.complete(hasEnded: true), response)
             switch request {
-            case .awaitingMessage: return hasRest ? .refuseTruncated : .refuseEmpty
+            case .awaitingMessage: return hasRest ? .rejectTruncated : .rejectEmpty
             case .awaitingEnd: return .deliverHeld
-            case .reading: return hasRest ? .refuseTruncated : .halfClose
+            case .reading: return hasRest ? .rejectTruncated : .halfClose
             case .delivering, .paused, .complete: return .nothing
             }
         case .finishing(let hasSent, _):

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Limits frames that cost the server time and the peer nothing: resets, pings, control frames, tiny frames, refused
+/// Limits frames that cost the server time and the peer nothing: resets, pings, control frames, tiny frames, rejected
 /// requests and frames on closed streams. It does no I/O: it throws a violation, and the connection closes itself.
 struct ConnectionGuard {
     /// The state of a call when its peer cancelled it.
@@ -44,7 +44,9 @@ struct ConnectionGuard {
 
     /// SETTINGS, PING, PRIORITY, WINDOW_UPDATE, GOAWAY, or a frame of an unknown type.
     mutating func controlFrame(now: NIODeadline) throws(Violation) {
-        guard control.take(now: now) else { throw Violation(code: .enhanceYourCalm, text: "too_many_control_frames") }
+        guard control.take(now: now) else {
+            throw Violation(code: .enhanceYourCalm, message: "too_many_control_frames")
+        }
     }
 
     /// A DATA frame that does not end its stream. `messageCompleted` refunds the token of a tiny frame.
@@ -57,7 +59,7 @@ struct ConnectionGuard {
         case .ended: try controlFrame(now: now)
         case .served: break
         case .untouched:
-            guard resets.take(now: now) else { throw Violation(code: .enhanceYourCalm, text: "too_many_resets") }
+            guard resets.take(now: now) else { throw Violation(code: .enhanceYourCalm, message: "too_many_resets") }
         }
     }
 
@@ -77,7 +79,7 @@ struct ConnectionGuard {
 
     mutating func pinged(openStreams: Int, now: NIODeadline) throws(Violation) {
         guard pings.allows(now: now, openStreams: openStreams) else {
-            throw Violation(reason: .pings, code: .enhanceYourCalm, text: "too_many_pings")
+            throw Violation(reason: .pings, code: .enhanceYourCalm, message: "too_many_pings")
         }
     }
 
@@ -87,9 +89,9 @@ struct ConnectionGuard {
         ignoredBytes = max(min(ignoredBytes, 0) - streamWindowBytes, -connectionWindowBytes)
     }
 
-    /// The server had to refuse or reset a stream because of an error of the peer.
+    /// The server had to reject or reset a stream because of an error of the peer.
     mutating func provoked(_ text: StaticString, now: NIODeadline) throws(Violation) {
-        guard provokedResets.take(now: now) else { throw Violation(code: .enhanceYourCalm, text: text) }
+        guard provokedResets.take(now: now) else { throw Violation(code: .enhanceYourCalm, message: text) }
     }
 
     /// A compressed message of `received` bytes has become `inflated` bytes. Bytes beyond 16 times its length cost as
@@ -98,7 +100,7 @@ struct ConnectionGuard {
         var excess = inflated - 16 * received
         while excess > 1024 {
             excess -= 1024
-            if !control.take(now: now) { throw Violation(code: .enhanceYourCalm, text: "too_many_inflated_bytes") }
+            if !control.take(now: now) { throw Violation(code: .enhanceYourCalm, message: "too_many_inflated_bytes") }
         }
     }
 

@@ -30,5 +30,5 @@ package struct RefusedConnection: Sendable {
     package let reason: ConnectionRefusal
     package let peer: PeerAddress
     /// The message that the peer received. It may be empty.
-    package let text: String
+    package let message: String
 }

@@ -52,16 +52,16 @@ package enum Gzip {
         stream.pointee.next_in = UnsafeMutablePointer(mutating: base.assumingMemoryBound(to: UInt8.self))
         stream.pointee.avail_in = UInt32(clamping: input.count)
         var output: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: min(limit + 1, max(4096, min(input.count * 4, 256 << 10))))
+        var chunk = [UInt8](repeating: 0, count: min(limit + 1, max(4096, min(input.count * 4, 256 << 10))))
         while true {
-            let result = piece.withUnsafeMutableBufferPointer { buffer in
+            let result = chunk.withUnsafeMutableBufferPointer { buffer in
                 stream.pointee.next_out = buffer.baseAddress
                 stream.pointee.avail_out = UInt32(clamping: buffer.count)
                 return CMoonraftZlib.inflate(stream, Z_NO_FLUSH)
             }
-            let count = piece.count - Int(stream.pointee.avail_out)
+            let count = chunk.count - Int(stream.pointee.avail_out)
             guard output.count + count <= limit else { throw .tooLarge }
-            output.append(contentsOf: piece[..<count])
+            output.append(contentsOf: chunk[..<count])
             switch result {
             case Z_OK: continue
             case Z_STREAM_END:

@@ -2,9 +2,9 @@
 protocol PageStream: AnyObject {
     var contentType: String? { get }
     /// Called when the request is complete.
-    func answer(body: [UInt8], headers: [(name: String, value: String)])
+    func respond(body: [UInt8], headers: [(name: String, value: String)])
     /// Called if the body is too long.
-    func refuseBody()
+    func rejectBody()
     /// The status and headers of the response.
     func responseHead() -> HeaderList
 }

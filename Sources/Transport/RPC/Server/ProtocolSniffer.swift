@@ -15,17 +15,17 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     private let loop: ServerLoop
     private let sessions: ServerConnection.Shared
     private let http: HTTPRequestHandler?
-    private let client: ArrivingClient
+    private let client: AcceptedClient
     private var context: ChannelHandlerContext?
     private var buffered = ByteBuffer()
     /// Whether the pipeline has been built. If the first response cannot be written, NIO reads the rest of the input
     /// before that write returns. So more bytes can arrive before this handler has been removed.
     private var hasDecided = false
-    /// After a refusal, input is discarded until this time, so the peer can read the response.
+    /// After a rejection, input is discarded until this time, so the peer can read the response.
     private var lingersUntil: NIODeadline?
 
     init(
-        loop: ServerLoop, sessions: ServerConnection.Shared, http: HTTPRequestHandler?, client: ArrivingClient
+        loop: ServerLoop, sessions: ServerConnection.Shared, http: HTTPRequestHandler?, client: AcceptedClient
     ) {
         self.loop = loop
         self.sessions = sessions
@@ -49,7 +49,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
         var bytes = unwrapInboundIn(data)
         buffered.writeBuffer(&bytes)
         guard buffered.readableBytes >= Self.prefaceStart.count else { return }
-        if buffered.readableBytesView.starts(with: Self.handshakeStart) { return refuseTLS(context) }
+        if buffered.readableBytesView.starts(with: Self.handshakeStart) { return rejectTLS(context) }
         hasDecided = true
         let isHTTP2 = buffered.readableBytesView.starts(with: Self.prefaceStart)
         let pipeline = context.pipeline.syncOperations
@@ -82,11 +82,11 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     }
 
     /// Responds to a client that expects TLS here. Go clients recognize this response and report the cause.
-    private func refuseTLS(_ context: ChannelHandlerContext) {
+    private func rejectTLS(_ context: ChannelHandlerContext) {
         client.refused(.scheme, "a TLS handshake on a port without TLS")
         lingersUntil = .now() + loop.configuration.lingerTimeout
-        let answer = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent a TLS handshake to an HTTP server.\n"
-        context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: answer)), promise: nil)
+        let response = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent a TLS handshake to an HTTP server.\n"
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: response)), promise: nil)
         context.close(mode: .output, promise: nil)
     }
 

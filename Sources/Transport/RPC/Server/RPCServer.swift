@@ -53,10 +53,11 @@ package final class RPCServer: Sendable {
         var loops: [ServerLoop] = []
         var boxes: [ServicesBox] = []
         var indexes: [ObjectIdentifier: Int] = [:]
-        let strangerMemory = StrangerMemory()
+        let unauthenticatedMemory = UnauthenticatedMemory()
         for (index, eventLoop) in group.makeIterator().enumerated() {
             let loop = ServerLoop(
-                eventLoop: eventLoop, index: index, configuration: configuration, strangerMemory: strangerMemory)
+                eventLoop: eventLoop, index: index, configuration: configuration,
+                unauthenticatedMemory: unauthenticatedMemory)
             let box = ServicesBox()
             try eventLoop.submit {
                 let services = makeServices(loop)
@@ -216,7 +217,7 @@ package final class RPCServer: Sendable {
         // Without services, the server has been closed.
         guard let sessions = services[index].sessions else { throw ConnectionRefused() }
         let pipeline = channel.pipeline.syncOperations
-        let client = ArrivingClient(channel, loops[index], isSecure: transport != nil)
+        let client = AcceptedClient(channel, loops[index], isSecure: transport != nil)
         let meter = ReadPacer.Meter(client.share)
         try pipeline.addHandler(ReadPacer(meter, isAtSocket: true))
         if let transport {

@@ -57,24 +57,24 @@ package struct RPCServerConfiguration: Sendable {
     // MARK: Unauthenticated connections (`ClientShare`)
 
     /// `turnTime` and `sliceBytes` for unauthenticated clients.
-    package var strangerTurnTime = TimeAmount.milliseconds(1)
-    package var strangerSliceBytes = 512
-    /// Together, the unauthenticated clients of one loop get about 1/`strangerTimeDivisor` of its time.
-    package var strangerTimeDivisor = 8
+    package var unauthenticatedTurnTime = TimeAmount.milliseconds(1)
+    package var unauthenticatedSliceBytes = 512
+    /// Together, the unauthenticated clients of one loop get about 1/`unauthenticatedTimeDivisor` of its time.
+    package var unauthenticatedTimeDivisor = 8
     /// The longest pause of an unauthenticated client between two turns.
-    package var maxStrangerPause = TimeAmount.seconds(2)
+    package var maxUnauthenticatedPause = TimeAmount.seconds(2)
     /// Memory of one unauthenticated client's requests and responses. The longest request fits, in JSON and as a
     /// message.
-    package var maxBytesPerStranger = 6 << 20
+    package var maxBytesPerUnauthenticatedClient = 6 << 20
     /// The same for all unauthenticated clients of the server. Each connection may still use its guaranteed minimum.
-    package var maxBytesOfStrangers = 16 << 20
-    package var assuredBytesPerStranger = 64 << 10
+    package var maxUnauthenticatedBytes = 16 << 20
+    package var assuredBytesPerUnauthenticatedClient = 64 << 10
     /// The overhead that is charged for a call and for a message. The first also limits the streams of unauthenticated
     /// clients.
-    package var strangerCallBytes = 4 << 10
-    package var strangerMessageBytes = 1 << 10
+    package var unauthenticatedCallBytes = 4 << 10
+    package var unauthenticatedMessageBytes = 1 << 10
     /// Longest compressed message of an unauthenticated client, before and after decompression.
-    package var maxStrangerGzipBytes = 64 << 10
+    package var maxUnauthenticatedGzipBytes = 64 << 10
 
     // MARK: Ping policy (etcd: grpc-keepalive-*)
 

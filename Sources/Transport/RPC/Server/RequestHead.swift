@@ -1,7 +1,7 @@
 /// What the server needs from a request's header block: whether to reject the request, and how to read its messages.
 struct RequestHead {
-    /// The response to a refused request. The HTTP status is 200 if the gRPC status is enough.
-    struct Refused {
+    /// The response to a rejected request. The HTTP status is 200 if the gRPC status is enough.
+    struct Rejected {
         let httpStatus: Int
         let status: RPCStatus
     }
@@ -22,7 +22,7 @@ struct RequestHead {
     private(set) var pageMethod = "POST"
     private(set) var pageType: String?
     private var isGRPC = false
-    private var refused: Refused?
+    private var rejected: Rejected?
     private var rules = FieldRules()
     private(set) var timeoutNanoseconds: UInt64?
     /// `grpc-encoding: gzip`: messages with the compressed flag are gzip members.
@@ -66,19 +66,19 @@ struct RequestHead {
             if !isGRPC {
                 let text = Self.excerpt(value)
                 pageType = text
-                refuse(415, .invalidArgument, "invalid gRPC request content-type \"\(text)\"")
+                reject(415, .invalidArgument, "invalid gRPC request content-type \"\(text)\"")
             }
         case 12 where name.equals("grpc-timeout"):
             timeoutNanoseconds = Self.parseTimeout(value)
             if timeoutNanoseconds == nil {
                 let text = Self.excerpt(value)
-                refuse(400, .internal, "malformed grpc-timeout: \"\(text)\"")
+                reject(400, .internal, "malformed grpc-timeout: \"\(text)\"")
             }
         case 13 where name.equals("grpc-encoding"):
             isGzip = value.equals("gzip")
             if !isGzip, !value.equals("identity"), value.count > 0 {
                 let text = Self.excerpt(value)
-                refuse(
+                reject(
                     200, .unimplemented,
                     "grpc: Decompressor is not installed for grpc-encoding \"\(text)\"")
             }
@@ -96,27 +96,27 @@ struct RequestHead {
     /// - Parameters:
     ///   - isRouted: the path names a method.
     ///   - unknown: the status for an unknown path.
-    func refusal(isRouted: Bool, unknown: (String) -> RPCStatus) -> Refused? {
+    func rejection(isRouted: Bool, unknown: (String) -> RPCStatus) -> Rejected? {
         if !isGRPC {
-            return refused?.httpStatus == 415
-                ? refused
-                : Refused(
+            return rejected?.httpStatus == 415
+                ? rejected
+                : Rejected(
                     httpStatus: 415,
                     status: RPCStatus(.invalidArgument, "invalid gRPC request content-type \"\""))
         }
-        if let refused, refused.httpStatus == 400 { return refused }
+        if let rejected, rejected.httpStatus == 400 { return rejected }
         if !isPost {
-            return Refused(
+            return Rejected(
                 httpStatus: 405,
                 status: RPCStatus(
                     .internal, "Received a HEADERS frame with a :method which should be POST"))
         }
         if let unknownPath {
-            return Refused(httpStatus: 200, status: unknown(Self.excerpt(unknownPath.utf8)))
+            return Rejected(httpStatus: 200, status: unknown(Self.excerpt(unknownPath.utf8)))
         }
-        if let refused { return refused }
+        if let rejected { return rejected }
         if !isRouted {
-            return Refused(
+            return Rejected(
                 httpStatus: 200, status: RPCStatus(.unimplemented, "malformed method name: \"\""))
         }
         return nil
@@ -129,8 +129,8 @@ struct RequestHead {
 
     private static var maxExcerptBytes: Int { 256 }
 
-    private mutating func refuse(_ httpStatus: Int, _ code: RPCCode, _ message: String) {
-        if refused == nil { refused = .init(httpStatus: httpStatus, status: RPCStatus(code, message)) }
+    private mutating func reject(_ httpStatus: Int, _ code: RPCCode, _ message: String) {
+        if rejected == nil { rejected = .init(httpStatus: httpStatus, status: RPCStatus(code, message)) }
     }
 
     /// `application/grpc`, alone or followed by `+codec` or `;parameter`.

@@ -4,7 +4,7 @@ extension ServerCall {
     /// Takes the payload of a DATA frame, or a part of it. Returns false if the bytes completed no message. The number
     /// of such frames is limited if they are tiny.
     func receive(_ chunk: UnsafeRawBufferPointer, ends: Bool, _ connection: ServerConnection?) -> Bool {
-        if isOpen, !reserve(chunk.count) { finish(.strangerLimit) }
+        if isOpen, !reserve(chunk.count) { finish(.unauthenticatedLimit) }
         switch state.receiveData() {
         case .read:
             connection?.consume(chunk.count, self)
@@ -15,7 +15,7 @@ extension ServerCall {
         case .drop:
             connection?.consume(chunk.count, self)
             return true
-        case .refuse:
+        case .reject:
             connection?.consume(chunk.count, self)
             finish(.tooManyRequestMessages)
             return true
@@ -68,8 +68,8 @@ extension ServerCall {
             }
             chargeAssembly()
         case .halfClose: handler?.halfClosed(self)
-        case .refuseTruncated: finish(RPCStatus(.internal, "unexpected EOF"))
-        case .refuseEmpty: finish(.noRequestMessage)
+        case .rejectTruncated: finish(RPCStatus(.internal, "unexpected EOF"))
+        case .rejectEmpty: finish(.noRequestMessage)
         }
     }
 
@@ -132,7 +132,7 @@ extension ServerCall {
             let length = Int(
                 UInt32(
                     bigEndian: bytes.loadUnaligned(fromByteOffset: offset + 1, as: UInt32.self)))
-            if let status = refusal(flag: flag, length: length) {
+            if let status = rejection(flag: flag, length: length) {
                 finish(status)
                 return offset
             }
@@ -141,7 +141,7 @@ extension ServerCall {
             switch state.completeMessage(isFollowed: bytes.count > end, endsRequest: endsRequest) {
             case .deliver: break
             case .hold: return offset
-            case .refuse:
+            case .reject:
                 finish(.tooManyRequestMessages)
                 return offset
             }
@@ -154,7 +154,7 @@ extension ServerCall {
     /// Returns false if the message is rejected or cannot be decompressed. The call has then been finished.
     private func deliver(_ message: UnsafeRawBufferPointer, flag: UInt8) -> Bool {
         guard let entry else { return false }
-        guard reserve(loop.configuration.strangerMessageBytes) else { return rejectStranger() }
+        guard reserve(loop.configuration.unauthenticatedMessageBytes) else { return rejectUnauthenticated() }
         if flag != 0 { return inflateAndDeliver(message, entry) }
         deliver(message, entry)
         return true
@@ -166,21 +166,21 @@ extension ServerCall {
         if let unary = entry.unary { unary(self, message) } else { handler?.received(message, self) }
     }
 
-    private func rejectStranger() -> Bool {
-        finish(.strangerLimit)
+    private func rejectUnauthenticated() -> Bool {
+        finish(.unauthenticatedLimit)
         return false
     }
 
     private func inflateAndDeliver(_ message: UnsafeRawBufferPointer, _ entry: RouteTable.Entry) -> Bool {
         var limit = loop.configuration.maxReceiveMessageBytes
         if !proveIdentity() {
-            limit = min(limit, loop.configuration.maxStrangerGzipBytes)
-            if message.count > limit { return rejectStranger() }
+            limit = min(limit, loop.configuration.maxUnauthenticatedGzipBytes)
+            if message.count > limit { return rejectUnauthenticated() }
         }
         do throws(Gzip.Failure) {
             let inflated = try Gzip.inflate(message, limit: limit)
             connection?.inflated(inflated.count, from: message.count)
-            guard reserve(inflated.count) else { return rejectStranger() }
+            guard reserve(inflated.count) else { return rejectUnauthenticated() }
             inflated.withUnsafeBytes { deliver($0, entry) }
             return true
         } catch {
@@ -201,7 +201,7 @@ extension ServerCall {
         }
     }
 
-    private func refusal(flag: UInt8, length: Int) -> RPCStatus? {
+    private func rejection(flag: UInt8, length: Int) -> RPCStatus? {
         if length > loop.configuration.maxReceiveMessageBytes {
             return RPCStatus(
                 .resourceExhausted,
@@ -211,7 +211,7 @@ extension ServerCall {
         switch flag {
         case 0: return nil
         case 1 where isGzip: return nil
-        // Encodings other than gzip and identity were refused with the headers. The message is grpc-go's, but grpc-go
+        // Encodings other than gzip and identity were rejected with the headers. The message is grpc-go's, but grpc-go
         // returns Internal here, and Unimplemented for all other missing compressions (docs/reference/divergence.md).
         case 1:
             return RPCStatus(

@@ -12,7 +12,7 @@ extension ServerCall {
 
     /// Completes a unary call with its one message and status OK. A large array is not copied.
     ///
-    /// - Parameter hadRoom: there was room when the response was begun, so it is not refused now.
+    /// - Parameter hadRoom: there was room when the response was begun, so it is not rejected now.
     package func respond(_ message: [UInt8], hadRoom: Bool = false) {
         guard hadRoom ? canSend(message.count) : canRespond(message.count) else { return }
         output.append(message: message)
@@ -61,7 +61,7 @@ extension ServerCall {
 
     /// Ends the stream at once without a status, and drops the queue.
     package func reset(_ code: HTTP2ErrorCode = .cancel) {
-        guard connection != nil || carrier != nil else { return }
+        guard connection != nil || transport != nil else { return }
         if status == .ok { status = RPCStatus(.cancelled, "stream reset by the server") }
         if isOpen { noteDuration(status.code) }
         state.reset()
@@ -73,7 +73,7 @@ extension ServerCall {
     /// Adds trailing metadata to the response, whatever its status will be. Names must be lower case.
     package func addTrailers(_ more: [(String, String)]) {
         guard isOpen else { return }
-        // Clients refuse headers with line breaks, and a call that has succeeded must not fail.
+        // Clients reject headers with line breaks, and a call that has succeeded must not fail.
         trailers += more.map { ($0, String(decoding: Percent.encode($1), as: UTF8.self)) }
     }
 
@@ -88,11 +88,11 @@ extension ServerCall {
     }
 
     /// Shorter responses are sent even if the peer does not read.
-    package static let smallReplyBytes = 4096
+    package static let smallResponseBytes = 4096
 
     private func canRespond(_ size: Int) -> Bool {
         guard canSend(size) else { return false }
-        if size < Self.smallReplyBytes { return true }
+        if size < Self.smallResponseBytes { return true }
         // Building a large response took time, which belongs to the duration of the call.
         if size >= 256 << 10 { loop.now = .now() }
         if !state.phase.hasResponse, connection?.isOverBuffered == true {
@@ -116,7 +116,7 @@ extension ServerCall {
         chargeOutput()
         let action = state.send(isFull: output.count > loop.configuration.writeBufferHighWaterBytes)
         // Under load, most messages follow others that the connection already knows about.
-        if action != .nothing || carrier != nil { perform(action) }
+        if action != .nothing || transport != nil { perform(action) }
     }
 
     private func perform(_ action: CallState.SendAction) {

@@ -17,9 +17,9 @@ extension ServerCall {
         connection.consume(chunk.count, self)
         guard isOpen else { return }
         if assembly.count + chunk.count > loop.configuration.maxHTTPBodyBytes {
-            page?.refuseBody()
+            page?.rejectBody()
         } else if !reserve(chunk.count) {
-            finish(.strangerLimit)
+            finish(.unauthenticatedLimit)
         } else {
             append(chunk)
         }
@@ -34,7 +34,7 @@ extension ServerCall {
             ($0.name == ":authority" ? "host" : $0.name, $0.value)
         }
         if let type = page.contentType { headers.append(("content-type", type)) }
-        page.answer(body: body, headers: headers)
+        page.respond(body: body, headers: headers)
     }
 
     /// Queues a part of the response's body. Without bytes, only its head is sent.

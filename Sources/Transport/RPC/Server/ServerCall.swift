@@ -16,7 +16,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     /// Set if this is a plain HTTP request. `handler` is then the same object.
     var page: (any PageStream)?
     /// Set if the call did not arrive as gRPC. There is no connection then.
-    var carrier: (any CallCarrier)?
+    var transport: (any CallTransport)?
     var isMarked = false
     package internal(set) var method = MethodID(rawValue: 0)
     /// Receives the events of the stream. A unary call needs one only to learn that it was closed.
@@ -82,7 +82,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
 
     /// Identifies the connection on its loop; nil once the call is closed.
     package var connectionID: ObjectIdentifier? {
-        connection.map { ObjectIdentifier($0) } ?? carrier.map { ObjectIdentifier($0) }
+        connection.map { ObjectIdentifier($0) } ?? transport.map { ObjectIdentifier($0) }
     }
 
     /// Whether the peer has read enough for another large response to be worth building.
@@ -120,7 +120,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
     }
 
     override func deadlinePassed() {
-        if let connection { formerPeer = connection.peer } else if carrier == nil { return }
+        if let connection { formerPeer = connection.peer } else if transport == nil { return }
         switch state.deadlineAction(hasUnsent: output.count > 0) {
         case .nothing: break
         case .finish: finish(.deadlineExceeded)
@@ -154,7 +154,7 @@ package final class ServerCall: DeadlineEntry, Reusable, @unchecked Sendable {
         dropOutput()
         dropAssembly()
         connection = nil
-        carrier = nil
+        transport = nil
         if page != nil { page = nil }
         if let handler {
             self.handler = nil

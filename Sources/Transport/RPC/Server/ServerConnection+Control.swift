@@ -25,7 +25,7 @@ extension ServerConnection {
         }
         try peerGuard.controlFrame(now: loop.now)
         guard entries.count <= loop.configuration.maxSettingsEntries * HTTP2Setting.size else {
-            throw Violation(code: .enhanceYourCalm, text: "too_many_settings")
+            throw Violation(code: .enhanceYourCalm, message: "too_many_settings")
         }
         let windowBefore = peerStreamWindow
         for offset in stride(from: 0, to: entries.count, by: HTTP2Setting.size) {
@@ -82,11 +82,11 @@ extension ServerConnection {
     }
 
     func receivedReset(_ stream: Int32) throws(Violation) {
-        try peerGuard.cancelled(standing(of: try call(of: stream)), now: loop.now)
+        try peerGuard.cancelled(cancelledKind(of: try call(of: stream)), now: loop.now)
         close(stream)
     }
 
-    private func standing(of call: ServerCall?) -> ConnectionGuard.CancelledCall {
+    private func cancelledKind(of call: ServerCall?) -> ConnectionGuard.CancelledCall {
         guard let call else { return .ended }
         let wasServed = call.state.phase.hasSent || call.arrivedAt + loop.configuration.earlyCancelTime <= loop.now
         return wasServed ? .served : .untouched

@@ -33,10 +33,10 @@ extension ServerConnection {
             return
         }
         let isLate =
-            (!hasGreeted && acceptedAt + limits.handshakeTimeout <= now)
+            (!hasPreface && acceptedAt + limits.handshakeTimeout <= now)
             || (unwritableSince == nil && headersSince.map { $0 + limits.handshakeTimeout <= now } == true)
         if isLate {
-            violate(.init(reason: .handshake, code: .settingsTimeout, text: "handshake or header timeout"))
+            violate(.init(reason: .handshake, code: .settingsTimeout, message: "handshake or header timeout"))
             endForViolation(context)
             return
         }
@@ -106,8 +106,8 @@ extension ServerConnection {
 
     func endForViolation(_ context: ChannelHandlerContext) {
         guard let violation, isTalking else { return }
-        loop.refused(violation.reason, peer, "\(violation.text)")
-        control.writeGoAway(lastStream: lastServedStream, violation.code, text: violation.text)
+        loop.refused(violation.reason, peer, "\(violation.message)")
+        control.writeGoAway(lastStream: lastServedStream, violation.code, text: violation.message)
         context.write(wrapOutboundOut(control), promise: nil)
         linger(context)
     }

@@ -26,7 +26,9 @@ extension ServerConnection {
         try decoder.decode(block) { name, value throws(Violation) in
             head.count(name, value)
             guard head.listBytes <= limit else {
-                if head.listBytes > limit * 2 { throw Violation(code: .enhanceYourCalm, text: "header list too large") }
+                if head.listBytes > limit * 2 {
+                    throw Violation(code: .enhanceYourCalm, message: "header list too large")
+                }
                 return
             }
             switch head.read(name, value) {
@@ -60,27 +62,27 @@ extension ServerConnection {
         // The fields above the limit have not been read, so they may seem to be missing.
         let isTooLarge = head.listBytes > loop.configuration.maxHeaderListBytes
         if head.hasMalformedField || !(head.isComplete || isTooLarge) || !call.stream.countContent(0, ends: ends) {
-            call.state.refuse()
+            call.state.reject()
             call.metadata.removeAll()
             return try streamError(call, .protocolError)
         }
         if isTooLarge {
             try peerGuard.provoked("header list too large", now: loop.now)
-            return refuse(call, RPCStatus(.resourceExhausted, "grpc: request header list too large"))
+            return reject(call, RPCStatus(.resourceExhausted, "grpc: request header list too large"))
         }
         guard chargeMetadata(call) else {
-            return refuse(call, RPCStatus(.resourceExhausted, "grpc: too many bytes of metadata in open calls"))
+            return reject(call, RPCStatus(.resourceExhausted, "grpc: too many bytes of metadata in open calls"))
         }
         guard call.join(share) else {
-            return refuse(call, .strangerLimit, httpStatus: head.pagePath == nil ? 200 : 429)
+            return reject(call, .unauthenticatedLimit, httpStatus: head.pagePath == nil ? 200 : 429)
         }
         if loop.exceedsStreams(own: streams.count) {
-            return refuse(call, RPCStatus(.resourceExhausted, "grpc: too many open streams"))
+            return reject(call, RPCStatus(.resourceExhausted, "grpc: too many open streams"))
         }
         if let pages, let path = head.pagePath { return call.beginPage(HTTP2Page(call, head, path: path, pages)) }
-        if let refusal = head.refusal(isRouted: route != nil, unknown: { shared.routes.unknownPathStatus($0) }) {
-            if refusal.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }
-            return refuse(call, refusal.status, httpStatus: refusal.httpStatus)
+        if let rejection = head.rejection(isRouted: route != nil, unknown: { shared.routes.unknownPathStatus($0) }) {
+            if rejection.status.code == .unimplemented { loop.statistics.unknownMethods &+= 1 }
+            return reject(call, rejection.status, httpStatus: rejection.httpStatus)
         }
         if let route { call.begin(route, timeoutNanoseconds: head.timeoutNanoseconds, isGzip: head.isGzip) }
     }
@@ -103,9 +105,9 @@ extension ServerConnection {
         return true
     }
 
-    private func refuse(_ call: ServerCall, _ status: RPCStatus, httpStatus: Int = 200) {
+    private func reject(_ call: ServerCall, _ status: RPCStatus, httpStatus: Int = 200) {
         call.status = status
-        call.state.refuse()
+        call.state.reject()
         call.metadata.removeAll()
         submit(.trailersOnly(httpStatus: Int16(httpStatus)), call)
     }

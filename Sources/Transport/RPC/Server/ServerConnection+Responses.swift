@@ -35,12 +35,12 @@ extension ServerConnection {
         // Calls that have ended stay in the queue until there is room. A peer can only fill it by cancelling many calls
         // without reading.
         if waitingForRoom.count > Self.maxWaitingForRoom {
-            violate(.init(code: .enhanceYourCalm, text: "too_many_unread_calls"))
+            violate(.init(code: .enhanceYourCalm, message: "too_many_unread_calls"))
             wantFlush()
         }
     }
 
-    func tellOfRoom() {
+    func notifyOfRoom() {
         while !waitingForRoom.isEmpty, hasRoom { waitingForRoom.removeFirst()() }
     }
 
@@ -102,7 +102,7 @@ extension ServerConnection {
         case .trailersOnly(let httpStatus):
             let list = call.page?.responseHead() ?? HeaderList(httpStatus: Int(httpStatus), call.status, call.trailers)
             encoder.write(list, stream: stream, ends: true, to: &out)
-            return answered(call, &out)
+            return responded(call, &out)
         case .head:
             if let page = call.page {
                 encoder.write(page.responseHead(), stream: stream, ends: false, to: &out)
@@ -160,13 +160,13 @@ extension ServerConnection {
         } else {
             encoder.write(HeaderList(httpStatus: nil, call.status, call.trailers), stream: stream, ends: true, to: &out)
         }
-        return answered(call, &out)
+        return responded(call, &out)
     }
 
     /// After a complete response the peer need not send the rest of its request. As in grpc-go, a reset with NO_ERROR
     /// signals this.
     @inline(__always)
-    private func answered(_ call: ServerCall, _ out: inout ByteBuffer) -> Bool {
+    private func responded(_ call: ServerCall, _ out: inout ByteBuffer) -> Bool {
         peerGuard.sentHeadersOrData()
         if !call.stream.isHalfClosed {
             endedEarly(call.stream.id)

@@ -117,7 +117,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         reader = FrameReader(maxContinuationFrames: loop.configuration.maxContinuationFrames)
     }
 
-    var hasGreeted: Bool { reader.hasGreeted }
+    var hasPreface: Bool { reader.hasPreface }
 
     /// Whether frames are still read and written. While the connection lingers, its streams are gone.
     var isTalking: Bool {
@@ -244,10 +244,10 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
             loop.returnScratch(out)
             loop.statistics.bytesOut &+= UInt64(out.readableBytes)
             if out.readableBytes > 0 { context.writeAndFlush(wrapOutboundOut(out), promise: nil) }
-            tellWritableCalls()
+            notifyWritableCalls()
         }
         isFlushing = false
-        tellOfRoom()
+        notifyOfRoom()
         if violation != nil {
             endForViolation(context)
         } else if streams.count == 0, control.readableBytes == 0, takesNoMoreCalls {
@@ -259,7 +259,7 @@ final class ServerConnection: ChannelDuplexHandler, SweptConnection, FlushedConn
         if case .draining = phase { true } else { isPeerLeaving }
     }
 
-    private func tellWritableCalls() {
+    private func notifyWritableCalls() {
         if becameWritable.isEmpty { return }
         let calls = becameWritable
         becameWritable.removeAll(keepingCapacity: calls.count <= 64)

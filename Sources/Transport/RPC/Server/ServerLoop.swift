@@ -23,7 +23,7 @@ package final class ServerLoop: @unchecked Sendable {
     var partialBytes = 0
     var metadataBytes = 0
 
-    let strangerMemory: StrangerMemory
+    let unauthenticatedMemory: UnauthenticatedMemory
     let turns: TurnQueue
 
     private var wheel: DeadlineWheel
@@ -42,9 +42,9 @@ package final class ServerLoop: @unchecked Sendable {
 
     init(
         eventLoop: any EventLoop, index: Int, configuration: RPCServerConfiguration,
-        strangerMemory: StrangerMemory = StrangerMemory()
+        unauthenticatedMemory: UnauthenticatedMemory = UnauthenticatedMemory()
     ) {
-        self.strangerMemory = strangerMemory
+        self.unauthenticatedMemory = unauthenticatedMemory
         turns = TurnQueue(eventLoop)
         self.eventLoop = eventLoop
         self.index = index
@@ -217,8 +217,8 @@ package final class ServerLoop: @unchecked Sendable {
 
     /// Counts and reports a connection that was refused, or ended because it exceeded a limit.
     func refused(_ reason: ConnectionRefusal, _ peer: PeerAddress, _ text: String = "") {
-        statistics.refusals[reason.rawValue] &+= 1
-        configuration.connectionRefused?(RefusedConnection(reason: reason, peer: peer, text: text))
+        statistics.rejections[reason.rawValue] &+= 1
+        configuration.connectionRefused?(RefusedConnection(reason: reason, peer: peer, message: text))
     }
 
     /// Closes every connection, and releases the state of the services, which usually refers back to this loop.

@@ -10,7 +10,7 @@ package struct ServerStatistics: Sendable {
     package var connectionsOpen: Int = 0
     package var streamsOpen: Int = 0
     /// Connections that were refused, or ended because they exceeded a limit, by ``ConnectionRefusal``.
-    package var refusals = [UInt64](repeating: 0, count: ConnectionRefusal.allCases.count)
+    package var rejections = [UInt64](repeating: 0, count: ConnectionRefusal.allCases.count)
     /// Requests that named no known method.
     package var unknownMethods: UInt64 = 0
     /// Calls begun, by method number.
@@ -39,7 +39,7 @@ package struct ServerStatistics: Sendable {
         connectionsAccepted &+= other.connectionsAccepted
         connectionsOpen += other.connectionsOpen
         streamsOpen += other.streamsOpen
-        Self.add(&refusals, other.refusals)
+        Self.add(&rejections, other.rejections)
         unknownMethods &+= other.unknownMethods
         Self.add(&started, other.started)
         Self.add(&handled, other.handled)

@@ -1,0 +1,231 @@
+// Log events for the operator, as values.
+//
+// The replica returns log events among its effects. The disk threads, the transport and the API report theirs directly.
+// `LogEventLine` turns them into log lines (Node/LogEvents/LogEventLine.swift), and metrics may count them. Durations
+// are in nanoseconds.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// Something that happened on this member or in its cluster.
+package enum NodeLogEvent: Sendable, Equatable {
+    // Leadership.
+    /// `withoutLeader`: how long this member knew no leader; 0 when it heard of the new leader first.
+    case leaderElected(MemberName, term: Term, previous: MemberName?, withoutLeader: UInt64)
+    case leaderLost(MemberName, term: Term, LeaderLoss)
+    /// The replica did not run for this long, which is more than an election timeout.
+    case stoodStill(UInt64)
+
+    // Changes of the replicated state. Each member reports them when it applies them.
+    case alarmRaised(AlarmType, MemberName, by: Requester, use: StorageUse?)
+    case alarmCleared(AlarmType, MemberName, by: Requester)
+    case memberAdded(Member, by: Requester)
+    case memberPromoted(Member, by: Requester)
+    case memberRemoved(Member, by: Requester)
+    case memberUpdated(Member, was: Member, by: Requester)
+    case usersChanged(AuthChange, by: Requester)
+    /// The members check a set of plugins before it takes effect. Set 0 has no plugins.
+    case pluginsProposed(set: UInt64, by: Requester)
+    /// A set of plugins has taken effect, or the named member has rejected it.
+    case pluginsDecided(PluginActivation, MemberName)
+    /// The records have been deleted from the backend. `requests`: how many compactions this one completed.
+    case compacted(revision: Int64, records: Int, requests: Int, took: UInt64, by: Requester)
+    /// The backend's file was rebuilt without its free pages; sizes in bytes.
+    case defragmented(from: UInt64, to: UInt64, took: UInt64)
+
+    // Snapshots between members.
+    /// `entriesBehind`: how many entries the member lacked when it turned out to need the snapshot.
+    case snapshotSent(to: MemberName, index: LogIndex, bytes: UInt64, entriesBehind: UInt64, took: UInt64)
+    case snapshotReceived(from: MemberName, index: LogIndex, bytes: UInt64, took: UInt64)
+
+    // Scheduled backups.
+    /// `removed`: how many old backups were deleted.
+    case backupSaved(file: String, revision: Int64, bytes: UInt64, took: UInt64, removed: Int)
+    case backupFailed(directory: String, reason: String)
+    /// `newest`: the file with the highest revision.
+    case backupsOfOtherData(directory: String, count: Int, newest: String)
+
+    // Slow operations.
+    case slowSync(took: UInt64, limit: UInt64)
+    case slowCommit(took: UInt64, limit: UInt64)
+    case slowApply(entries: Int, through: LogIndex, took: UInt64, limit: UInt64)
+    case slowRequest(SlowRequest)
+
+    // Users and roles.
+    case requestRejected(RejectedRequest)
+
+    // Other members.
+    case peerLost(MemberName, reason: String)
+    /// This member has never reached the peer since it learned of it.
+    case peerMissing(MemberName, reason: String, since: UInt64)
+    case peerBack(MemberName, after: UInt64)
+
+    // Startup.
+    case unfinishedWriteCut(at: String)
+    case slowRecovery(took: UInt64, entries: Int, revision: Int64)
+
+    /// A rare event without a case of its own, described in words.
+    case note(NoteLevel, String)
+}
+
+extension NodeLogEvent {
+    /// The key by which repeated events are counted. A failure and its recovery share a topic, so the newest event of a
+    /// topic is always the current state.
+    package struct Topic: Hashable, Sendable {
+        package enum Kind: Sendable {
+            case leadership, pause, alarm, membership, compaction, snapshot, slowSync, slowCommit, slowApply,
+                slowRequest, rejection, peer, start, users, plugins, backup, note
+        }
+
+        package var kind: Kind
+        /// A member, or something else that separates events that must not share a count.
+        package var subject: UInt64 = 0
+    }
+
+    package var topic: Topic {
+        switch self {
+        case .leaderElected, .leaderLost: Topic(kind: .leadership)
+        case .stoodStill: Topic(kind: .pause)
+        case .alarmRaised(let type, let member, _, _), .alarmCleared(let type, let member, _):
+            Topic(kind: .alarm, subject: member.id &+ UInt64(type.rawValue))
+        case .memberAdded(let member, _), .memberPromoted(let member, _), .memberRemoved(let member, _),
+            .memberUpdated(let member, _, _):
+            Topic(kind: .membership, subject: member.id)
+        case .usersChanged: Topic(kind: .users)
+        case .pluginsProposed, .pluginsDecided: Topic(kind: .plugins)
+        case .compacted, .defragmented: Topic(kind: .compaction)
+        case .snapshotSent(let member, _, _, _, _): Topic(kind: .snapshot, subject: member.id)
+        case .snapshotReceived: Topic(kind: .snapshot)
+        case .backupSaved, .backupFailed: Topic(kind: .backup)
+        case .backupsOfOtherData: Topic(kind: .backup, subject: 1)
+        case .slowSync: Topic(kind: .slowSync)
+        case .slowCommit: Topic(kind: .slowCommit)
+        case .slowApply: Topic(kind: .slowApply)
+        case .slowRequest: Topic(kind: .slowRequest)
+        case .requestRejected(let request):
+            Topic(kind: .rejection, subject: UInt64(truncatingIfNeeded: request.user.hashValue))
+        case .peerLost(let peer, _), .peerMissing(let peer, _, _), .peerBack(let peer, _):
+            Topic(kind: .peer, subject: peer.id)
+        case .unfinishedWriteCut, .slowRecovery: Topic(kind: .start)
+        case .note(_, let text): Topic(kind: .note, subject: UInt64(truncatingIfNeeded: text.hashValue))
+        }
+    }
+}
+
+/// The severity of a note.
+package enum NoteLevel: Sendable { case info, warning, error }
+
+/// Receives events on any thread; never blocks.
+package typealias LogEventHandler = @Sendable (NodeLogEvent) -> Void
+
+/// A member's id and name. The name is empty until the member has published itself.
+package struct MemberName: Sendable, Equatable {
+    package var id: NodeID
+    package var name: String
+
+    package init(id: NodeID, name: String) {
+        self.id = id
+        self.name = name
+    }
+}
+
+/// Why a leader lost its leadership, as far as this member knows.
+package enum LeaderLoss: Sendable, Equatable {
+    /// A follower did not hear from the leader for this long; nil when the connection to it had already been lost.
+    case silent(UInt64?)
+    /// Another member has a later term.
+    case laterTerm(from: MemberName)
+    /// This leader did not hear from a majority for an election timeout.
+    case noMajority(electionTimeout: UInt64)
+    /// This leader gave up because its log had not become durable for this long.
+    case diskStalled(UInt64)
+    /// This leader transferred leadership, because it was about to stop or on request.
+    case handedOver(to: MemberName)
+    /// This leader was removed from the cluster.
+    case removed
+}
+
+/// Who requested a change.
+package enum Requester: Sendable, Equatable {
+    /// A client of this member, with its address.
+    case client(String)
+    /// A client of another member.
+    case remoteClient
+    /// The cluster itself: the quota, automatic compaction, the comparison of hashes.
+    case automatic
+    case plugin
+}
+
+/// The size of the backend and its quota, in bytes.
+package struct StorageUse: Sendable, Equatable {
+    package var bytes: Int64
+    package var quota: Int64
+}
+
+/// A request that took longer than `log.slow-request`.
+package struct SlowRequest: Sendable, Equatable {
+    package var method = ""
+    /// The first key and the end of the range. Values are never logged.
+    package var key: [UInt8] = []
+    package var rangeEnd: [UInt8] = []
+    /// Number of operations in a transaction.
+    package var operations = 0
+    package var requestBytes = 0
+    package var responseBytes = 0
+    /// Number of keys that a range returned or counted.
+    package var keys: Int64?
+    package var client = ""
+    package var status = ""
+    package var took: UInt64 = 0
+    /// How the time was spent, as far as it is known.
+    package var steps = Steps()
+
+    package struct Steps: Sendable, Equatable {
+        /// Until the replica took the request: plugins and queues.
+        package var queue: UInt64?
+        /// Until the entry was applied: the disks of a majority, then applying.
+        package var log: UInt64?
+        /// Until the leader had confirmed that the read may be served.
+        package var confirm: UInt64?
+        /// Reading the keys.
+        package var read: UInt64?
+        /// There was no leader for part of the time.
+        package var lackedLeader = false
+
+        package init() {}
+    }
+
+    package init() {}
+}
+
+/// A request for which the user lacks permission.
+package struct RejectedRequest: Sendable, Equatable {
+    package var method: String
+    /// Empty if the client is not known.
+    package var user: String
+    /// The first key and the end of the range.
+    package var key: [UInt8]
+    package var rangeEnd: [UInt8]
+    /// The permission that the request needed.
+    package var rule: String
+    package var client: String
+
+    package init(method: String, user: String, key: [UInt8], rangeEnd: [UInt8], rule: String, client: String) {
+        self.method = method
+        self.user = user
+        self.key = key
+        self.rangeEnd = rangeEnd
+        self.rule = rule
+        self.client = client
+    }
+}
+
+/// What the replica knows about a proposal that completed late.
+package struct SlowProposal: Sendable {
+    /// The encoded command.
+    package var entry: [UInt8]
+    /// When the replica took the proposal, and when it was applied or given up.
+    package var since: UInt64
+    package var until: UInt64
+    package var lackedLeader: Bool
+}

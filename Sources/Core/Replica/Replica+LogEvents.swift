@@ -1,0 +1,101 @@
+// Turns applied entries into log events for the operator.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension Replica {
+    func name(_ id: NodeID) -> MemberName {
+        MemberName(id: id, name: machine.member(id)?.name ?? "")
+    }
+
+    /// Reports what an entry changed, if such changes are rare enough for the log.
+    func report(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter)?, _ now: UInt64) {
+        switch effect {
+        case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
+            .membershipChanged, .authenticated, .pluginsStored, .imported,
+            .usersImported, .importEnded:
+            break
+        case .pluginsProposed(let activation):
+            effects.logEvents.append(.pluginsProposed(set: activation.set, by: requester(of: entry, waiter)))
+        case .pluginsDecided(let activation):
+            effects.logEvents.append(.pluginsDecided(activation, name(activation.member)))
+        case .authChanged(let change): effects.logEvents.append(.usersChanged(change, by: requester(of: entry, waiter)))
+        case .compactionStarted(let revision, _):
+            let by = requester(of: entry, waiter)
+            guard var earlier = backend.compaction else {
+                backend.compaction = ActiveCompaction(revision: revision, by: by, since: now)
+                return
+            }
+            earlier.revision = revision
+            earlier.by = by
+            earlier.requests += 1
+            earlier.isCommitting = false
+            backend.compaction = earlier
+        case .alarmChanged(let member, let type, let isRaised):
+            let by = requester(of: entry, waiter)
+            guard isRaised else {
+                effects.logEvents.append(.alarmCleared(type, name(member), by: by))
+                return
+            }
+            // A member only knows the size of its own backend.
+            let quota = member == raft.id && type == .noSpace ? machine.configuration.effectiveQuotaBytes : nil
+            let bytes = machine.storageBytes &+ Int64(backend.pendingBytes)
+            effects.logEvents.append(
+                .alarmRaised(
+                    type, name(member), by: by, use: quota.map { StorageUse(bytes: bytes, quota: $0) }))
+        case .memberUpdated(let id):
+            guard let member = machine.member(id) else { return }
+            let position = reportedMembers.firstIndex { $0.id == id }
+            let was = position.map { reportedMembers[$0] }
+            if let position { reportedMembers[position] = member } else { reportedMembers.append(member) }
+            // The first publication of a new member is not a change.
+            guard let was, was != member, !was.clientURLs.isEmpty || was.peerURLs != member.peerURLs
+            else { return }
+            effects.logEvents.append(.memberUpdated(member, was: was, by: requester(of: entry, waiter)))
+        }
+    }
+
+    /// Reports a membership change that has taken effect.
+    func report(_ changes: [MembershipChange], by waiter: (any ResponseWaiter)?) {
+        let by = waiter?.requester.map(Requester.client) ?? .remoteClient
+        for change in changes {
+            let id = change.memberID
+            let known =
+                machine.member(id) ?? reportedMembers.first { $0.id == id }
+                ?? Member(id: id, name: "", peerURLs: [], clientURLs: [])
+            switch change {
+            case .add: effects.logEvents.append(.memberAdded(known, by: by))
+            case .promote: effects.logEvents.append(.memberPromoted(known, by: by))
+            case .remove: effects.logEvents.append(.memberRemoved(known, by: by))
+            }
+        }
+        reportedMembers = machine.members
+    }
+
+    /// Reports a compaction whose records are all deleted.
+    func reportCompacted(_ now: UInt64) {
+        guard let done = backend.compaction else { return }
+        backend.compaction = nil
+        effects.logEvents.append(
+            .compacted(
+                revision: done.revision, records: done.records, requests: done.requests,
+                took: now &- min(now, done.since), by: done.by))
+    }
+
+    /// Reports a slow proposal to its waiter.
+    func reportSlow(_ queued: QueuedProposal, until: UInt64) {
+        queued.proposal.waiter?.isLate(
+            SlowProposal(
+                entry: queued.proposal.entry, since: queued.since, until: max(until, queued.since),
+                lackedLeader: raft.leader == nil || waiting.leaderLostAt > queued.since))
+    }
+
+    private func requester(of entry: Entry, _ waiter: (any ResponseWaiter)?) -> Requester {
+        // The third byte of a command names its origin (StateMachine/Command.swift).
+        switch entry.data.count > 2 ? Command.Origin(rawValue: entry.data[2]) : nil {
+        case .core?: .automatic
+        case .plugin?: .plugin
+        case .client?, nil: waiter?.requester.map(Requester.client) ?? .remoteClient
+        }
+    }
+}

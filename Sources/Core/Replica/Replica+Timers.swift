@@ -1,0 +1,252 @@
+// Everything that is triggered by time: Raft's ticks, request timeouts, the leader's work on leases and compaction,
+// resigning over a stalled disk, and leaving after removal.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension Replica {
+    /// Does everything that is due at `now`. May be called at any time and must be called at `nextWake`.
+    package func tick(now: UInt64) {
+        if now >= nextTick {
+            countTick(now)
+        } else if now >= leaseWake {
+            tendLeases(now: now)
+        }
+        advanceBackend(now)
+    }
+
+    private func countTick(_ now: UInt64) {
+        // A pause (SIGSTOP, suspend, a stalled disk under the thread) counts as a single tick. Time in which this
+        // process did not run must not trigger an election.
+        let pause = now &- lastTick
+        nextTick = now &+ configuration.tickNanoseconds
+        lastTick = now
+        if pause > configuration.electionNanoseconds { effects.logEvents.append(.stoodStill(pause)) }
+        countLateHeartbeats(pause)
+        if handshakes.peerInfo.isWaiting {
+            wait(now)
+        } else {
+            raft.tick()
+            holdFirstElection(now)
+        }
+        retrySnapshots(now)
+        hurrySnapshots()
+        expire(now)
+        checkTransfer(now)
+        giveUpOverStalledDisk(now)
+        noteLag(now)
+        publish(now)
+        if raft.leader != nil {
+            leaderFound(now: now)
+            resendReport(now)
+        }
+        tendLeases(now: now)
+        if raft.role == .leader, hasAppliedInTerm { runLeaderTimers(now) }
+        if let removedAt, now &- removedAt > 3 &* configuration.electionNanoseconds {
+            effects.isRemoved = true
+        }
+        if let stopDeadline, now >= stopDeadline { effects.isStopped = true }
+    }
+
+    /// Resigns when the disk stalls. The followers can still write, but a leader that cannot would stop them.
+    private func giveUpOverStalledDisk(_ now: UInt64) {
+        guard raft.role == .leader, raft.confState.voters.count > 1,
+            let oldest = persistStarted.first,
+            now &- oldest.at > configuration.electionNanoseconds
+        else { return }
+        statistics.stallResignations &+= 1
+        leadership.stalled = now &- oldest.at
+        raft.resign()
+    }
+
+    // MARK: Timeouts
+
+    private func expire(_ now: UInt64) {
+        let allowed = configuration.requestTimeoutMilliseconds &* 1_000_000
+        guard now > allowed else { return }
+        let deadline = now &- allowed
+        var expired: [QueuedProposal] = []
+        waiting.entries.expire(before: deadline) { expired.append($0) }
+        reject(expired, timeout(before: deadline))
+        if waiting.uncertain.contains(where: { $0.proposal.since < deadline }) {
+            let uncertain = waiting.uncertain
+            waiting.uncertain = uncertain.filter { $0.proposal.since >= deadline }
+            for slot in uncertain where slot.proposal.since < deadline {
+                reject([slot.proposal], timeout(before: deadline))
+            }
+        }
+        while let number = waiting.taggedOrder.first {
+            if let tagged = waiting.tagged[number] {
+                if tagged.since >= deadline { break }
+                _ = waiting.take(number)
+                respondWithTimeout(tagged.kind, deadline)
+            }
+            waiting.taggedOrder.removeFirst()
+        }
+        while let (context, batch) = waiting.confirming.first, let since = batch.first?.since,
+            since < deadline
+        {
+            _ = waiting.takeConfirming(context)
+            statistics.slowReads &+= 1
+            for item in batch { respondWithTimeout(item, deadline) }
+        }
+        if let oldest = readBatch.first, oldest.since < deadline {
+            let batch = readBatch
+            readBatch = batch.filter { $0.since >= deadline }
+            for item in batch where item.since < deadline { respondWithTimeout(item, deadline) }
+        }
+        if waiting.parked.contains(where: { $0.since < deadline }) {
+            let parked = waiting.parked
+            waiting.parked = parked.filter { $0.since >= deadline }
+            // Without a leader, all reads that would have shared a round expire together and count once.
+            if parked.contains(where: { $0.isRead && $0.since < deadline }) { statistics.slowReads &+= 1 }
+            for item in parked where item.since < deadline { respondWithTimeout(item, deadline) }
+        }
+        while let first = changes.first, first.since < deadline {
+            changes.removeFirst()
+            respond(first.requester, .rejected(timeout(before: deadline)))
+        }
+    }
+
+    /// As in etcd, the error depends on whether a leader was lost while the request waited
+    /// (server/etcdserver/v3_server.go, parseProposeCtxErr).
+    private func timeout(before deadline: UInt64) -> NodeError {
+        waiting.leaderLostAt > deadline ? .timedOutByLeaderFailure : .timedOut
+    }
+
+    private func respondWithTimeout(_ kind: PendingRequests.Tagged.Kind, _ deadline: UInt64) {
+        switch kind {
+        case .proposal(let queued): reject([queued], timeout(before: deadline))
+        case .question(_, let waiter), .changes(_, let waiter):
+            respond(waiter, .rejected(timeout(before: deadline)))
+        }
+    }
+
+    private func respondWithTimeout(_ item: ConfirmableRequest, _ deadline: UInt64) {
+        switch item.kind {
+        case .read(let waiter): respond(waiter, .rejected(timeout(before: deadline)))
+        case .question(_, let requester):
+            respond(requester, .rejected(timeout(before: deadline)))
+        }
+    }
+
+    private func respondWithTimeout(_ item: ParkedRequest, _ deadline: UInt64) {
+        switch item {
+        case .proposal(let queued): reject([queued], timeout(before: deadline))
+        case .read(let read): respondWithTimeout(read, deadline)
+        case .question(_, let waiter, _), .changes(_, let waiter, _):
+            respond(waiter, .rejected(timeout(before: deadline)))
+        }
+    }
+
+    // MARK: Timers
+
+    /// Writes the leader's version to the log unless it is the cluster's already.
+    func proposeClusterVersion(_ now: UInt64) {
+        let version = configuration.clusterVersion
+        if machine.clusterVersion != version, !version.isEmpty { proposeOwn(Command.clusterVersion(version), now: now) }
+    }
+
+    private func runLeaderTimers(_ now: UInt64) {
+        proposeClusterVersion(now)
+        if let target = autoCompactor.tick(
+            now: now / 1_000_000, currentRevision: machine.store.currentRevision),
+            target > machine.store.compactRevision
+        {
+            proposeOwn(Command.compact(revision: target, origin: .core), now: now)
+        }
+        if !backend.isCompacting { compactForQuota(now) }
+        watchActivation(now)
+    }
+
+    private func compactForQuota(_ now: UInt64) {
+        let quota = machine.configuration.effectiveQuotaBytes
+        guard
+            let target = quotaCompactor.tick(
+                now: now / 1_000_000, usedBytes: machine.storageBytes, quotaBytes: quota,
+                currentRevision: machine.store.currentRevision, compactRevision: machine.store.compactRevision)
+        else { return }
+        effects.logEvents.append(
+            .note(
+                .warning,
+                "the database uses \(machine.storageBytes) bytes of its quota of \(quota ?? 0); compacting the history "
+                    + "before revision \(target)"))
+        proposeOwn(Command.compact(revision: target, origin: .core), now: now)
+    }
+
+    /// Publishes this member's name and client URLs through the log if they have changed. Repeats the proposal
+    /// until it is applied.
+    func publish(_ now: UInt64) {
+        notePublished()
+        guard !isPublished, raft.leader != nil, now >= publishAt,
+            let known = machine.member(raft.id)
+        else { return }
+        publishAt = now &+ configuration.electionNanoseconds
+        var published = known
+        published.name = member.name
+        published.clientURLs = member.clientURLs
+        proposals.append(
+            QueuedProposal(
+                proposal: Proposal(entry: Command.memberUpdate(published), waiter: nil), since: now))
+    }
+
+    /// Whether a leader has written the cluster's version to the log.
+    package var knowsClusterVersion: Bool {
+        machine.clusterVersion != nil || configuration.clusterVersion.isEmpty
+    }
+
+    func notePublished() {
+        guard let known = machine.member(raft.id) else { return isPublished = false }
+        isPublished = known.name == member.name && known.clientURLs == member.clientURLs
+    }
+
+    // MARK: Stop
+
+    /// Rejects all waiting requests. The host calls this once before it stops.
+    package func rejectAll(_ error: NodeError) {
+        reject(proposals, error)
+        proposals.removeAll()
+        waiting.entries.removeAll { reject([$0.proposal], error) }
+        reject(waiting.uncertain.map(\.proposal), error)
+        waiting.uncertain.removeAll()
+        for number in waiting.tagged.keys.sorted() {
+            guard let tagged = waiting.take(number) else { continue }
+            switch tagged.kind {
+            case .proposal(let queued): reject([queued], error)
+            case .question(_, let waiter), .changes(_, let waiter): respond(waiter, .rejected(error))
+            }
+        }
+        let confirming = waiting.confirming.flatMap(\.batch) + readBatch
+        waiting.confirming.removeAll()
+        readBatch.removeAll()
+        for item in confirming {
+            switch item.kind {
+            case .read(let waiter): respond(waiter, .rejected(error))
+            case .question(_, let requester): respond(requester, .rejected(error))
+            }
+        }
+        for item in waiting.parked {
+            switch item {
+            case .proposal(let queued): reject([queued], error)
+            case .read(let read):
+                if case .read(let waiter) = read.kind { respond(waiter, .rejected(error)) }
+            case .question(_, let waiter, _), .changes(_, let waiter, _):
+                respond(waiter, .rejected(error))
+            }
+        }
+        waiting.parked.removeAll()
+        for queued in changes.removeAll() { respond(queued.requester, .rejected(error)) }
+        for waiter in defragmentation.waiting + (defragmentation.underWay ?? []) {
+            respond(waiter, .rejected(error))
+        }
+        defragmentation = Defragmentation()
+        if let transfer { respond(transfer.waiter, .rejected(error)) }
+        transfer = nil
+        for pending in backend.committingWaiters + backend.compactionWaiters + backend.commitWaiters {
+            respond(pending.waiter, .rejected(error))
+        }
+        backend.committingWaiters.removeAll()
+        backend.compactionWaiters.removeAll()
+        backend.commitWaiters.removeAll()
+    }
+}

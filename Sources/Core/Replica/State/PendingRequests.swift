@@ -1,0 +1,158 @@
+// The requests that wait for something. `ReplicaConfiguration.maxPendingProposals` limits them together. Every request
+// gets a response: when the event it waits for happens, or when it times out.
+
+import DequeModule
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// Who sent a request: a client of this member, or another member on behalf of its own client.
+enum RequestOrigin {
+    case local(any ResponseWaiter)
+    case peer(NodeID, run: UInt64, number: UInt64)
+}
+
+/// A request that only a leader may serve, after it has confirmed its leadership.
+enum LeaderQuery {
+    case renew(Int64)
+    case timeToLive(Int64, withKeys: Bool)
+}
+
+/// A request that is served once leadership has been confirmed after its arrival.
+struct ConfirmableRequest {
+    enum Kind {
+        case read(any ResponseWaiter)
+        case question(LeaderQuery, RequestOrigin)
+    }
+
+    var kind: Kind
+    var since: UInt64
+
+    init(_ kind: Kind, since: UInt64) {
+        self.kind = kind
+        self.since = since
+    }
+}
+
+/// A request that waits for a leader.
+enum ParkedRequest {
+    case proposal(QueuedProposal)
+    case read(ConfirmableRequest)
+    case question(LeaderQuery, any ResponseWaiter, since: UInt64)
+    case changes([MembershipChange], any ResponseWaiter, since: UInt64)
+
+    var since: UInt64 {
+        switch self {
+        case .proposal(let proposal): proposal.since
+        case .read(let read): read.since
+        case .question(_, _, let since), .changes(_, _, let since): since
+        }
+    }
+
+    var isRead: Bool {
+        if case .read(let item) = self, case .read = item.kind { return true }
+        return false
+    }
+}
+
+/// The waiting requests.
+struct PendingRequests {
+    /// This leader's own proposals, by index.
+    var entries = WaiterQueue()
+    /// Proposals of an earlier leadership of this member. This log now has another entry at their index, but
+    /// another member may still hold and commit theirs.
+    var uncertain: [WaiterQueue.Slot] = []
+    /// The term of the last applied entry. Entries of earlier terms that are not applied by now never will be.
+    var appliedTerm: Term = 0
+    /// Requests that were sent to a leader and membership changes in progress, by their number in this run. Numbers
+    /// ascend with time, so `taggedOrder` finds the oldest.
+    var tagged: [UInt64: Tagged] = [:]
+    /// The same numbers in ascending order. Numbers that are no longer in `tagged` are skipped.
+    var taggedOrder: Deque<UInt64> = []
+    /// Requests without a leader, in order of arrival.
+    var parked: [ParkedRequest] = []
+    /// Requests whose confirmation is in flight, by read context. Contexts ascend with time.
+    var confirming: [(context: UInt64, batch: [ConfirmableRequest])] = []
+    /// When the last leader was lost; 0 for never.
+    var leaderLostAt: UInt64 = 0
+    /// The leader of this term has rejected requests. Parked requests go to it again at the next tick, not at once.
+    /// Otherwise both members would be busy with rejections until a new leader is found.
+    var rejection: (term: Term, until: UInt64) = (0, 0)
+    /// The last term in which pending requests to earlier leaders were withdrawn.
+    var questionsTerm: Term = 0
+
+    struct Tagged {
+        enum Kind {
+            /// The command is kept, because it is proposed again if the leader rejects it.
+            case proposal(QueuedProposal)
+            case question(LeaderQuery, any ResponseWaiter)
+            case changes([MembershipChange], any ResponseWaiter)
+        }
+
+        var kind: Kind
+        /// The term of the leader to which it was sent.
+        var term: Term
+        var since: UInt64
+    }
+
+    mutating func add(_ number: UInt64, _ kind: Tagged.Kind, term: Term, since: UInt64) {
+        tagged[number] = Tagged(kind: kind, term: term, since: since)
+        taggedOrder.append(number)
+    }
+
+    /// Removes and returns the requests that were sent to leaders of terms before `term` and satisfy `condition`,
+    /// in order of their numbers.
+    mutating func takeTagged(
+        before term: Term, where condition: (Tagged.Kind) -> Bool
+    ) -> [Tagged] {
+        let numbers = tagged.filter { $0.value.term < term && condition($0.value.kind) }.keys
+        return numbers.sorted().compactMap { tagged.removeValue(forKey: $0) }
+    }
+
+    /// Removes and returns the uncertain proposal whose entry was committed after all.
+    mutating func takeUncertain(index: LogIndex, term: Term) -> QueuedProposal? {
+        guard
+            let position = uncertain.firstIndex(where: { $0.index == index && $0.term == term })
+        else { return nil }
+        return uncertain.remove(at: position).proposal
+    }
+
+    mutating func take(_ number: UInt64) -> Tagged? { tagged.removeValue(forKey: number) }
+
+    mutating func takeConfirming(_ context: UInt64) -> [ConfirmableRequest]? {
+        guard let position = confirming.firstIndex(where: { $0.context == context }) else {
+            return nil
+        }
+        return confirming.remove(at: position).batch
+    }
+}
+
+/// A leadership transfer that a client requested.
+struct PendingTransfer {
+    var target: NodeID
+    var waiter: any ResponseWaiter
+    var since: UInt64
+}
+
+/// Repeats a renewal after the checkpoint that must precede it has been applied. Only the replica uses it.
+final class RenewalAfterCheckpoint: ResponseWaiter {
+    let id: Int64
+    let requester: Box
+    let since: UInt64
+
+    /// Lets a Sendable waiter hold the requester. Only the replica uses it.
+    struct Box: @unchecked Sendable {
+        let value: RequestOrigin
+    }
+
+    init(_ id: Int64, _ requester: RequestOrigin, since: UInt64) {
+        self.id = id
+        self.requester = Box(value: requester)
+        self.since = since
+    }
+
+    var loopIndex: Int { -1 }
+
+    func replicaResponded(_ response: ReplicaResponse) {
+        preconditionFailure("a renewal's checkpoint completed outside the replica")
+    }
+}

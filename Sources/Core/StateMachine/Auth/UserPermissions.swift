@@ -1,0 +1,131 @@
+// What a user may do. The API checks every request with it before it serves or proposes it, and apply checks a command
+// again if users or roles have changed since.
+
+import MoonraftKVCodec
+
+/// The permissions of a user: the union of all roles.
+package struct UserPermissions: Sendable, Equatable {
+    /// The user has the role `root`, which allows everything.
+    package let isRoot: Bool
+    private let readable: KeySpans
+    private let writable: KeySpans
+
+    init(isRoot: Bool, permissions: [AuthPermission]) {
+        self.isRoot = isRoot
+        readable = KeySpans(permissions.filter { $0.allows(.read) })
+        writable = KeySpans(permissions.filter { $0.allows(.write) })
+    }
+
+    /// Whether the user's ranges together cover the whole range. `rangeEnd` has the form of a request.
+    package func allows(
+        _ access: Access, key: UnsafeRawBufferPointer,
+        rangeEnd: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
+    ) -> Bool {
+        isRoot || (access == .read ? readable : writable).covers(key, rangeEnd)
+    }
+
+    /// Checks a command before it is proposed, and when it is applied. The permission that a command needs is decided
+    /// only in `Command.Kind.requiredPermission`.
+    ///
+    /// Whether the user may use a lease is not checked here, because it depends on the keys of the lease; see
+    /// `StateMachine.mayUse`.
+    ///
+    /// - Throws: `permissionDenied`; `malformed` when the body must be read and does not decode.
+    package func check(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) {
+        if isRoot { return }
+        switch kind.requiredPermission {
+        case .none, .anyUser, .lease: return
+        case .root: throw .permissionDenied
+        case .alarm: if try NumberFields(body)[1] != AlarmAction.get.rawValue { throw .permissionDenied }
+        case .keys:
+            switch kind {
+            case .put: try check(try decode(body, as: PutRequestView.init))
+            case .deleteRange: try check(try decode(body, as: DeleteRangeRequestView.init))
+            default: try check(try decode(body) { (bytes) throws(DecodeError) in try TxnRequestView(bytes) })
+            }
+        }
+    }
+
+    /// - Throws: `permissionDenied`.
+    package func check(_ range: RangeRequestView) throws(ApplyError) {
+        try need(.read, range.key, range.rangeEnd)
+    }
+
+    /// Reading is needed too if the response contains the previous value.
+    ///
+    /// - Throws: `permissionDenied`.
+    package func check(_ put: PutRequestView) throws(ApplyError) {
+        let single = UnsafeRawBufferPointer(start: nil, count: 0)
+        try need(.write, put.key, single)
+        if put.prevKV { try need(.read, put.key, single) }
+    }
+
+    /// Reading is needed too if the response contains the previous values.
+    ///
+    /// - Throws: `permissionDenied`.
+    package func check(_ range: DeleteRangeRequestView) throws(ApplyError) {
+        try need(.write, range.key, range.rangeEnd)
+        if range.prevKV { try need(.read, range.key, range.rangeEnd) }
+    }
+
+    /// Checks all comparisons and both branches, whichever of them will run.
+    ///
+    /// - Throws: `permissionDenied`.
+    package func check(_ txn: TxnRequestView) throws(ApplyError) {
+        for compare in txn.compare { try need(.read, compare.key, compare.rangeEnd) }
+        for operation in txn.success { try check(operation) }
+        for operation in txn.failure { try check(operation) }
+    }
+
+    private func check(_ operation: RequestOpView) throws(ApplyError) {
+        switch operation {
+        case .range(let range): try check(range)
+        case .put(let put): try check(put)
+        case .deleteRange(let range): try check(range)
+        case .txn(let txn): try check(txn)
+        case .none: break
+        }
+    }
+
+    private func need(
+        _ access: Access, _ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer
+    ) throws(ApplyError) {
+        if !allows(access, key: key, rangeEnd: rangeEnd) { throw .permissionDenied }
+    }
+}
+
+extension Command.Kind {
+    /// What a client's command needs while authentication is on.
+    package enum RequiredPermission: Sendable {
+        /// No permission and no user.
+        case none
+        case anyUser
+        /// Access to the keys in the message. Leases of its puts are checked like `lease`.
+        case keys
+        /// The caller owns the lease, or may write all its keys.
+        case lease
+        /// Anyone may list alarms, only root may change them.
+        case alarm
+        case root
+    }
+
+    /// The single definition for both the API and apply.
+    package var requiredPermission: RequiredPermission {
+        switch self {
+        case .authenticate: .none
+        case .leaseGrant: .anyUser
+        case .put, .deleteRange, .txn: .keys
+        case .leaseRevoke: .lease
+        case .alarm: .alarm
+        case .compact, .memberURLs, .importData: .root
+        // Only members propose these, with origin `core`.
+        case .leaseCheckpoint, .memberUpdate, .clusterVersion: .root
+        case .authEnable, .authDisable, .userAdd, .userDelete, .userChangePassword, .userGrantRole, .userRevokeRole,
+            .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
+            .root
+        case .pluginChunk, .pluginSet, .pluginActivate: .root
+        // Only members propose these, with origin `core`.
+        case .pluginVote, .pluginConclude: .root
+        }
+    }
+}

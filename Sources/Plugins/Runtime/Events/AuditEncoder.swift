@@ -1,0 +1,117 @@
+/// Writes and counts the audit records of one event loop for plugins that leave this to the node (`hook.records`).
+/// Confined to that loop.
+///
+/// The plugin thread only appends the lines to their files. So a record does not travel between threads with all its
+/// parts, which would cost more than writing it.
+package final class AuditEncoder {
+    private final class Writer {
+        let sink: String
+        let form: AuditRecordJSON
+        let levels: AuditLevels
+        /// Lines that `form` holds.
+        var count = 0
+
+        init(_ plan: RecordPlan.Writer) {
+            sink = plan.sink
+            form = AuditRecordJSON(options: plan.form)
+            levels = plan.levels
+        }
+    }
+
+    private final class Auditor {
+        let plugin: LoadedPlugin
+        let filter: AuditFilter
+        let writers: [Writer]
+        var counter: RecordCounter
+        let calls = HookCounters()
+        var records: UInt64 = 0
+
+        init(_ plugin: LoadedPlugin, _ plan: RecordPlan) {
+            self.plugin = plugin
+            filter = AuditFilter(plugin)
+            writers = plan.writers.map(Writer.init)
+            counter = plan.counter
+            plugin.shared.attach(calls)
+        }
+
+        deinit { plugin.shared.detach(calls) }
+    }
+
+    private let auditors: [Auditor]
+    /// Records since the last ``finish()``, and the size of their lines.
+    package private(set) var count = 0
+    package private(set) var bytes = 0
+    /// The plugins that need the records themselves, and those of them that requests wait for.
+    private let others: [AuditFilter]
+    private let required: [AuditFilter]
+
+    /// Creates an encoder without plugins.
+    package init() {
+        auditors = []
+        others = []
+        required = []
+    }
+
+    package init(_ set: PluginSet) {
+        var auditors: [Auditor] = []
+        var others: [LoadedPlugin] = []
+        for index in set.chain(.audit) {
+            let plugin = set.plugins[index]
+            guard let plan = plugin.recordPlan else {
+                others.append(plugin)
+                continue
+            }
+            auditors.append(Auditor(plugin, plan))
+        }
+        self.auditors = auditors
+        self.others = others.map(AuditFilter.init)
+        required = others.filter(\.needsRecord).map(AuditFilter.init)
+    }
+
+    /// Whether the plugin thread must get the record itself.
+    package func othersUse(_ record: AuditRecord) -> Bool { others.contains { $0.uses(record) } }
+
+    /// Whether a required plugin may write the record. Only then does its request depend on the plugin thread.
+    package func isRequired(_ record: AuditRecord) -> Bool { required.contains { $0.uses(record) } }
+
+    /// Counts a record, and encodes its lines.
+    ///
+    /// - Parameter isWritten: false for a record that only counts in metrics.
+    package func take(_ record: AuditRecord, isWritten: Bool = true) {
+        for auditor in auditors where auditor.filter.wants(record) {
+            auditor.records += 1
+            if !auditor.counter.isEmpty { _ = auditor.counter.count(record, into: auditor.plugin.metrics) }
+            for writer in auditor.writers where isWritten {
+                let choice = writer.levels.choose(record)
+                if choice.level == .none { continue }
+                bytes += writer.form.addLine(record, choice)
+                writer.count += 1
+            }
+            count += 1
+        }
+    }
+
+    /// Publishes the counts, and returns the lines since the last call; nil if there are none.
+    package func finish() -> AuditLines? {
+        if count == 0 { return nil }
+        for auditor in auditors where auditor.records > 0 {
+            auditor.calls.called(.audit, times: auditor.records)
+            auditor.records = 0
+            auditor.counter.flush(into: auditor.plugin.metrics)
+        }
+        count = 0
+        if bytes == 0 { return nil }
+        bytes = 0
+        var taken = AuditLines()
+        for auditor in auditors {
+            for writer in auditor.writers where writer.count > 0 {
+                taken.parts.append(
+                    AuditLines.Part(
+                        plugin: auditor.plugin.id, sink: writer.sink, count: writer.count,
+                        bytes: writer.form.takeLines()))
+                writer.count = 0
+            }
+        }
+        return taken
+    }
+}

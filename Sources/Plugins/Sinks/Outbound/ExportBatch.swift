@@ -1,0 +1,52 @@
+/// A batch of lines for a receiver. Each ends with a newline.
+struct ExportBatch: Sendable, Equatable {
+    var bytes: [UInt8] = []
+    var count = 0
+    /// Identifies batches from before the backlog was last cleared.
+    var epoch = 0
+
+    /// Calls `body` with each line, without its newline.
+    func forEach(_ body: (UnsafeRawBufferPointer) -> Void) {
+        bytes.withUnsafeBytes { bytes in
+            var start = 0
+            while let end = bytes.newline(from: start) {
+                body(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
+                start = end + 1
+            }
+        }
+    }
+}
+
+/// The outcome of sending a batch.
+enum ExportOutcome: Sendable, Equatable {
+    /// The receiver has the first lines.
+    case received(Int)
+    /// The receiver is reachable, but rejects these lines.
+    case rejected(String)
+    /// The batch was probably not received. The receiver may say how many seconds to wait.
+    case failed(String, after: Double?)
+    /// The receiver cannot keep up. Retry after this many seconds.
+    case busy(Double)
+}
+
+/// Sends batches to a receiver. Confined to the event loop of its exporter.
+protocol ExportTransport: AnyObject {
+    /// Sends one batch and calls `done` once, at the latest after the timeout. Only one batch is in flight at a time.
+    func send(_ batch: ExportBatch, _ done: @escaping (ExportOutcome) -> Void)
+    /// Closes the connection until the next batch. A batch in flight gets no outcome.
+    func close()
+}
+
+extension UnsafeRawBufferPointer {
+    /// The offset of the next newline.
+    func newline(from start: Int) -> Int? {
+        guard let base = baseAddress, start < count,
+            let found = memchr(base + start, 0x0A, count - start)
+        else { return nil }
+        return UnsafeRawPointer(found) - base
+    }
+}
+
+#if canImport(Glibc)
+    import Glibc
+#endif

@@ -1,0 +1,69 @@
+/// Decides what to do with a batch after its outcome, and how large the next one is. A pure value.
+///
+/// A receiver may reject a batch because of a single line. So the batch is halved until one line is left, which becomes
+/// a dead letter. If delivery fails, half of the lines are retried with exponential backoff, starting at 0.2 s.
+struct ExportPacer: Sendable, Equatable {
+    static let firstWait = 0.2
+    static let longestWait = 30.0
+    /// The longest delay that a receiver can request, in seconds.
+    static let longestRequest = 600.0
+
+    enum Step: Equatable, Sendable {
+        /// The first lines were received. Continue with the next ones.
+        case drop(Int)
+        /// Retry with a smaller batch.
+        case divide
+        case wait(Double)
+        /// Write these lines to the dead-letter file.
+        case bury(String)
+    }
+
+    private let most: Int
+    /// Seconds after which undelivered lines become dead letters; 0: never.
+    private let patience: Double
+    /// The maximum number of lines in the next batch.
+    private(set) var lines: Int
+    private(set) var problem: String?
+    private var wait = firstWait
+    private var failingSince: Double?
+
+    init(most: Int, patience: Double) {
+        self.most = max(1, most)
+        self.patience = patience
+        lines = self.most
+    }
+
+    /// Call it when the backlog is empty. It resets the retry deadline and the backoff for later lines.
+    mutating func forgetFailures() { (failingSince, wait) = (nil, Self.firstWait) }
+
+    /// - Parameters:
+    ///   - now: monotonic seconds.
+    ///   - jitter: from 0 to 1, so members do not retry at the same moment.
+    mutating func next(after outcome: ExportOutcome, of count: Int, now: Double, jitter: Double) -> Step {
+        switch outcome {
+        case .received(let received):
+            (problem, failingSince, wait) = (nil, nil, Self.firstWait)
+            lines = min(most, max(lines, received) * 2)
+            return .drop(received)
+        case .busy(let seconds): return .wait(seconds)
+        case .rejected(let text):
+            (failingSince, wait) = (nil, Self.firstWait)
+            guard count > 1 else { return .bury(text) }
+            lines = max(1, count / 2)
+            return .divide
+        case .failed(let text, let after):
+            problem = text
+            let since = failingSince ?? now
+            failingSince = since
+            if patience > 0 && now - since >= patience {
+                failingSince = now
+                return .bury(text)
+            }
+            // A slow receiver may manage fewer lines in time.
+            lines = max(1, count / 2)
+            defer { wait = min(wait * 2, Self.longestWait) }
+            let asked = min(after ?? 0, Self.longestRequest)
+            return .wait(max(asked, wait * (0.75 + jitter / 2)))
+        }
+    }
+}

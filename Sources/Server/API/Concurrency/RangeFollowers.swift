@@ -1,0 +1,114 @@
+// Calls of one event loop that wait for keys to change: for the key before them in a queue, or for the keys of an
+// election.
+//
+// They differ from the watchers in the hub. They are only notified of events and read the rest from the store
+// themselves. So nothing is encoded for them, and none can fall behind.
+
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftNode
+import MoonraftRPC
+import NIOCore
+
+/// Waits for keys to change.
+protocol RangeFollower: AnyObject {
+    /// The bytes that it holds while it waits, mostly names.
+    var heldBytes: Int { get }
+    /// Called for each event on a followed key. The follower must copy what it needs later.
+    func changed(_ batch: EventBatch, _ event: EventRecord)
+    /// Called after events were lost. The store has the current state.
+    func eventsLost()
+    /// Users or roles have changed.
+    func permissionsChanged()
+}
+
+/// The followers of one event loop. Confined to that loop.
+final class RangeFollowers {
+    private let context: LoopContext
+    private let index = WatcherIndex<Place>(seed: UInt64.random(in: .min ... .max))
+    private var places: [ObjectIdentifier: Place] = [:]
+    private var subscriber: EventSubscriber?
+    private var heldBytes = 0
+    /// The maximum number of bytes that all followers of a loop may hold. Further followers are rejected.
+    private static let maxHeldBytes = 256 << 20
+
+    /// A follower and its entry in the index.
+    private final class Place {
+        let follower: any RangeFollower
+        let heldBytes: Int
+        var token: WatcherToken?
+
+        init(_ follower: any RangeFollower) {
+            self.follower = follower
+            heldBytes = follower.heldBytes
+        }
+    }
+
+    init(_ context: LoopContext) { self.context = context }
+
+    /// Subscribes to the event bus. Events are queued only while there are followers.
+    func subscribe() {
+        let loop = context.loop
+        let wake = LoopContinuation { [weak self] (_: Void) in self?.drain() }
+        let subscriber = EventSubscriber(
+            maxEvents: context.options.eventQueueLength, maxBytes: context.options.eventQueueBytes,
+            startRevision: context.node.store.currentRevision, isActive: false,
+            notify: { loop.eventLoop.execute { loop.batch { wake.body(()) } } })
+        self.subscriber = subscriber
+        context.node.bus.add(subscriber)
+    }
+
+    /// Notifies the follower of changes in this range from now on. This replaces the range that it followed before. The
+    /// caller must read the current state after this call, so that it misses no change.
+    ///
+    /// - Returns: an error if the follower was rejected, otherwise nil.
+    func add(_ follower: any RangeFollower, key: [UInt8], rangeEnd: [UInt8]) -> RPCStatus? {
+        remove(follower)
+        let place = Place(follower)
+        guard heldBytes + place.heldBytes <= Self.maxHeldBytes else {
+            return RPCStatus(.resourceExhausted, "moonraft: too many calls wait for keys")
+        }
+        heldBytes += place.heldBytes
+        if places.isEmpty { _ = subscriber?.activate() }
+        place.token = key.withUnsafeBytes { key in
+            rangeEnd.withUnsafeBytes { index.add(key: key, rangeEnd: $0, place) }
+        }
+        places[ObjectIdentifier(follower)] = place
+        // Users may have changed before the subscription started.
+        follower.permissionsChanged()
+        return nil
+    }
+
+    func remove(_ follower: any RangeFollower) {
+        guard let place = places.removeValue(forKey: ObjectIdentifier(follower)) else { return }
+        heldBytes -= place.heldBytes
+        if let token = place.token { index.remove(token) }
+        place.token = nil
+        if places.isEmpty { subscriber?.deactivate() }
+    }
+
+    private func drain() {
+        guard !places.isEmpty, let subscriber else { return }
+        let delivery = subscriber.take()
+        for clusterEvent in delivery.events {
+            switch clusterEvent {
+            case .revision(let batch): for event in batch.events { report(batch, event) }
+            case .auth:
+                for place in Array(places.values) where place.token != nil { place.follower.permissionsChanged() }
+            default: break
+            }
+        }
+        if delivery.gap != nil {
+            for place in Array(places.values) where place.token != nil { place.follower.eventsLost() }
+        }
+    }
+
+    private func report(_ batch: EventBatch, _ event: EventRecord) {
+        // A notification may add or remove followers, so iterate over a copy.
+        var reported: [Place] = []
+        batch.with(event.key) { key in
+            index.forEachGroup(matching: key) { reported += $0.watchers }
+        }
+        for place in reported where place.token != nil { place.follower.changed(batch, event) }
+    }
+}

@@ -1,0 +1,108 @@
+// The statistics of this member that every user may see.
+
+import MoonraftNode
+import MoonraftPeering
+import MoonraftRPC
+import MoonraftStateMachine
+import MoonraftWire
+
+/// Builds the messages of `Console.Figures`. Confined to the thread of the feed.
+struct ConsoleStatistics {
+    private let node: Node
+    private let options: APIOptions
+    private let peers: @Sendable () -> [PeerCounters]
+    private var before: (time: UInt64, durations: CallDurations)?
+    /// The latest message.
+    private(set) var latest: [UInt8] = []
+
+    init(node: Node, options: APIOptions, peers: @escaping @Sendable () -> [PeerCounters]) {
+        self.node = node
+        self.options = options
+        self.peers = peers
+    }
+
+    /// - Parameter now: monotonic nanoseconds.
+    mutating func update(_ loops: [LoopStatistics], now: UInt64) {
+        var statistics = Moonraftpb_ConsoleFiguresResponse()
+        addState(&statistics)
+        for loop in loops {
+            statistics.connections += UInt64(clamping: loop.rpc.connectionsOpen)
+            statistics.watchStreams += UInt64(clamping: loop.watchStreams)
+            statistics.watchers += UInt64(clamping: loop.watchers)
+            statistics.slowWatchers += UInt64(clamping: loop.slowWatchers)
+            statistics.waitingRevisions += UInt64(clamping: loop.pendingEvents)
+        }
+        if var durations = loops.first?.rpc.durations {
+            for loop in loops.dropFirst() { durations.add(loop.rpc.durations) }
+            if let before {
+                statistics.milliseconds = max(1, (now &- before.time) / 1_000_000)
+                statistics.calls = Method.allCases.compactMap { Self.calls($0, before.durations, durations) }
+            }
+            before = (now, durations)
+        }
+        latest = encodeMessage(statistics)
+    }
+
+    private func addState(_ statistics: inout Moonraftpb_ConsoleFiguresResponse) {
+        let status = node.status
+        statistics.header.clusterID = node.clusterID
+        statistics.header.memberID = node.memberID
+        statistics.header.revision = node.store.currentRevision
+        statistics.header.raftTerm = status.term.load(ordering: .relaxed)
+        statistics.leader = status.leader.load(ordering: .relaxed)
+        statistics.commitIndex = status.commitIndex.load(ordering: .relaxed)
+        statistics.appliedIndex = status.appliedIndex.load(ordering: .relaxed)
+        statistics.dbSize = Int64(clamping: status.backendBytes.load(ordering: .relaxed))
+        statistics.dbSizeInUse = Int64(clamping: status.backendBytesInUse.load(ordering: .relaxed))
+        statistics.dbSizeQuota = options.quotaBytes ?? 0
+        statistics.keys = Int64(clamping: node.store.statistics.keys)
+        statistics.compactRevision = node.store.compactRevision
+        statistics.alarms = status.activeAlarms.withLock { $0 }.map { alarm in
+            var row = Etcdserverpb_AlarmMember()
+            row.memberID = alarm.member
+            row.alarm = alarm.type == .noSpace ? .nospace : .corrupt
+            return row
+        }
+        let lags = status.followerLag.withLock { $0 }
+        statistics.peers = peers().map { peer in
+            var row = Moonraftpb_ConsolePeer()
+            row.id = peer.id
+            row.connected = peer[.isActive] == 1
+            row.lag = lags.first { $0.member == peer.id }?.entries ?? 0
+            return row
+        }
+    }
+
+    /// The calls of a method between two samples; nil if there were none.
+    private static func calls(
+        _ method: Method, _ before: CallDurations, _ now: CallDurations
+    ) -> Moonraftpb_ConsoleCalls? {
+        guard method.flow == .unary else { return nil }
+        var calls = Moonraftpb_ConsoleCalls()
+        var counts: [UInt64] = []
+        var bounds: [Double] = []
+        var seconds = 0.0
+        for isOK in [true, false] {
+            let (old, new) = (before.doubling(method.id, isOK: isOK), now.doubling(method.id, isOK: isOK))
+            let more = zip(new.counts, old.counts).map { $0 &- $1 }
+            let sum = more.reduce(0, &+)
+            calls.count += sum
+            if !isOK { calls.failed = sum }
+            seconds += new.sumSeconds - old.sumSeconds
+            counts = counts.isEmpty ? more : zip(counts, more).map { $0 &+ $1 }
+            bounds = new.bounds
+        }
+        guard calls.count > 0 else { return nil }
+        calls.method = method.name
+        calls.meanMicroseconds = UInt64(max(0, seconds) * 1e6 / Double(calls.count))
+        var left = calls.count - calls.count / 100
+        for (count, bound) in zip(counts, bounds) {
+            if count >= left {
+                calls.p99Milliseconds = UInt64((bound * 1000).rounded())
+                break
+            }
+            left -= count
+        }
+        return calls
+    }
+}

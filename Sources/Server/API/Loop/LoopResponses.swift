@@ -1,0 +1,44 @@
+// Returns results from other threads to an event loop.
+
+import MoonraftNode
+import MoonraftRPC
+import MoonraftReplica
+
+/// Delivers the replica's responses to one event loop.
+final class LoopResponses: ResponseSink {
+    private let outbox: LoopOutbox<PendingResponse>
+
+    init(_ loop: ServerLoop) {
+        outbox = LoopOutbox(loop) { responses in
+            for index in responses.indices {
+                responses[index].waiter.replicaResponded(responses[index].response)
+            }
+        }
+    }
+
+    func deliver(_ responses: [PendingResponse]) { outbox.push(contentsOf: responses) }
+}
+
+/// Waits for a response from the replica. `body` gets it on the event loop.
+final class PendingQuery: ResponseWaiter, @unchecked Sendable {
+    // Unchecked: it travels to the replica and back, but only the event loop uses it.
+    let loopIndex: Int
+    /// The client, for changes that are logged with their requester.
+    let requester: String?
+    private let body: (ReplicaResponse) -> Void
+
+    init(loopIndex: Int, requester: String? = nil, _ body: @escaping (ReplicaResponse) -> Void) {
+        self.loopIndex = loopIndex
+        self.requester = requester
+        self.body = body
+    }
+
+    func replicaResponded(_ response: ReplicaResponse) { body(response) }
+}
+
+/// A continuation for an event loop. Other threads may pass it on but must not call it.
+final class LoopContinuation<Value>: @unchecked Sendable {
+    let body: (Value) -> Void
+
+    init(_ body: @escaping (Value) -> Void) { self.body = body }
+}

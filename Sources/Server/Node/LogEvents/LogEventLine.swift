@@ -1,0 +1,365 @@
+// Log lines for log events. All messages are in this file; docs/operating/reading-the-log.md explains each of them, and
+// scripts/check-docs.py compares the two.
+//
+// Field names follow etcd where etcd has the field. The message says what happened, `reason` says why, and `advice`
+// says what to do about it.
+
+import MoonraftReplica
+import MoonraftStateMachine
+
+/// One line: level, message and fields.
+package struct LogEventLine: Sendable {
+    package enum Value: Sendable, Equatable {
+        case text(String)
+        case number(Int64)
+    }
+
+    package let level: NoteLevel
+    package let message: String
+    package private(set) var fields: [(name: String, value: Value)] = []
+
+    private init(_ level: NoteLevel, _ message: String) {
+        self.level = level
+        self.message = message
+    }
+
+    package init(_ event: NodeLogEvent) {
+        switch event {
+        // Leadership.
+        case .leaderElected(let leader, let term, let previous, let withoutLeader):
+            self.init(.info, "leader elected")
+            add("leader", leader)
+            add("term", count: term)
+            if let previous { add("previous-leader", previous) }
+            if withoutLeader > 0 { add("without-leader", time: withoutLeader) }
+        case .leaderLost(let leader, let term, let loss):
+            let (level, reason) = Self.text(loss)
+            self.init(level, "leader lost")
+            add("leader", leader)
+            add("term", count: term)
+            add("reason", reason)
+        case .stoodStill(let time):
+            self.init(.warning, "the node was paused")
+            add("took", time: time)
+            add("reason", "the process was stopped, or waited for its disk or a processor")
+
+        // Changes of the replicated state.
+        case .alarmRaised(let type, let member, let by, let use):
+            self.init(.error, "alarm raised")
+            add("alarm", type.wireName)
+            add("member", member)
+            if let use {
+                add("db-size-in-use", size: use.bytes)
+                add("quota", size: use.quota)
+            }
+            add("by", by)
+            add("advice", Self.advice(type))
+        case .alarmCleared(let type, let member, let by):
+            self.init(.info, "alarm cleared")
+            add("alarm", type.wireName)
+            add("member", member)
+            add("by", by)
+        case .memberAdded(let member, let by):
+            self.init(.info, "member added")
+            add("member", MemberName(member))
+            add("peer-urls", member.peerURLs.joined(separator: ","))
+            add("role", member.isLearner ? "learner" : "voter")
+            add("by", by)
+        case .memberPromoted(let member, let by):
+            self.init(.info, "member promoted")
+            add("member", MemberName(member))
+            add("by", by)
+        case .memberRemoved(let member, let by):
+            self.init(.warning, "member removed")
+            add("member", MemberName(member))
+            add("by", by)
+        case .memberUpdated(let member, let was, let by):
+            self.init(.info, "member updated")
+            add("member", MemberName(member))
+            addChange("name", [was.name], [member.name])
+            addChange("peer-urls", was.peerURLs, member.peerURLs)
+            addChange("client-urls", was.clientURLs, member.clientURLs)
+            add("by", by)
+        case .usersChanged(let change, let by):
+            self.init(.info, Self.text(change.kind))
+            switch change.kind {
+            case .authEnable: break
+            case .authDisable: add("reason", "all clients may read and write everything now")
+            case .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission: add("role", change.name.text)
+            default: add("user", change.name.text)
+            }
+            if !change.role.isEmpty { add("role", change.role.text) }
+            add("by", by)
+        case .pluginsProposed(let set, let by):
+            self.init(.info, "checking a plugin set")
+            add("set", count: set)
+            add("by", by)
+        case .pluginsDecided(let activation, let member):
+            self.init(
+                activation.reason.isEmpty ? .info : .warning,
+                activation.reason.isEmpty ? "plugin set in force" : "plugin set refused")
+            add("set", count: activation.set)
+            if activation.reason.isEmpty {
+                add("after-revision", count: activation.revision)
+            } else {
+                add("member", member)
+                add("reason", activation.reason)
+            }
+        case .compacted(let revision, let records, let requests, let took, let by):
+            self.init(.info, "compacted")
+            add("compact-revision", count: revision)
+            add("removed-records", count: records)
+            if requests > 1 { add("requests", count: requests) }
+            add("took", time: took)
+            add("by", by)
+        case .defragmented(let before, let after, let took):
+            self.init(.info, "defragmented")
+            add("size-before", size: Int64(clamping: before))
+            add("size", size: Int64(clamping: after))
+            add("took", time: took)
+
+        // Snapshots.
+        case .snapshotSent(let member, let index, let bytes, let behind, let took):
+            self.init(.info, "snapshot sent")
+            add("remote-peer", member)
+            add("snapshot-index", count: index)
+            add("size", size: Int64(clamping: bytes))
+            add("took", time: took)
+            add("entries-behind", count: behind)
+            add("reason", "the log no longer has the entries that this member needs")
+        case .snapshotReceived(let member, let index, let bytes, let took):
+            self.init(.info, "snapshot received")
+            add("remote-peer", member)
+            add("snapshot-index", count: index)
+            add("size", size: Int64(clamping: bytes))
+            add("took", time: took)
+            add("reason", "this member is new, or was too far behind")
+
+        // Scheduled backups.
+        case .backupSaved(let file, let revision, let bytes, let took, let removed):
+            self.init(.info, "backup saved")
+            add("file", file)
+            add("revision", count: revision)
+            add("size", size: Int64(clamping: bytes))
+            add("took", time: took)
+            if removed > 0 { add("removed-backups", count: removed) }
+        case .backupFailed(let directory, let reason):
+            self.init(.error, "backup failed")
+            add("folder", directory)
+            add("reason", reason)
+        case .backupsOfOtherData(let directory, let count, let newest):
+            self.init(.warning, "backups of other data")
+            add("folder", directory)
+            add("count", count: count)
+            add("newest", newest)
+            add("reason", "this cluster began anew or went back; these files may be all that is left of earlier data")
+            add("advice", "restore the newest one if data is missing; delete them when nobody needs them")
+
+        // Slow operations.
+        case .slowSync(let took, let limit):
+            self.init(.warning, "slow disk")
+            add("operation", "wal_sync")
+            add("took", time: took)
+            add("expected-duration", time: limit)
+            add("advice", "writes wait for this disk: look for other programs that use it")
+        case .slowCommit(let took, let limit):
+            self.init(.warning, "slow disk")
+            add("operation", "backend_commit")
+            add("took", time: took)
+            add("expected-duration", time: limit)
+            add("advice", "if this continues, writes will have to wait: look for other programs that use the disk")
+        case .slowApply(let entries, let index, let took, let limit):
+            self.init(.warning, "slow apply")
+            add("entries", count: entries)
+            add("applied-index", count: index)
+            add("took", time: took)
+            add("expected-duration", time: limit)
+        case .slowRequest(let request):
+            self.init(.warning, "slow request")
+            add(request)
+        case .requestRejected(let request):
+            // The message of the lines about rejections by plugins.
+            self.init(.info, "request refused")
+            if !request.user.isEmpty { add("user", request.user) }
+            add("method", request.method)
+            if !request.key.isEmpty { add("key", Self.escaped(request.key)) }
+            if !request.rangeEnd.isEmpty { add("range-end", Self.escaped(request.rangeEnd)) }
+            add("rule", request.rule)
+            add("remote", request.client)
+
+        // Other members.
+        case .peerLost(let peer, let reason):
+            self.init(.warning, "peer lost")
+            add("remote-peer", peer)
+            add("reason", reason)
+        case .peerMissing(let peer, let reason, let time):
+            self.init(.warning, "peer not reached yet")
+            add("remote-peer", peer)
+            add("tried-for", time: time)
+            add("reason", reason)
+        case .peerBack(let peer, let time):
+            self.init(.info, "peer back")
+            add("remote-peer", peer)
+            add("away-for", time: time)
+
+        // Startup.
+        case .unfinishedWriteCut(let place):
+            self.init(.warning, "cut an unfinished write from the end of the log")
+            add("at", place)
+            add("reason", "the last run ended during this write; no acknowledged write is lost")
+        case .slowRecovery(let took, let entries, let revision):
+            self.init(.warning, "slow recovery")
+            add("took", time: took)
+            add("replayed-entries", count: entries)
+            add("revision", count: revision)
+
+        case .note(let level, let text): self.init(level, text)
+        }
+    }
+
+    /// The summary line for `count` omitted events. `age` is how long ago this one happened, in nanoseconds.
+    func speaking(forOthers count: Int, age: UInt64) -> LogEventLine {
+        var line = self
+        line.add("left-out", count: count)
+        line.add("age", time: age)
+        return line
+    }
+
+    // MARK: Fields
+
+    private mutating func add(_ name: String, _ text: String) { fields.append((name, .text(text))) }
+
+    private mutating func add(_ name: String, count: some BinaryInteger) {
+        fields.append((name, .number(Int64(clamping: count))))
+    }
+
+    private mutating func add(_ name: String, time nanoseconds: UInt64) { add(name, Self.time(nanoseconds)) }
+
+    private mutating func add(_ name: String, size: Int64) { add(name, Self.size(size)) }
+
+    private mutating func add(_ role: String, _ member: MemberName) {
+        add("\(role)-id", String(member.id, radix: 16))
+        if !member.name.isEmpty { add("\(role)-name", member.name) }
+    }
+
+    private mutating func add(_ name: String, _ requester: Requester) {
+        switch requester {
+        case .client(let address): add(name, "client \(address)")
+        case .remoteClient: add(name, "a client of another member")
+        case .automatic: add(name, "the cluster itself")
+        case .plugin: add(name, "a plugin")
+        }
+    }
+
+    private mutating func addChange(_ name: String, _ old: [String], _ new: [String]) {
+        if old == new { return }
+        add("previous-\(name)", old.joined(separator: ","))
+        add("new-\(name)", new.joined(separator: ","))
+    }
+
+    private mutating func add(_ request: SlowRequest) {
+        add("method", request.method)
+        if !request.key.isEmpty { add("key", Self.escaped(request.key)) }
+        if !request.rangeEnd.isEmpty { add("range-end", Self.escaped(request.rangeEnd)) }
+        if request.operations > 0 { add("operations", count: request.operations) }
+        if let keys = request.keys { add("keys", count: keys) }
+        if request.requestBytes > 0 { add("request-size", size: Int64(request.requestBytes)) }
+        if request.responseBytes > 0 { add("response-size", size: Int64(request.responseBytes)) }
+        add("remote", request.client)
+        add("status", request.status)
+        add("took", time: request.took)
+        if let time = request.steps.queue { add("took-queue", time: time) }
+        if let time = request.steps.log { add("took-log", time: time) }
+        if let time = request.steps.confirm { add("took-confirm", time: time) }
+        if let time = request.steps.read { add("took-read", time: time) }
+        if request.steps.lackedLeader { add("reason", "no leader for part of the time") }
+    }
+
+    // MARK: Texts
+
+    private static func text(_ change: Command.Kind) -> String {
+        switch change {
+        case .authEnable: "authentication is on"
+        case .authDisable: "authentication is off"
+        case .userAdd: "user added"
+        case .userDelete: "user removed"
+        case .userChangePassword: "password changed"
+        case .userGrantRole: "role given to a user"
+        case .userRevokeRole: "role taken from a user"
+        case .roleAdd: "role added"
+        case .roleDelete: "role removed"
+        default: "permissions of a role changed"
+        }
+    }
+
+    private static func text(_ loss: LeaderLoss) -> (NoteLevel, String) {
+        func name(_ member: MemberName) -> String {
+            member.name.isEmpty ? String(member.id, radix: 16) : member.name
+        }
+        switch loss {
+        case .silent(let silence?): return (.warning, "no heartbeat for \(time(silence))")
+        case .silent(nil): return (.warning, "the connection to the leader was lost")
+        case .laterTerm(let member): return (.info, "\(name(member)) reported a later term")
+        case .noMajority(let timeout):
+            return (
+                .error,
+                "this member was the leader and lost contact to the majority for \(time(timeout)): "
+                    + "check the other members and the network"
+            )
+        case .diskStalled(let stall):
+            return (
+                .error,
+                "this member was the leader and resigned, because its disk did not finish a write for \(time(stall))"
+            )
+        case .handedOver(let member): return (.info, "this member was the leader and handed over to \(name(member))")
+        case .removed: return (.warning, "this member was the leader and was removed from the cluster")
+        }
+    }
+
+    private static func advice(_ type: AlarmType) -> String {
+        switch type {
+        case .noSpace:
+            "writes are refused: compact, or raise storage.quota, then run moonctl alarm disarm"
+        case .corrupt:
+            "writes are refused, because the members' data differ: replace this member, then run moonctl alarm disarm"
+        }
+    }
+
+    /// Bytes of a key that are shown.
+    private static let maximumKeyBytes = 128
+
+    /// Printable ASCII unchanged, other bytes as `\xNN`, cut after `maximumKeyBytes`.
+    static func escaped(_ key: [UInt8]) -> String {
+        var text = ""
+        for byte in key.prefix(maximumKeyBytes) {
+            if byte >= 0x20, byte < 0x7F, byte != UInt8(ascii: "\\") {
+                text.unicodeScalars.append(Unicode.Scalar(byte))
+            } else {
+                text += (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
+            }
+        }
+        return key.count > maximumKeyBytes ? "\(text)… (\(key.count) bytes)" : text
+    }
+
+    /// A duration with about three significant digits: "1.31s", "12.5ms", "850µs".
+    static func time(_ nanoseconds: UInt64) -> String {
+        let units: [(size: UInt64, name: String)] = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs")]
+        guard let unit = units.first(where: { nanoseconds >= $0.size }) else { return "\(nanoseconds)ns" }
+        let whole = nanoseconds / unit.size
+        let hundredths = nanoseconds % unit.size * 100 / unit.size
+        if whole >= 100 || hundredths == 0 { return "\(whole)\(unit.name)" }
+        if whole >= 10 { return "\(whole).\(hundredths / 10)\(unit.name)" }
+        return "\(whole).\(hundredths < 10 ? "0" : "")\(hundredths)\(unit.name)"
+    }
+
+    /// A size in the units of the configuration, with one digit after the point.
+    static func size(_ bytes: Int64) -> String {
+        let units: [(size: Int64, name: String)] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")]
+        guard let unit = units.first(where: { bytes >= $0.size }) else { return "\(bytes)B" }
+        return "\(bytes / unit.size).\(bytes % unit.size * 10 / unit.size)\(unit.name)"
+    }
+}
+
+extension MemberName {
+    fileprivate init(_ member: Member) { self.init(id: member.id, name: member.name) }
+}

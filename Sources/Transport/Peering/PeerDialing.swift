@@ -1,0 +1,42 @@
+import NIOCore
+import NIOPosix
+
+/// Dials one URL. The future belongs to `loop` and succeeds with a connection that has no owner yet.
+func dialPeer(
+    _ url: String, loop: any EventLoop, configuration: PeerConfiguration
+) -> EventLoopFuture<PeerConnection> {
+    guard let endpoint = PeerEndpoint(url: url) else {
+        return loop.makeFailedFuture(InvalidPeerURL(url: url))
+    }
+    return ClientBootstrap(group: loop)
+        .connectTimeout(configuration.connectTimeout)
+        .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+        .channelOption(.writeBufferWaterMark, value: configuration.waterMark)
+        .channelInitializer { channel in
+            channel.eventLoop.makeCompletedFuture {
+                let pipeline = channel.pipeline.syncOperations
+                if endpoint.isSecure {
+                    guard let make = configuration.makeSecurity else { throw MissingSecurityError() }
+                    try pipeline.addHandlers(make(channel, .dialling(host: endpoint.host)).handlers)
+                }
+                try pipeline.addHandler(
+                    PeerConnection(owner: nil, maxFrameBytes: configuration.maxHandshakeBytes))
+            }
+        }
+        .connect(host: endpoint.host, port: endpoint.port)
+        .flatMapThrowing { channel in
+            try channel.pipeline.syncOperations.handler(type: PeerConnection.self)
+        }
+}
+
+/// A member's URL that cannot be dialled.
+struct InvalidPeerURL: Error, CustomStringConvertible {
+    let url: String
+    var description: String { "\"\(url)\" is not of the form http://HOST:PORT or https://HOST:PORT" }
+}
+
+extension PeerConfiguration {
+    var waterMark: ChannelOptions.Types.WriteBufferWaterMark {
+        .init(low: max(1, writeHighWaterBytes / 4), high: max(2, writeHighWaterBytes))
+    }
+}

@@ -1,0 +1,37 @@
+import NIOCore
+
+/// A client that has connected and sent no request yet.
+///
+/// A transport below HTTP, such as TLS, reports here who the client is, or why it ends the connection. So this module
+/// needs to know nothing of TLS. Only the event loop of the connection may use it.
+package final class AcceptedClient: @unchecked Sendable {
+    package private(set) var peer: PeerAddress
+    private(set) var isRejected = false
+    /// Whether there is a transport below HTTP.
+    let isSecure: Bool
+    let acceptedAt = NIODeadline.now()
+    let share: ClientShare
+    private let loop: ServerLoop
+
+    init(_ channel: any Channel, _ loop: ServerLoop, isSecure: Bool) {
+        self.isSecure = isSecure
+        peer = PeerAddress(channel.remoteAddress)
+        self.loop = loop
+        share = ClientShare(loop)
+    }
+
+    /// The transport has verified the client's certificate, which holds this common name.
+    package func verified(certificateName: String) { peer.certificateName = certificateName }
+
+    func markAsAdminSocket() { peer.isAdminSocket = true }
+
+    /// The connection ends without a request. The first reason is counted and reported.
+    package func refused(_ reason: ConnectionRefusal, _ text: String) {
+        if isRejected { return }
+        isRejected = true
+        loop.refused(reason, peer, text)
+    }
+}
+
+/// Creates the handlers that precede the protocol handlers of an accepted connection, such as a TLS handler.
+package typealias ServerTransport = @Sendable (any Channel, AcceptedClient) throws -> [any ChannelHandler]

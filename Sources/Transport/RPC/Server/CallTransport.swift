@@ -1,0 +1,13 @@
+/// Adapts a call to a client that does not use gRPC, such as one that sends JSON over HTTP/1.1.
+///
+/// It passes the request messages to the call, and receives the response messages. Everything else is as for other
+/// calls: routes, deadlines, limits, metrics. Only the call's loop uses it.
+package protocol CallTransport: AnyObject {
+    /// Whether the client accepts more data. After returning false, call `ServerCall.transportIsWritable` when it does
+    /// again.
+    var isWritable: Bool { get }
+    /// Sends one response message. The bytes are valid only until the method returns.
+    func send(_ message: UnsafeRawBufferPointer)
+    /// Called once after all messages, when the call has ended. Not called if this transport cancelled the call.
+    func finish(_ status: RPCStatus, trailers: [(String, String)])
+}

@@ -1,0 +1,87 @@
+import NIOCore
+
+extension ServerCall: FlushedConnection {
+    /// Begins a call that does not arrive as gRPC. Its response comes at the end of the loop's turn at the earliest.
+    ///
+    /// - Parameters:
+    ///   - metadata: names in lower case, and their values.
+    ///   - peer: the client, with the part of its identity that is valid for this call.
+    ///   - share: the share of the client's connection, to which the call is charged.
+    package static func begin(
+        _ method: MethodID, _ routes: RouteTable, on loop: ServerLoop, transport: any CallTransport,
+        metadata: [(name: [UInt8], value: [UInt8])], timeoutNanoseconds: UInt64?, peer: PeerAddress,
+        share: ClientShare? = nil
+    ) -> ServerCall? {
+        guard let entry = routes.find(method) else { return nil }
+        let call = ServerCall(loop: loop)
+        call.transport = transport
+        for field in metadata {
+            field.name.withUnsafeBytes { name in
+                field.value.withUnsafeBytes { call.metadata.append(name: name, value: $0) }
+            }
+        }
+        call.formerPeer = peer
+        call.arrivedAt = loop.now
+        let hasRoom = share.map(call.join) ?? true
+        call.begin(entry, timeoutNanoseconds: timeoutNanoseconds, isGzip: false)
+        if !hasRoom { call.finish(.unauthenticatedLimit) }
+        return call
+    }
+
+    /// Takes the next message of the request.
+    ///
+    /// - Parameters:
+    ///   - framed: the message with gRPC's prefix of five bytes, which this fills in.
+    ///   - ends: whether it is the last one.
+    package func receive(framed message: consuming [UInt8], ends: Bool) {
+        let length = message.count - 5
+        for place in 0..<4 { message[1 + place] = UInt8(truncatingIfNeeded: length >> (24 - 8 * place)) }
+        message.withUnsafeBytes { _ = receive($0, ends: ends, nil) }
+        if ends { endRequest() }
+    }
+
+    /// The client has sent its whole request.
+    package func endCarriedRequest() { endRequest() }
+
+    /// The client has disconnected.
+    package func cancel() {
+        guard transport != nil else { return }
+        transport = nil
+        closed()
+    }
+
+    /// The server drains.
+    package func drain() { if isOpen { handler?.draining(self) } }
+
+    package func transportIsWritable() { markCarried() }
+
+    /// Passes the output to the transport at the end of the loop's turn. So a handler may still use its call after it
+    /// has responded, and related responses are written together.
+    func markCarried() {
+        guard transport != nil, !isMarked else { return }
+        isMarked = true
+        loop.markDirty(self)
+    }
+
+    func flushMarked() {
+        isMarked = false
+        while output.count > 0, let transport, transport.isWritable {
+            var chunk = loop.takeScratch(ByteBufferAllocator())
+            output.drain(5, into: &chunk)
+            let length = chunk.getInteger(at: chunk.readerIndex + 1, as: UInt32.self) ?? 0
+            chunk.clear()
+            output.drain(Int(length), into: &chunk)
+            chargeOutput()
+            progressAt = loop.now
+            let notifiesHandler = state.sent(isLow: output.count < loop.configuration.writeBufferLowWaterBytes)
+            chunk.withUnsafeReadableBytes { transport.send($0) }
+            loop.returnScratch(chunk)
+            if notifiesHandler, isOpen { handler?.writable(self) }
+        }
+        guard output.count == 0, let transport else { return }
+        if case .sendTrailers = state.drained() {} else if !state.phase.hasEnded { return }
+        let (status, trailers) = (self.status, self.trailers)
+        closed()
+        transport.finish(status, trailers: trailers)
+    }
+}

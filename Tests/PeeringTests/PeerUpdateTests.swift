@@ -1,0 +1,195 @@
+// What connected members tell each other besides messages, and what the transport counts and reports about snapshots.
+import MoonraftRaftCore
+import MoonraftStateMachine
+import NIOConcurrencyHelpers
+import NIOCore
+import NIOPosix
+import Testing
+
+@testable import MoonraftPeering
+@testable import MoonraftReplica
+
+/// A host that lets everybody in and keeps whole values.
+private final class Host: PeerInbox {
+    struct Seen: Sendable {
+        var identities: [PeerIdentity] = []
+        var hellos: [PeerHello] = []
+        var logEvents: [NodeLogEvent] = []
+        var reachable: [NodeID] = []
+        var removals = 0
+    }
+
+    let transport = NIOLockedValueBox<PeerTransport?>(nil)
+    private let seen = NIOLockedValueBox(Seen())
+    var now: Seen { seen.withLockedValue { $0 } }
+
+    func introduced(_ hello: PeerHello) {
+        seen.withLockedValue { $0.hellos.append(hello) }
+        if let handshake = hello.handshake { transport.withLockedValue { $0 }?.respond(handshake: handshake, nil) }
+    }
+    func receivedHello(_ peer: PeerIdentity) { seen.withLockedValue { $0.identities.append(peer) } }
+    func report(_ event: NodeLogEvent) { seen.withLockedValue { $0.logEvents.append(event) } }
+    func peerReachable(_ id: NodeID) { seen.withLockedValue { $0.reachable.append(id) } }
+    func removedFromCluster(_ text: String) { seen.withLockedValue { $0.removals += 1 } }
+    func lookup() -> ClusterDescription { ClusterDescription(clusterID: clusterID, members: [], version: "") }
+    func received(_ messages: [PeerMessage], from: NodeID) {}
+    func peerUnreachable(_ id: NodeID) {}
+    func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
+    func note(_ level: PeerNoteLevel, _ text: String) {}
+}
+
+/// A member for which no time limit ends during a test.
+private final class PatientPeer {
+    let host = Host()
+    let transport: PeerTransport
+    let member: Member
+    private let directory: TemporaryDirectory
+
+    init(_ own: PeerIdentity, _ adjust: (inout PeerConfiguration) -> Void = { _ in }) throws {
+        var limits = PeerConfiguration()
+        (limits.handshakeTimeout, limits.connectTimeout, limits.pingTimeout) = (.hours(1), .hours(1), .hours(1))
+        (limits.idleTimeout, limits.snapshotIdleTimeout, limits.firstContactGrace) = (.hours(1), .hours(1), .hours(1))
+        (limits.retryMinimum, limits.retryMaximum) = (.milliseconds(5), .milliseconds(20))
+        adjust(&limits)
+        directory = try TemporaryDirectory()
+        transport = try PeerTransport(
+            identity: own, configuration: limits, snapshotDirectory: directory.path, inbox: host,
+            group: MultiThreadedEventLoopGroup.singleton)
+        host.transport.withLockedValue { [transport] in $0 = transport }
+        let port = try transport.listen(on: [("127.0.0.1", 0, false)]).first ?? 0
+        member = Member(id: own.memberID, name: own.name, peerURLs: ["http://127.0.0.1:\(port)"], clientURLs: [])
+    }
+
+    func close() {
+        transport.close()
+        host.transport.withLockedValue { $0 = nil }
+    }
+}
+
+@Suite struct PeerUpdateTests {
+    private func wait(sourceLocation: SourceLocation = #_sourceLocation, _ isDone: () -> Bool) throws {
+        try #require((0..<12).contains { _ in eventually(isDone) }, sourceLocation: sourceLocation)
+    }
+
+    private func withPair(
+        _ adjust: (inout PeerConfiguration) -> Void = { _ in }, _ body: (PatientPeer, PatientPeer) throws -> Void
+    ) throws {
+        let one = try PatientPeer(identity(1), adjust)
+        defer { one.close() }
+        let two = try PatientPeer(identity(2), adjust)
+        defer { two.close() }
+        for peer in [one, two] { peer.transport.setMembers([one.member, two.member], removed: []) }
+        try wait { one.host.now.reachable == [2] && two.host.now.reachable == [1] }
+        try body(one, two)
+    }
+
+    @Test func eachChangeIsToldAtOnceOnTheSameConnection() throws {
+        try withPair { one, two in
+            var expected = identity(1)
+            func reported() throws { try wait { two.host.now.identities.last == expected } }
+            try reported()
+            one.transport.setFeeds(["f"])
+            expected.feeds = ["f"]
+            try reported()
+            one.transport.setRates(["r"])
+            expected.rates = ["r"]
+            try reported()
+            one.transport.setBackups(["b"])
+            expected.backups = ["b"]
+            try reported()
+            one.transport.setPlugins(["p"], digest: "d")
+            (expected.plugins, expected.pluginDigest) = (["p"], "d")
+            try reported()
+            expected.peerInfo.membershipIndex = 9
+            one.transport.sendHello(as: expected.peerInfo)
+            try reported()
+            #expect(two.host.now.hellos.last == PeerHello(peer: 1, peerInfo: expected.peerInfo, handshake: nil))
+            #expect(one.host.now.reachable == [2] && one.host.now.logEvents.isEmpty)
+        }
+    }
+
+    @Test func aSnapshotMayHaveExactlyTheLimitAndIsCountedOnBothSides() throws {
+        try withPair({ $0.maxSnapshotBytes = 1000 }) { one, two in
+            let metadata = SnapshotMetadata(index: 77, term: 7, confState: ConfState(voters: [1, 2]))
+            let outcomes = NIOLockedValueBox<[Bool]>([])
+            for (number, size) in [1000, 1001, 1001].enumerated() {
+                one.transport.sendSnapshot(
+                    Message(from: 1, to: 2, term: 8, body: .snapshot(metadata)),
+                    source: BytesSource([UInt8](repeating: 1, count: size))
+                ) { succeeded in outcomes.withLockedValue { $0.append(succeeded) } }
+                try wait { outcomes.withLockedValue { $0.count } > number }
+            }
+            #expect(outcomes.withLockedValue { $0 } == [true, false, false])
+
+            let (sent, got) = (try #require(one.transport.counters.first), try #require(two.transport.counters.first))
+            #expect([sent[.snapshotsSending], sent[.snapshotsSent], sent[.snapshotSendFailures]] == [0, 1, 2])
+            #expect([got[.snapshotsReceiving], got[.snapshotsReceived], got[.snapshotReceiveFailures]] == [0, 1, 2])
+            #expect([sent.snapshotSend, got.snapshotReceive].map { $0.snapshot.counts.reduce(0, +) } == [1, 1])
+            #expect(sent[.sentBytes] > 1000 && got[.receivedBytes] > 1000)
+            guard case .snapshotReceived(MemberName(id: 1, name: "n1"), 77, 1000, _)? = two.host.now.logEvents.first
+            else {
+                Issue.record("\(two.host.now.logEvents)")
+                return
+            }
+        }
+    }
+
+    @Test func aLostPeerIsReportedUnderItsNewestNameAndIsNoLongerActive() throws {
+        try withPair { one, two in
+            var renamed = two.member
+            renamed.name = "other"
+            one.transport.setMembers([renamed], removed: [])
+            // Once the peer knows this, the new name is known too.
+            one.transport.setFeeds(["f"])
+            try wait { two.host.now.identities.last?.feeds == ["f"] }
+            two.close()
+            try wait { !one.host.now.logEvents.isEmpty }
+            let lost: [MemberName?] = one.host.now.logEvents.map {
+                if case .peerLost(let name, _) = $0 { name } else { nil }
+            }
+            #expect(lost == [MemberName(id: 2, name: "other")])
+            let counters = try #require(one.transport.counters.first)
+            #expect([counters[.isActive], counters[.disconnects]] == [0, 1])
+        }
+    }
+
+    @Test func aPeerThatWasNeverReachedIsReportedAfterItsGrace() throws {
+        let one = try PatientPeer(identity(1)) { $0.firstContactGrace = .milliseconds(50) }
+        defer { one.close() }
+        one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [], clientURLs: [])], removed: [])
+        try wait { !one.host.now.logEvents.isEmpty }
+        guard
+            case .peerMissing(MemberName(id: 2, name: "n2"), "it has no peer URL", let since)? = one.host.now.logEvents
+                .first
+        else {
+            Issue.record("\(one.host.now.logEvents)")
+            return
+        }
+        #expect(since >= 50_000_000)
+    }
+
+    /// A member that continued alone with another history lists the others as removed.
+    @Test func aMemberOfAnotherHistoryRemovesNobody() throws {
+        var (own, other) = (identity(1), identity(2))
+        own.peerInfo.incarnation = 11
+        other.peerInfo.incarnations.add(1, 12)
+        let one = try PatientPeer(own)
+        defer { one.close() }
+        let two = try PatientPeer(other)
+        defer { two.close() }
+        two.transport.setMembers([], removed: [1])
+        one.transport.setMembers([two.member], removed: [])
+        try wait { one.host.now.hellos.count > 3 || one.host.now.removals > 0 }
+        #expect(one.host.now.removals == 0)
+        #expect(one.host.now.hellos.last == PeerHello(peer: 2, peerInfo: other.peerInfo, handshake: nil))
+    }
+
+    @Test func aJoiningMemberLearnsWhichMembersHaveRunBefore() throws {
+        var own = identity(2)
+        own.peerInfo.incarnations.add(3, 33)
+        let two = try PatientPeer(own)
+        defer { two.close() }
+        let found = try lookupCluster(at: two.member.peerURLs, identity: identity(3), timeout: .seconds(60))
+        #expect(found.incarnations == own.peerInfo.incarnations && found.version == own.productVersion)
+    }
+}

@@ -1,0 +1,53 @@
+import Testing
+
+@testable import MoonraftPluginSinks
+
+@Suite struct ExportPacerTests {
+    private func pace(most: Int = 100, patience: Double = 0) -> ExportPacer {
+        ExportPacer(most: most, patience: patience)
+    }
+
+    @Test func aRejectedBatchIsHalvedUntilTheBadLineIsAlone() {
+        var pace = pace()
+        var count = 100
+        while count > 1 {
+            #expect(pace.next(after: .rejected("HTTP 400"), of: count, now: 0, jitter: 0) == .divide)
+            #expect(pace.lines == count / 2)
+            count = pace.lines
+        }
+        #expect(pace.next(after: .rejected("HTTP 400"), of: 1, now: 0, jitter: 0) == .bury("HTTP 400"))
+        #expect(pace.next(after: .received(1), of: 1, now: 0, jitter: 0) == .drop(1))
+        #expect(pace.lines == 2)
+    }
+
+    @Test func failuresWaitLongerEachTimeAndASuccessForgetsThem() {
+        var pace = pace()
+        var waits: [Double] = []
+        for _ in 0..<10 {
+            guard case .wait(let seconds) = pace.next(after: .failed("away", after: nil), of: 4, now: 0, jitter: 0.5)
+            else {
+                Issue.record("no wait")
+                return
+            }
+            waits.append(seconds)
+        }
+        #expect(waits[0] == 0.2 && waits[1] == 0.4 && waits[9] == 30)
+        #expect(pace.problem == "away")
+        #expect(pace.next(after: .received(4), of: 4, now: 0, jitter: 0) == .drop(4))
+        #expect(pace.problem == nil)
+        #expect(pace.next(after: .failed("away", after: nil), of: 4, now: 0, jitter: 0.5) == .wait(0.2))
+    }
+
+    @Test func theReceiverMayAskForTimeButNotForever() {
+        var pace = pace()
+        #expect(pace.next(after: .failed("HTTP 429", after: 7), of: 1, now: 0, jitter: 0) == .wait(7))
+        #expect(pace.next(after: .failed("HTTP 429", after: 1e9), of: 1, now: 0, jitter: 0) == .wait(600))
+    }
+
+    @Test func patienceEnds() {
+        var pace = pace(patience: 60)
+        #expect(pace.next(after: .failed("away", after: nil), of: 9, now: 100, jitter: 0.5) == .wait(0.2))
+        #expect(pace.next(after: .failed("away", after: nil), of: 9, now: 159, jitter: 0.5) == .wait(0.4))
+        #expect(pace.next(after: .failed("away", after: nil), of: 9, now: 160, jitter: 0.5) == .bury("away"))
+    }
+}

@@ -1,0 +1,223 @@
+// When the replica compacts, commits to the backend, lets the log go, and compares its data with the others.
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import MoonraftStorage
+import Testing
+
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
+
+@Suite struct CompactionTimerTests {
+    private let minute: UInt64 = 60_000
+
+    private func compactRevision(_ cluster: Cluster, at id: NodeID = 1) throws -> Int64 {
+        try cluster.replica(id).machine.store.compactRevision
+    }
+
+    /// The compactions that a member has reported, without their durations.
+    private func compactions(_ cluster: Cluster) -> [NodeLogEvent] {
+        (cluster.logEvents[1] ?? []).compactMap { event in
+            guard case .compacted(let revision, let records, let requests, _, let by) = event else { return nil }
+            return .compacted(revision: revision, records: records, requests: requests, took: 0, by: by)
+        }
+    }
+
+    /// A sole member at revision 601 with two versions of 300 keys. A compaction needs several steps.
+    private func withHistory(pause: UInt64 = 10) throws -> Cluster {
+        let cluster = try Cluster.led(1) { options in
+            options.replica.compactionBatch = 10
+            options.replica.compactionPauseMilliseconds = pause
+        }
+        for number in 0..<600 { try cluster.put("key\(number % 300)", by: 1) }
+        try cluster.pass(ticks: 1)
+        return cluster
+    }
+
+    // MARK: Automatic compaction
+
+    @Test func revisionModeLooksEveryFiveMinutes() {
+        var compactor = AutoCompactor(.revision(retention: 10), now: 1000)
+        #expect(compactor.tick(now: 1000 + 5 * minute - 1, currentRevision: 50) == nil)
+        #expect(compactor.tick(now: 1000 + 5 * minute, currentRevision: 10) == nil, "nothing is old enough")
+        #expect(compactor.tick(now: 1000 + 10 * minute - 1, currentRevision: 50) == nil)
+        #expect(compactor.tick(now: 1000 + 10 * minute, currentRevision: 11) == 1)
+    }
+
+    @Test(arguments: [(period: 30, times: [30, 60, 90, 120, 150, 180, 210, 240]), (120, [120, 180, 240])])
+    func periodicModeCompactsEveryPeriodButAtLeastHourly(period: Int, times: [Int]) {
+        var compactor = AutoCompactor(.periodic(milliseconds: UInt64(period) * minute), now: 0)
+        var found: [Int: Int64] = [:]
+        for now in 0...240 { found[now] = compactor.tick(now: UInt64(now) * minute, currentRevision: Int64(now) + 1) }
+        #expect(found == Dictionary(uniqueKeysWithValues: times.map { ($0, Int64($0 - period) + 1) }))
+    }
+
+    @Test func theLeaderCompactsWhatIsOlderThanThePeriod() throws {
+        let cluster = try Cluster.led { $0.replica.autoCompaction = .periodic(milliseconds: 10_000) }
+        for _ in 0..<5 { try cluster.put("k", by: 1) }
+        try cluster.pass(ticks: 130)
+        for _ in 0..<5 { try cluster.put("k", by: 1) }
+        #expect(try compactRevision(cluster) < 6)
+        try cluster.pass(ticks: 100)
+        for id in cluster.ids { #expect(try compactRevision(cluster, at: id) == 6) }
+        #expect(compactions(cluster).last == .compacted(revision: 6, records: 4, requests: 1, took: 0, by: .automatic))
+    }
+
+    @Test func theQuotaCompactorHasExactLimits() {
+        func first(used: Int64 = 800, quota: Int64? = 1000, revision: Int64, compacted: Int64 = -1) -> Int64? {
+            var compactor = QuotaCompactor(QuotaCompaction(percent: 80, retention: 100))
+            return compactor.tick(
+                now: 0, usedBytes: used, quotaBytes: quota, currentRevision: revision, compactRevision: compacted)
+        }
+        #expect(first(revision: 110) == nil && first(revision: 111) == 11)
+        #expect(first(revision: 610, compacted: 500) == nil && first(revision: 611, compacted: 500) == 511)
+        #expect(first(used: 799, revision: 500) == nil && first(quota: nil, revision: 500) == nil)
+
+        var compactor = QuotaCompactor(QuotaCompaction(percent: 80, retention: 100))
+        let targets = ([5, 10_004, 10_005] as [UInt64]).map { now in
+            compactor.tick(now: now, usedBytes: 800, quotaBytes: 1000, currentRevision: 500, compactRevision: -1)
+        }
+        #expect(targets == [400, nil, 400])
+    }
+
+    @Test func theLeaderCompactsNearItsQuotaAndSaysSo() throws {
+        let cluster = Cluster(1)
+        cluster.machineConfiguration.quotaBytes = 1_000_000
+        cluster.configure = { $0.replica.quotaCompaction = QuotaCompaction(percent: 90, retention: 5) }
+        try cluster.startAll()
+        try cluster.elect(1)
+        for _ in 0..<19 { try cluster.put("k", by: 1) }
+        try cluster.replica(1).machine.storageBytes = 899_999
+        try cluster.pass(ticks: 2)
+        #expect(try compactRevision(cluster) == -1)
+
+        cluster.logEvents = [:]
+        try cluster.replica(1).machine.storageBytes = 900_000
+        try cluster.pass(ticks: 5)
+        let text = "the database uses 900000 bytes of its quota of 1000000; compacting the history before revision 15"
+        #expect(cluster.logEvents[1]?.first == .note(.warning, text))
+        #expect(compactions(cluster) == [.compacted(revision: 15, records: 13, requests: 1, took: 0, by: .automatic)])
+
+        for _ in 0..<5 { try cluster.put("k", by: 1) }
+        #expect(try cluster.ticks { try compactRevision(cluster) == 20 } == 96, "ten seconds after the first")
+    }
+
+    // MARK: Steps
+
+    @Test func onlyAPhysicalCompactionWaitsUntilTheRecordsAreGone() throws {
+        let cluster = try withHistory()
+        #expect(try cluster.propose(Command.compact(revision: 400), by: 1).wasApplied)
+        try cluster.pass(ticks: 1)
+        let physical = try cluster.propose(Command.compact(revision: 601, physical: true), by: 1, requester: "c")
+        let ticks = try #require(try cluster.ticks { physical.wasApplied })
+        #expect(ticks > 1)
+        let both = NodeLogEvent.compacted(revision: 601, records: 300, requests: 2, took: 0, by: .client("c"))
+        #expect(compactions(cluster) == [both])
+        #expect(try cluster.replica(1).machine.store.recordCount == 300)
+    }
+
+    @Test func aCompactionPausesBetweenItsSteps() throws {
+        func ticksNeeded(pause: UInt64) throws -> Int {
+            let cluster = try withHistory(pause: pause)
+            let asked = try cluster.propose(Command.compact(revision: 601, physical: true), by: 1)
+            return try #require(try cluster.ticks { asked.wasApplied })
+        }
+        let steps = try ticksNeeded(pause: 100)
+        #expect(try steps > 1 && ticksNeeded(pause: 300) == 3 * (steps - 1) + 1)
+    }
+
+    @Test func aCompactionGoesOnAfterACrash() throws {
+        let cluster = try withHistory()
+        try cluster.propose(Command.compact(revision: 601), by: 1)
+        try cluster.pass(ticks: 1)
+        cluster.crash(1)
+        try cluster.start(1)
+        #expect(try cluster.replica(1).machine.store.recordCount > 300)
+        try cluster.pass(ticks: 50)
+        #expect(try cluster.replica(1).machine.store.recordCount == 300)
+    }
+
+    // MARK: Commits
+
+    @Test func aCommitIsDueAfterItsInterval() throws {
+        let cluster = try Cluster.led(1) { $0.replica.backendIntervalMilliseconds = 700 }
+        let replica = try cluster.replica(1)
+        var waits: [Int?] = []
+        for _ in 0..<3 {
+            try cluster.put("k", by: 1)
+            waits.append(try cluster.ticks { replica.pendingBytes == 0 })
+        }
+        #expect(waits.dropFirst() == [7, 7])
+    }
+
+    @Test func aCommitIsDueAfterEnoughEntries() throws {
+        let cluster = try Cluster.led(1) { options in
+            options.replica.backendIntervalMilliseconds = 3_600_000
+            options.replica.backendBatchRecords = 4
+        }
+        try cluster.ask(1) { .commitToBackend($0) }
+        try cluster.pass(ticks: 1)
+        let isCommitted = try (0..<8).map { _ in
+            try cluster.put("k", by: 1)
+            try cluster.pass(ticks: 1)
+            return try cluster.replica(1).pendingBytes == 0
+        }
+        #expect(isCommitted == [false, false, false, true, false, false, false, true])
+    }
+
+    @Test func theLogIsReleasedEverySnapshotCountAndKeepsEntriesForFollowers() throws {
+        let cluster = try Cluster.led(1) { options in
+            options.replica.snapshotCount = 10
+            options.replica.catchUpEntries = 15
+        }
+        let replica = try cluster.replica(1)
+        var releases: [LogRelease] = []
+        for _ in 0..<32 {
+            try cluster.put("k", by: 1)
+            let bytes = replica.pendingBytes
+            try cluster.pass(ticks: 1, for: [])
+            replica.tick(now: cluster.now)
+            let commit = try #require(replica.takeEffects(now: cluster.now).commit)
+            #expect(bytes > 0 && replica.pendingBytes == bytes, "they count until the backend has them")
+            cluster.members[1]?.member.backend.state.apply(commit)
+            replica.handle(.backendCommitted(commit), now: cluster.now)
+            if let release = replica.takeEffects(now: cluster.now).release { releases.append(release) }
+        }
+        // The founding members stand at index 1.
+        #expect(releases.map(\.applied) == [11, 21, 31].map { WALSnapshot(index: $0, term: replica.term) })
+        #expect(releases.map(\.keepFrom) == [1, 6, 16])
+        #expect(releases.map(\.commit) == [11, 21, 31])
+    }
+
+    // MARK: Divergence
+
+    @Test(arguments: [1, 3] as [NodeID]) func theMemberWithAnotherHashGetsTheAlarm(member: NodeID) throws {
+        let cluster = try Cluster.led()
+        for id in cluster.ids { try cluster.give(.compactionHashed(compactRevision: 4, hash: 7), to: id) }
+        #expect(try cluster.replica(1).machine.alarms.isEmpty)
+        for id in cluster.ids {
+            try cluster.give(.compactionHashed(compactRevision: 5, hash: id == member ? 8 : 7), to: id)
+        }
+        let raised = NodeLogEvent.alarmRaised(
+            .corrupt, MemberName(id: member, name: "m\(member)"), by: .automatic, use: nil)
+        for id in cluster.ids {
+            #expect(try cluster.replica(id).machine.alarms == [Alarm(member: member, type: .corrupt)])
+            #expect(cluster.logEvents[id] == [raised])
+        }
+    }
+
+    @Test func aHashIsRepeatedEveryFiveElectionTimeouts() throws {
+        let cluster = try Cluster.led()
+        let report = PeerMessage.report(CompactionReport(from: 2, to: 1, compactRevision: 5, hash: 7))
+        try cluster.give(.compactionHashed(compactRevision: 5, hash: 7), to: 2)
+        #expect(cluster.sent.last == report)
+        #expect(try cluster.ticks { cluster.sent.count { $0 == report } == 2 } == 50)
+    }
+
+    @Test func theHashOfAnUnauthenticatedClientRaisesNoAlarm() throws {
+        let cluster = try Cluster.led(1)
+        try cluster.give(.compactionHashed(compactRevision: 5, hash: 7), to: 1)
+        try cluster.give(.received(.report(CompactionReport(from: 9, to: 1, compactRevision: 5, hash: 8))), to: 1)
+        #expect(try cluster.replica(1).machine.alarms.isEmpty)
+    }
+}
