@@ -42,7 +42,7 @@ import Testing
         let package = try PluginPackage(directory: fixture.root + "/plugins/p")
         let found = PluginLint.errors(package, try PluginManifest(package))
         for error in found { #expect(error.file == "init.lua" && error.line == 5) }
-        return found.map(\.text)
+        return found.map(\.message)
     }
 
     @Test(arguments: [

@@ -176,7 +176,7 @@ enum PluginSetCommands {
         } catch {
             let isLockedOut =
                 error.code == .permissionDenied || error.code == .unauthenticated
-                || error.message == ApplyError.authenticationFailed.text
+                || error.message == ApplyError.authenticationFailed.message
             if isLockedOut { return nil }
             session.explain(session.client)
             throw CommandError(.error, error.clientText)

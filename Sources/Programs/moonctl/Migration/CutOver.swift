@@ -93,7 +93,7 @@ struct CutOver {
                 try target.finish()
             } catch {
                 // An earlier attempt has succeeded, and its response was lost.
-                if error.message != ApplyError.notImporting.text { throw error }
+                if error.message != ApplyError.notImporting.message { throw error }
             }
         }
         guard let reason else { return }

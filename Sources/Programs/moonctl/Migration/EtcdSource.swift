@@ -57,7 +57,7 @@ final class EtcdSource {
             let _: Etcdserverpb_RangeResponse = try call(.range, request)
             return false
         } catch {
-            if error.message == ApplyError.compacted.text { return true }
+            if error.message == ApplyError.compacted.message { return true }
             throw error
         }
     }

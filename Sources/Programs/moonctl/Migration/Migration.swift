@@ -98,10 +98,10 @@ final class Migration {
         do throws(RPCStatus) {
             try target.begin()
         } catch {
-            if error.message == ApplyError.importing.text {
+            if error.message == ApplyError.importing.message {
                 throw Stop("data of another etcd cluster is already being imported")
             }
-            guard error.message == ApplyError.importOver.text else { throw error }
+            guard error.message == ApplyError.importOver.message else { throw error }
             announce("the data of this etcd cluster has already been imported, and the new cluster accepts writes")
             if try !source.rejectsWrites() {
                 bar.erase()
