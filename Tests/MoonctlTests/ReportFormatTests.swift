@@ -162,7 +162,7 @@ import Testing
         }
         #expect(
             try text(response, .simple) == "1, old, 1970-01-02T00:00:00Z, n v 0123456789ab\n" + states.joined()
-                + "Set 4 is checked by the members; 2 have agreed\nSet 3 was refused by member 1a: no")
+                + "Set 4 is checked by the members; 2 have agreed\nSet 3 was rejected by member 1a: no")
         let json = try text(response, .json)
         #expect(
             json.contains(

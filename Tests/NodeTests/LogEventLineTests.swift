@@ -122,19 +122,19 @@ import Testing
         expect(
             .requestRejected(
                 RejectedRequest(method: "M", user: "u", key: [0x61], rangeEnd: [0], rule: "read", client: "x")),
-            "info: request refused: user=u method=M key=a range-end=\\x00 rule=read remote=x")
+            "info: request rejected: user=u method=M key=a range-end=\\x00 rule=read remote=x")
         expect(
             .requestRejected(RejectedRequest(method: "M", user: "", key: [], rangeEnd: [], rule: "root", client: "x")),
-            "info: request refused: method=M rule=root remote=x")
+            "info: request rejected: method=M rule=root remote=x")
     }
 
     @Test func linesAboutPlugins() {
         expect(.pluginsProposed(set: 4, by: .client("x")), "info: checking a plugin set: set#4 by=client x")
         var activation = PluginActivation(id: 9, set: 4)
         activation.revision = 77
-        expect(.pluginsDecided(activation, nameless), "info: plugin set in force: set#4 after-revision#77")
+        expect(.pluginsDecided(activation, nameless), "info: plugin set active: set#4 after-revision#77")
         activation.reason = "no"
-        expect(.pluginsDecided(activation, nameless), "warning: plugin set refused: set#4 member-id=b2 reason=no")
+        expect(.pluginsDecided(activation, nameless), "warning: plugin set rejected: set#4 member-id=b2 reason=no")
     }
 
     @Test func linesAboutDataAndBackups() {

@@ -52,7 +52,7 @@ import Testing
                 "peer protocol version 9, this member speaks 1"
             ),
             ("a broken handshake", frame(.hello, Array("MRPEER".utf8) + [1, 0, 0xFF]), "malformed handshake"),
-            ("another handshake", good + frame(.hello, Array("something else".utf8)), "a second greeting"),
+            ("another handshake", good + frame(.hello, Array("something else".utf8)), "a second Hello"),
             ("a wrong checksum", good + wrongChecksum, "wrong checksum"),
             (
                 "a spoofed sender", good + frame(.message, heartbeat(3, 2, 1).encoded()),

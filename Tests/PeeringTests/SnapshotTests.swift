@@ -310,10 +310,10 @@ import Testing
             }
         }
         #expect(eventually { outcomes.withLockedValue { $0[2] } == false })
-        #expect(one.inbox.hasNote("2 others are under way"))
+        #expect(one.inbox.hasNote("2 others are in progress"))
         // The two others end because nobody answers the handshake.
         #expect(eventually { outcomes.withLockedValue { $0.count } == 3 })
-        #expect(one.inbox.hasNote("no answer to the handshake"))
+        #expect(one.inbox.hasNote("no response to the handshake"))
     }
 
     @Test func closingFailsTransfersAndLeftoversGoAtStart() throws {

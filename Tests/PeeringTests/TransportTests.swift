@@ -269,7 +269,7 @@ import Testing
         try #require(eventually { one.inbox.now.removal.count == 1 })
         #expect(
             one.inbox.now.removal[0].contains(
-                "member 1 (n1) at http://127.0.0.1:1 was removed from the cluster cdf818194e3a8c32; told by member 2 (n2)"
+                "member 1 (n1) at http://127.0.0.1:1 was removed from the cluster cdf818194e3a8c32; reported by member 2 (n2)"
             ))
         usleepMilliseconds(100)
         #expect(one.inbox.now.removal.count == 1)
@@ -296,7 +296,7 @@ import Testing
         let one = try TestPeer(1, configuration: configuration)
         defer { one.close(); mute.close() }
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [mute.url], clientURLs: [])], removed: [])
-        #expect(eventually { one.inbox.hasNote("no answer to the handshake") })
+        #expect(eventually { one.inbox.hasNote("no response to the handshake") })
     }
 
     @Test func anUnauthenticatedClientsWordDoesNotRemoveAnybody() throws {
@@ -314,7 +314,7 @@ import Testing
         let one = try TestPeer(1)
         defer { one.close(); stranger.close() }
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [stranger.url], clientURLs: [])], removed: [])
-        #expect(eventually { one.inbox.hasNote("answers in place of member 2") })
+        #expect(eventually { one.inbox.hasNote("responds in place of member 2") })
         #expect(one.inbox.now.reachable.isEmpty)
     }
 
@@ -329,7 +329,7 @@ import Testing
             try #require((0..<6).contains { _ in eventually { isDone(one.inbox.now) } })
         }
         func warnings(_ seen: RecordingInbox.Seen) -> Int {
-            seen.notes.count { $0.contains("answers in place of member 2") && $0.hasSuffix("trying again") }
+            seen.notes.count { $0.contains("responds in place of member 2") && $0.hasSuffix("trying again") }
         }
         try dial(stranger) { warnings($0) == 1 }
         try dial(two) { !$0.reachable.isEmpty }

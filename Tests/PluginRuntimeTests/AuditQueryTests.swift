@@ -198,7 +198,7 @@ import Testing
             {"id":"night","verdict":"would_deny","text":"not now"}]}
             """
         let lines = AuditView.rows([Array(record.utf8)]).map(AuditView.line)
-        #expect(lines == ["2023-11-14 22:13:20.000Z  done     -    plugin night would refuse: not now  [id r]"])
+        #expect(lines == ["2023-11-14 22:13:20.000Z  done     -    plugin night would reject: not now  [id r]"])
     }
 
     @Test func onlyTheNewestAreKept() {

@@ -129,7 +129,7 @@ import Testing
                 "errors_total authz result 2", "denies_total authz 4", "vm_rebuilds_total 1",
             ])
         #expect(fixture.logged("hook failed").first == "error hook=authz reason=lua error=x")
-        #expect(fixture.logged("request refused").count == 4)
+        #expect(fixture.logged("request rejected").count == 4)
     }
 
     @Test func hooksBesideRequestsAreCountedToo() throws {
@@ -181,7 +181,7 @@ import Testing
             _ = loop.authorize(request, PluginIdentity(user: "u"))
         }
         #expect(
-            fixture.logged("request refused") == [
+            fixture.logged("request rejected") == [
                 "warn hook=authz rpc=put key=\(key) user=u reason=no",
                 "warn hook=authz rpc=txn key=\(key)… operations=2 user=u reason=no",
                 "warn hook=authz rpc=lease_grant lease=ff name=n user=u reason=no",
@@ -201,7 +201,7 @@ import Testing
         #expect(outcome.decisions.map(\.detail?.text) == ["b", "c"])
         #expect(outcome.decisions.allSatisfy { $0.verdict == (isEnforced ? .deny : .wouldDeny) })
         #expect(series(loop.set).last == "\(isEnforced ? "denies" : "warns")_total admit_validate 2")
-        #expect(fixture.logged("request refused").count == (isEnforced ? 2 : 0))
+        #expect(fixture.logged("request rejected").count == (isEnforced ? 2 : 0))
         #expect(fixture.logged("would deny").count == (mode == "warn" ? 2 : 0))
         #expect(loop.set.recentWarnings.count == (mode == "warn" ? 1 : 0))
         loop.beginRequest()

@@ -83,7 +83,7 @@ import Testing
         request.credential = .token([0x78])
         _ = loop.authenticate(request)
         #expect(
-            fixture.logged("credential refused") == [
+            fixture.logged("credential rejected") == [
                 "warn hook=authn kind=password user=ann peer=h:1 reason=refused",
                 "warn hook=authn kind=token peer=h:1 reason=no plugin knows it",
             ])

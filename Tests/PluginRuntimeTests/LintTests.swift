@@ -197,7 +197,7 @@ import Testing
     @Test func aSetLogsErrorsAndLoads() throws {
         let fixture = try PluginFixture()
         _ = try fixture.loop(hook: "admit_validate", body: "if a.key == '/x' then kv.gett() end")
-        let line = fixture.log.all.first { $0.message == "mistake in a plugin" }
+        let line = fixture.log.all.first { $0.message == "error in plugin code" }
         #expect(line?.fields.first?.value.hasSuffix("p/init.lua:3") == true)
     }
 }

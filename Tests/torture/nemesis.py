@@ -334,7 +334,7 @@ class Nemesis:
         try:
             status = victim.process.wait(SETTLE)
             # It asks the others who belongs to the cluster. Other faults may keep them from answering.
-            while "no member answers" in victim.log_text().splitlines()[-1] and time.monotonic() < deadline:
+            while "no member responds" in victim.log_text().splitlines()[-1] and time.monotonic() < deadline:
                 victim.reap(1)
                 time.sleep(0.5)
                 victim.spawn()

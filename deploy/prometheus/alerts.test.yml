@@ -16,7 +16,7 @@ tests:
           - exp_labels: {instance: "c:2379", job: "moonraft", severity: "warning"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-member-is-down
-              summary: "c:2379 does not answer."
+              summary: "c:2379 does not respond."
 
   - name: No majority is left
     interval: 1m

@@ -11,7 +11,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} does not respond."
           runbook_url: docs/operating/runbook.md#a-member-is-down
 
       - alert: MoonraftNoQuorum

@@ -114,7 +114,7 @@ extension RaftCore {
         }
     }
 
-    /// Refuses to make a learner a voter while it is far behind. Until it catches up, it could not contribute to
+    /// Rejects the promotion of a learner while it is far behind. Until it catches up, it could not contribute to
     /// any quorum.
     private func checkCaughtUp(_ change: ConfigChange) throws(ConfigChangeError) {
         let percent = UInt64(configuration.learnerPromotionPercent)

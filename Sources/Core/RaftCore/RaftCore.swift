@@ -98,7 +98,7 @@ package struct RaftCore: Sendable {
 
     /// Starts a member from its durable state.
     ///
-    /// New cluster: every initial member starts with `HardState.founding`, `RaftLog.founding`, applied index 1 and the
+    /// New cluster: every initial member starts with `HardState.bootstrap`, `RaftLog.bootstrap`, applied index 1 and the
     /// same membership. Joining member: it starts with `HardState()`, `RaftLog()`, applied index 0 and no membership,
     /// and receives a snapshot first.
     ///

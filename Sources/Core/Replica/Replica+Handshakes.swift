@@ -218,7 +218,7 @@ extension Replica {
         let limit = configuration.bootstrapWaitMilliseconds &* 1_000_000
         if limit > 0, waited >= limit {
             effects.complaint = """
-                this member continues without \(names), which did not answer for \(limit / 1_000_000) ms \
+                this member continues without \(names), which did not respond for \(limit / 1_000_000) ms \
                 (cluster.founding-wait)
                 """
             takePart(now)

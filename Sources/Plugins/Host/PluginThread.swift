@@ -165,7 +165,7 @@ package final class PluginThread: Sendable {
             metadata["key"] = "\(String(decoding: key.prefix(128), as: UTF8.self))"
         }
         if dropped > 0 { metadata["lines_left_out"] = "\(dropped)" }
-        logger.warning("request refused", metadata: metadata)
+        logger.warning("request rejected", metadata: metadata)
     }
 
     /// - Parameter bytes: the size of the job's records.

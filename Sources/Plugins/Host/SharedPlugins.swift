@@ -190,7 +190,7 @@ package final class SharedPlugins: Sendable {
                     missing?.mayAuthenticate == false ? .ofPolicies : .ofAuthentication, ordering: .relaxed)
                 if problem == "\(error)" { return }
                 owner.logger.error(
-                    "the plugins of the cluster cannot be loaded; requests are refused",
+                    "the plugins of the cluster cannot be loaded; requests are rejected",
                     metadata: ["set": "\(cluster.active)", "reason": "\(error)"])
             }
         }

@@ -76,7 +76,7 @@ extension Checker {
         let fits = history.version(of: key, at: before) != nil || history.count(at: before) < limit
         require(
             fits == (result.error == nil) && fits == (result.events != nil),
-            "put \(operation.number) of \(text(key)) with a limit of \(limit) keys is \(fits ? "refused" : "applied") "
+            "put \(operation.number) of \(text(key)) with a limit of \(limit) keys is \(fits ? "rejected" : "applied") "
                 + "after revision \(before)")
         if !fits { requirementsFailed += 1 }
     }

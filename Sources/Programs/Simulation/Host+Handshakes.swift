@@ -65,7 +65,7 @@ extension Simulation {
             do {
                 try process.incarnations.save(incarnations)
             } catch {
-                trace.write(now, "m\(member.id) roster: \(error)")
+                trace.write(now, "m\(member.id) incarnations: \(error)")
                 checker.require(member.disk.hasFailed, "member \(member.id): \(error)")
                 stop(member, losesPower: hostRandom.chance(knobs.powerLossPerMille))
             }

@@ -121,7 +121,7 @@ struct Knobs {
 
     /// One line for the trace and for a failing seed.
     var summary: String {
-        "founders=\(initialMembers) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
+        "initial=\(initialMembers) tick=\(tick / millisecond)ms election=\(electionTicks) heartbeat=\(heartbeatTicks) "
             + "preVote=\(preVote) loss=\(lossPerMille) duplicate=\(duplicatePerMille) reorders=\(reorders) "
             + "catchUp=\(catchUpEntries) snapshotCount=\(snapshotCount) segment=\(segmentBytes) "
             + "clients=\(clients) keys=\(keys) membership=\(changesMembership) disks=\(breaksDisks) empties=\(emptiesDisks)"

@@ -126,7 +126,7 @@ extension Simulation {
         rest(operation.client)
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     func responded(
         _ number: UInt64, _ response: ReplicaResponse, _ member: SimulatedMember, _ process: MemberProcess

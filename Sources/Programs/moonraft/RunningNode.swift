@@ -104,7 +104,7 @@ final class RunningNode {
         }
         // A member that was down first learns the cluster's current plugins.
         if !node.isSoleVoter, !server.waitUntilCaughtUp(seconds: 3), evicted.reason == nil {
-            logger.warning("no leader yet; serializable reads are judged by the plugins that this member knows")
+            logger.warning("no leader yet; serializable reads are evaluated by the plugins that this member knows")
         }
         if !sharedPlugins.waitUntilLoaded(seconds: 30) {
             logger.warning("the plugins of the cluster are not loaded yet; requests will wait")

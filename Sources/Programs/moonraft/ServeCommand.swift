@@ -104,7 +104,7 @@ struct ServeCommand: ParsableCommand {
     private func warnOfReaders(_ dataDirectory: String, _ logger: Logger) {
         guard let mode = PosixDisk().openPermissions(dataDirectory) else { return }
         logger.warning(
-            "other users have access to the data folder, which contains keys and credentials; set its mode to 0700",
+            "other users have access to the data directory, which contains keys and credentials; set its mode to 0700",
             metadata: ["data": "\(dataDirectory)", "mode": "0\(String(mode, radix: 8))"])
     }
 
@@ -113,7 +113,7 @@ struct ServeCommand: ParsableCommand {
         _ settings: NodeConfiguration, _ logger: Logger
     ) throws {
         guard let done = try ForceNewCluster.run(NodeOptions(settings)) else {
-            return logger.warning("--force-new-cluster has no effect: the data folder contains no member yet")
+            return logger.warning("--force-new-cluster has no effect: the data directory contains no member yet")
         }
         logger.warning(
             "this member continues alone; from now on, start it without --force-new-cluster",

@@ -233,7 +233,7 @@ package final class Node: Sendable {
         }
     }
 
-    /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.answer`.
+    /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.respond`.
     package func receivedHello(_ hello: PeerHello) { mailbox.post(.receivedHello(hello)) }
 
     /// A peer can be reached again.
@@ -254,7 +254,7 @@ package final class Node: Sendable {
     /// The directory for snapshots that the transport receives.
     package var snapshotDirectory: String { files.directory }
 
-    // MARK: Requests. Answers come to the waiter on its event loop.
+    // MARK: Requests. Responses go to the waiter on its event loop.
 
     /// Runs the replica's turns unless another thread is running them. An event loop calls this at the end of a
     /// round in which it requested a turn (`TurnScheduler`).

@@ -197,7 +197,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     /// Handles a repeated Hello, with which a connected member reports changes. Its identity must stay the same.
     private func receivedRepeatedHello(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
         guard let hello = try? Hello(decoding: payload, isRejection: false), hello.sender.memberID == peerID
-        else { return violation("a second greeting that is another member's or malformed", connection) }
+        else { return violation("a second Hello that is malformed or from another member", connection) }
         context.inbox.introduced(
             PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil))
         context.inbox.receivedHello(hello.sender)
@@ -265,7 +265,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             if connection.securityRejection != nil {
                 context.noteUnknownPeer("refused", connection, reason)
             } else if isSecure, !connection.isClosedHere {
-                context.noteUnknownPeer("lost", connection, "\(reason); it may have refused this member's certificate")
+                context.noteUnknownPeer("lost", connection, "\(reason); it may have rejected this member's certificate")
             } else {
                 context.noteUnknownPeer("closed", connection, reason)
             }

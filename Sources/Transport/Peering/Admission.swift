@@ -88,7 +88,7 @@ enum Admission {
 
     /// The message for a removed member.
     static func removalText(_ member: String, _ own: PeerIdentity) -> String {
-        "\(member) was removed from the cluster \(hex(own.clusterID)); told by \(own.description)"
+        "\(member) was removed from the cluster \(hex(own.clusterID)); reported by \(own.description)"
     }
 
     /// Checks an acceptor's welcome.
@@ -101,7 +101,7 @@ enum Admission {
         guard peer.memberID == target else {
             throw Rejection(
                 code: .targetMismatch,
-                message: "\(peer.description) answers in place of member \(hex(target))")
+                message: "\(peer.description) responds in place of member \(hex(target))")
         }
     }
 

@@ -11,7 +11,7 @@ package struct ClusterLookupError: Error, CustomStringConvertible, Sendable {
 
     package var description: String {
         attempts.isEmpty
-            ? "no peer URL to ask" : "no member answers: " + attempts.joined(separator: "; ")
+            ? "no peer URL to ask" : "no member responds: " + attempts.joined(separator: "; ")
     }
 }
 
@@ -89,7 +89,7 @@ private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
                 end(.success(cluster))
             case .rejection:
                 let response = try Hello(decoding: payload, isRejection: true)
-                end(.failure(LookupFailure(message: "refused: \(printable(response.rejection?.message ?? ""))")))
+                end(.failure(LookupFailure(message: "rejected: \(printable(response.rejection?.message ?? ""))")))
             default: end(.failure(LookupFailure(message: "unexpected frame of kind \(kind)")))
             }
         } catch {

@@ -223,7 +223,7 @@ final class PeerHub: @unchecked Sendable {
         guard !context.isClosed else { return reject("the transport is closing") }
         guard let link = links[id] else { return reject("unknown member") }
         guard outgoingSnapshots.count < context.configuration.maxOutgoingSnapshots else {
-            return reject("\(outgoingSnapshots.count) others are under way")
+            return reject("\(outgoingSnapshots.count) others are in progress")
         }
         lastTransfer += 1
         let number = lastTransfer

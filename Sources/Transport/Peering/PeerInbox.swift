@@ -12,7 +12,7 @@ package protocol PeerInbox: AnyObject, Sendable {
     /// and the sender of every message; `to` is always this member.
     func received(_ messages: [PeerMessage], from: NodeID)
     /// Handles a peer's Hello or its response to this member's Hello. If the Hello has a handshake number, it waits for
-    /// `PeerTransport.answer`.
+    /// `PeerTransport.respond`.
     func introduced(_ hello: PeerHello)
     /// From now on, messages can be sent to this peer.
     func peerReachable(_ id: NodeID)

@@ -221,7 +221,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private func rejected(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
         guard let response = try? Hello(decoding: payload, isRejection: true),
             let rejection = response.rejection
-        else { return connection.close("malformed refusal") }
+        else { return connection.close("malformed rejection") }
         // Only the member that was dialled may tell this member to stop. For any other sender, try again.
         let isOurs = response.sender.clusterID == context.identity.clusterID && response.sender.memberID == id
         if isOurs, context.identity.memberID == response.targetID {
@@ -334,7 +334,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         switch state {
         case .handshaking(let connection, let since):
             if since + context.configuration.handshakeTimeout <= now {
-                connection.close("no answer to the handshake")
+                connection.close("no response to the handshake")
             }
         case .open(let connection):
             if !reportedDrops, counters.sentFailures > failuresAtOpen {

@@ -91,7 +91,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         case (.welcome, .handshaking): welcomed(payload, connection)
         case (.rejection, .handshaking):
             let response = try? Hello(decoding: payload, isRejection: true)
-            fail("refused: \(printable(response?.rejection?.message ?? "malformed refusal"))")
+            fail("rejected: \(printable(response?.rejection?.message ?? "malformed rejection"))")
         case (.snapshotResult, .streaming), (.snapshotResult, .waiting): receivedResult(payload)
         default: fail("unexpected frame of kind \(kind)")
         }
@@ -189,7 +189,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         switch state {
         case .dialling, .ended: break
         case .handshaking:
-            if progressAt + limits.handshakeTimeout <= now { fail("no answer to the handshake") }
+            if progressAt + limits.handshakeTimeout <= now { fail("no response to the handshake") }
         case .streaming:
             if progressAt + limits.snapshotIdleTimeout <= now { fail("no progress") }
         case .waiting:

@@ -94,7 +94,7 @@ final class TLSSession: @unchecked Sendable {
         return ByteBuffer(bytes: UnsafeRawBufferPointer(start: bytes.start, count: bytes.count))
     }
 
-    // MARK: Facts
+    // MARK: Session properties
 
     var failure: String { String(cString: ctls_session_failure(handle)) }
     var rejectedCertificate: Bool { ctls_session_rejected_certificate(handle) != 0 }

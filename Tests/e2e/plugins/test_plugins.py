@@ -401,7 +401,7 @@ def test_a_request_without_its_record_is_rejected_and_logged(server, client):
         client.put(b"/unaudited", b"v")
     assert client.get(b"/unaudited") is None
     line = eventually(lambda: next((line for line in server.log_text().splitlines()
-                                    if "request refused" in line and "/unaudited" in line), None))
+                                    if "request rejected" in line and "/unaudited" in line), None))
     assert "auditor" in line and "127.0.0.1:" in line
     assert "\nmoonraft_plugin_audit_refusals_total 1\n" in scrape(server)
 

@@ -217,7 +217,7 @@ def test_a_rejection_is_logged_counted_and_audited(guarded):
         member.client.put(b"/teams/audited/%d" % number)
     assert failure(member.client.put, b"/teams/audited/more")[0] == "RESOURCE_EXHAUSTED"
     line = eventually(lambda: [text for text in member.log_text().splitlines()
-                               if "request refused" in text and "/teams/audited/more" in text])[0]
+                               if "request rejected" in text and "/teams/audited/more" in text])[0]
     assert "quota" in line and "at most 100 keys in /teams/audited/" in line
     page = urllib.request.urlopen(member.url + "/metrics", timeout=10).read().decode()
     denies = [text for text in page.splitlines() if text.startswith("moonraft_plugin_denies_total") and 'quota"' in text]

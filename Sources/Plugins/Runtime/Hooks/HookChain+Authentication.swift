@@ -41,7 +41,7 @@ extension HookChain {
     }
 
     private func logRejection(_ plugin: LoadedPlugin, _ request: AuthnRequest, _ reason: String) {
-        plugin.logBounded(.warning, "credential refused", described(request, reason))
+        plugin.logBounded(.warning, "credential rejected", described(request, reason))
     }
 
     /// The credential without its secret, for a log line.

@@ -6,7 +6,7 @@
 extension HookChain {
     /// One version's decision about a request. The wording of a rejection is ignored.
     private struct VersionResult {
-        enum Kind: String { case agrees, refuses, fails }
+        enum Kind: String { case agrees, rejects, fails }
 
         var kind = Kind.agrees
         /// The operations afterwards, if the request continues.
@@ -17,7 +17,7 @@ extension HookChain {
             kind != other.kind || kind == .agrees && ops != other.ops
         }
 
-        /// `refuses (the key is too long)`
+        /// `rejects (the key is too long)`
         func described(besides other: VersionResult) -> String {
             if kind == .agrees && other.kind == .agrees { return "makes other changes" }
             return reason.isEmpty ? kind.rawValue : "\(kind.rawValue) (\(reason))"
@@ -103,7 +103,7 @@ extension HookChain {
             return (outcome, "finds \(identity.user) with the roles \(identity.roles.sorted())")
         }
         guard records.count > noted, let record = records.last else { return (outcome, "does not know it") }
-        return (outcome, record.verdict == .error ? "fails" : "refuses it")
+        return (outcome, record.verdict == .error ? "fails" : "rejects it")
     }
 
     /// The decision of the hook that ran last; nil if the circuit breaker skipped it.
@@ -112,7 +112,7 @@ extension HookChain {
         let reason = record.detail?.text ?? ""
         switch record.verdict {
         case .allow, .changed: return VersionResult(ops: discardedOps ?? scope.request.ops)
-        case .deny, .wouldDeny: return VersionResult(kind: .refuses, ops: [], reason: reason)
+        case .deny, .wouldDeny: return VersionResult(kind: .rejects, ops: [], reason: reason)
         case .error: return VersionResult(kind: .fails, ops: [], reason: reason)
         case .skipped: return nil
         }

@@ -305,7 +305,7 @@ package final class HookChain {
                 return nil
             }
             vm.counters.denied(hook)
-            plugin.logBounded(.warning, "request refused", scope.described(hook, text))
+            plugin.logBounded(.warning, "request rejected", scope.described(hook, text))
             if hook == .authz { return .deny(.permissionDenied) }
             return .deny(RPCStatus(.failedPrecondition, "plugin \(plugin.id): policy could not be evaluated"))
         }
@@ -327,7 +327,7 @@ package final class HookChain {
         switch plugin.mode {
         case .enforce:
             vm.counters.denied(hook)
-            plugin.logBounded(.warning, "request refused", scope.described(hook, reason))
+            plugin.logBounded(.warning, "request rejected", scope.described(hook, reason))
             note(plugin, hook, .deny, vm: vm, text: reason)
             if hook == .authz { return .deny(.permissionDenied) }
             return .deny(RPCStatus(code, "plugin \(plugin.id): \(reason)"))

@@ -14,7 +14,7 @@ package enum PluginCheck {
         for lintError in PluginLint.errors(plugin.package, plugin.manifest).prefix(maximumErrors) {
             // Not an error, because the code may never run. `plugin check` rejects it.
             plugin.log(
-                .warning, "mistake in a plugin",
+                .warning, "error in plugin code",
                 [
                     ("place", "\(plugin.package.directory)/\(lintError.file):\(lintError.line)"),
                     ("reason", lintError.message),

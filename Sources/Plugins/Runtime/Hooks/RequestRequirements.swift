@@ -63,7 +63,7 @@ package final class RequestRequirements {
             }
             if plugin.mode != .audit && plugin.mode != .shadow {
                 plugin.logBounded(
-                    .warning, isBinding ? "request refused" : "would deny",
+                    .warning, isBinding ? "request rejected" : "would deny",
                     HookScope.described(request, identity, item.hook, text))
             }
             outcome.decisions.append(
@@ -86,7 +86,7 @@ package final class RequestRequirements {
             let (rejects, agrees) = rejecting.contains(id) ? (id, item.plugin.id) : (item.plugin.id, id)
             item.plugin.logBounded(
                 .info, "decision differs",
-                HookScope.described(request, identity, item.hook, "\(agrees) agrees, \(rejects) refuses"))
+                HookScope.described(request, identity, item.hook, "\(agrees) agrees, \(rejects) rejects"))
         }
     }
 

@@ -45,7 +45,7 @@ package struct AuditView {
     private static func objections(_ record: JSONValue) -> [String] {
         (record["plugins"]?.items ?? []).filter { $0["verdict"]?.string == "would_deny" }.map { decision in
             let reason = decision["text"]?.string.map { ": " + shown($0) } ?? ""
-            return "plugin \(shown(decision["id"]?.string ?? "")) would refuse\(reason)"
+            return "plugin \(shown(decision["id"]?.string ?? "")) would reject\(reason)"
         }
     }
 

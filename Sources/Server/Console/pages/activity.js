@@ -6,7 +6,7 @@ import { clock, count } from "./format.js";
 
 const kept = 200;
 const kinds = { allow: "good", changed: "accent", deny: "bad", error: "bad", would_deny: "warn", skipped: "warn" };
-const names = { allow: "allowed", changed: "changed", deny: "refused", error: "failed", would_deny: "would refuse", skipped: "skipped" };
+const names = { allow: "allowed", changed: "changed", deny: "rejected", error: "failed", would_deny: "would reject", skipped: "skipped" };
 
 let decisions = [];
 /** The latest record of each request, by its id. */
@@ -91,7 +91,7 @@ function takeRecord(line) {
 }
 
 function result(record) {
-  if (record.allowed === false) return badge("refused", "bad");
+  if (record.allowed === false) return badge("rejected", "bad");
   if (record.stage === "decided") return badge("allowed");
   return record.code ? badge("failed", "warn") : badge("done", "good");
 }

@@ -60,7 +60,7 @@ function showState() {
   state.className = `connection ${{ open: "good", lost: "bad", refused: "bad" }[connection] ?? ""}`;
   if (connection === "open" && cluster.figures) showAlerts(problems());
   else if (refusal) showAlerts([`bad|${refusal}`]);
-  else if (connection === "lost") showAlerts(["bad|This member does not answer. The page shows what was true before."]);
+  else if (connection === "lost") showAlerts(["bad|This member does not respond. The page shows what was true before."]);
   setText(byID("where"), cluster.members.length ? cluster.name(cluster.own) : "");
   document.title = cluster.members.length ? `${cluster.name(cluster.own)} · Moonraft` : "Moonraft";
 }
@@ -70,8 +70,8 @@ function problems() {
   if (!cluster.leader) found.push("bad|This member knows no leader. Nobody can write until a majority of the members is connected.");
   for (const alarm of cluster.figures.alarms ?? []) {
     const who = cluster.name(alarm.memberID);
-    if (alarm.alarm === "NOSPACE") found.push(`bad|The database of ${who} is full. Writes that add data are refused: compact, then disarm the alarm.`);
-    else found.push(`bad|The data of ${who} differs from the others'. All writes are refused: replace the member, then disarm the alarm.`);
+    if (alarm.alarm === "NOSPACE") found.push(`bad|The database of ${who} is full. Writes that add data are rejected: compact, then disarm the alarm.`);
+    else found.push(`bad|The data of ${who} differs from the others'. All writes are rejected: replace the member, then disarm the alarm.`);
   }
   const away = cluster.members.filter((member) => member.name && !cluster.reaches(member.ID)).map((member) => member.name);
   if (away.length) found.push(`warn|${cluster.name(cluster.own)} cannot reach ${away.join(" and ")}.`);

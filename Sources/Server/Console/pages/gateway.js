@@ -58,7 +58,7 @@ export async function call(path, message = {}) {
     response = await fetch(new URL(path, base), { method: "POST", headers, body: JSON.stringify(message) });
     answer = await response.json();
   } catch {
-    throw new CallError(response ? `The server answered with status ${response.status}.` : "The server does not answer.", 0);
+    throw new CallError(response ? `The server responded with status ${response.status}.` : "The server does not respond.", 0);
   }
   if (response.ok) return answer;
   const error = new CallError(answer.message ?? answer.error, answer.code);

@@ -60,7 +60,7 @@ function textOf(step) {
     case "start": {
       const flags = element("code", {});
       setCommand(flags, `--name=${name.value || "NAME"} --initial-cluster-state=existing --initial-cluster=${initial.join(",")}`);
-      return ["Start it with an empty data folder and with ", flags];
+      return ["Start it with an empty data directory and with ", flags];
     }
     case "promote":
       return "Give it a vote once it has caught up.";

@@ -97,7 +97,7 @@ package struct LogEventLine: Sendable {
         case .pluginsDecided(let activation, let member):
             self.init(
                 activation.reason.isEmpty ? .info : .warning,
-                activation.reason.isEmpty ? "plugin set in force" : "plugin set refused")
+                activation.reason.isEmpty ? "plugin set active" : "plugin set rejected")
             add("set", count: activation.set)
             if activation.reason.isEmpty {
                 add("after-revision", count: activation.revision)
@@ -179,7 +179,7 @@ package struct LogEventLine: Sendable {
             add(request)
         case .requestRejected(let request):
             // The message of the lines about rejections by plugins.
-            self.init(.info, "request refused")
+            self.init(.info, "request rejected")
             if !request.user.isEmpty { add("user", request.user) }
             add("method", request.method)
             if !request.key.isEmpty { add("key", Self.escaped(request.key)) }
@@ -319,9 +319,9 @@ package struct LogEventLine: Sendable {
     private static func advice(_ type: AlarmType) -> String {
         switch type {
         case .noSpace:
-            "writes are refused: compact, or raise storage.quota, then run moonctl alarm disarm"
+            "writes are rejected: compact, or raise storage.quota, then run moonctl alarm disarm"
         case .corrupt:
-            "writes are refused, because the members' data differ: replace this member, then run moonctl alarm disarm"
+            "writes are rejected, because the members' data differ: replace this member, then run moonctl alarm disarm"
         }
     }
 
