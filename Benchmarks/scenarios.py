@@ -1,4 +1,4 @@
-"""The loads. Each gets a function that makes a cluster and a duration in seconds, and returns figures by name."""
+"""The loads. Each gets a function that makes a cluster and a duration in seconds, and returns statistics by name."""
 
 import contextlib
 import hashlib

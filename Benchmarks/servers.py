@@ -64,7 +64,7 @@ class Cluster:
                  "--initial-advertise-peer-urls", peer, "--initial-cluster", peers, *flags], stdout=log, stderr=log)
 
     def wait(self, port, **options):
-        """Until the member answers a read."""
+        """Until the member responds to a read."""
         deadline = time.monotonic() + START_SECONDS
         while time.monotonic() < deadline and self.processes[port].poll() is None:
             try:

@@ -3,9 +3,9 @@
 
     Benchmarks/strangers.py bin/moonraft [--members 3] [--tls] [--plugins] [--only puts pings]
 
-Each load gets a new cluster with users. The strangers send valid requests to the first member for some seconds, and
+Each load gets a new cluster with users. The unauthenticated clients send valid requests to the first member for some seconds, and
 connect again if they are closed. Meanwhile a user reads one key there, 200 times per second. The exit status is 1 if a
-figure misses its goal.
+statistic misses its goal.
 """
 
 import argparse

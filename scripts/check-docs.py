@@ -80,7 +80,7 @@ def check_plugin_functions():
 
 
 def check_log_lines():
-    """Every line that a fact can become must be explained."""
+    """Every line that a log event can become must be explained."""
     page = ROOT / "docs/operating/reading-the-log.md"
     explained = page.read_text(encoding="utf-8")
     source = (ROOT / "Sources/Server/Node/LogEvents/LogEventLine.swift").read_text(encoding="utf-8")

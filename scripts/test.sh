@@ -4,7 +4,7 @@
 #   test.sh          what CI runs
 #   test.sh --long   the slow variations
 #
-# A stage that fails does not stop the later ones. The exit code tells whether all of them passed.
+# A stage that fails does not stop the later ones. The exit code reports whether all of them passed.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 

@@ -36,7 +36,7 @@ private func auditor(
         end,
         """
 
-    @Test func bothStagesTellHowTheRequestWent() throws {
+    @Test func bothStagesReportHowTheRequestWent() throws {
         let fields = "r.stage, r.key, r.allowed, r.code, r.message, r.result_revision or 0"
         try withNode(plugin: auditor(fields, hooks: ["admit_validate"], validator, stage: nil)) { served in
             for key in ["good", "bad", "guarded"] { _ = served.write(key) }

@@ -168,7 +168,7 @@ import Testing
             #expect(try call.take(V3electionpb_LeaderResponse.self).kv.version == 1)
             let last = 1 + (try call.clog(with: "q/1", of: served))
             #expect(served.write("q/1", "missed") == .ok && served.write("q/1", "present") == .ok)
-            // After this answer, the loop has seen the events of the earlier writes.
+            // After this response, the loop has seen the events of the earlier writes.
             #expect(served.write("later") == .ok)
             try call.read(true)
             let expected = Array(2...last) + [last + 2]

@@ -54,7 +54,7 @@ import Testing
         }
     }
 
-    @Test func aStreamAnswersEachMessageOfTheBodyWithALine() throws {
+    @Test func aStreamRespondsToEachMessageOfTheBodyWithALine() throws {
         try withNode { served in
             #expect(served.grantLease(1) == .ok)
             let response = try served.http("POST", "/v3/lease/keepalive", body: #"{"ID":"1"} {"ID":"2"}"#)
@@ -88,7 +88,7 @@ import Testing
                 #expect(response.summary == "200 " && response.headers["access-control-allow-origin"] == "*")
                 #expect(response.headers["access-control-allow-headers"] == "accept, content-type, authorization")
                 #expect(try still.http("POST", "/v3/kv/put", ["Origin": "https://b.example"]).status == 400)
-                // The console's figures are not for them.
+                // The console's statistics are not for them.
                 #expect(try still.http("POST", "/v3/console/figures", ["Origin": "https://b.example"]).status == 403)
                 #expect(try still.http("POST", "/v3/console/activity", ["Origin": "null"]).status == 403)
                 let own = ["Origin": "https://LOCALHOST:2379"]
@@ -112,7 +112,7 @@ import Testing
         }
     }
 
-    @Test func withoutTLSTheServerAnswersOnlyToItsListedNames() throws {
+    @Test func withoutTLSTheServerRespondsOnlyToItsListedNames() throws {
         try withStillNode(options: { $0.http.hosts = ["kv.example", "::1"] }) { still throws in
             let statuses = [
                 "kv.example": 200, "kv.example:2379": 200, "[::1]:2379": 200, "[::1]": 200, "::1": 200,
@@ -133,7 +133,7 @@ import Testing
         }
     }
 
-    /// Key and answer are the example of RFC 6455.
+    /// Key and accept value are the example of RFC 6455.
     @Test func aWebSocketIsAcceptedAsTheStandardSays() throws {
         try withStillNode { still in
             var headers = [

@@ -1,4 +1,4 @@
-// The pages by which probes and operators judge a member.
+// The pages by which probes and operators assess a member.
 
 import Foundation
 import MoonraftNode
@@ -38,7 +38,7 @@ import Testing
             #expect(try page("/livez?verbose") == "200 [+]serializable_read ok\nok\n")
             let reads = "[+]serializable_read ok\n[+]linearizable_read ok\n"
             #expect(try page("/readyz?verbose") == "200 [+]data_corruption ok\n\(reads)[+]non_learner ok\nok\n")
-            // A full member still answers reads, so it is ready.
+            // A full member still responds to reads, so it is ready.
             still.node.status.alarms.store(NodeStatus.noSpaceBit, ordering: .relaxed)
             #expect(try page("/readyz") == "200 ok\n")
             still.node.status.alarms.store(NodeStatus.corruptBit, ordering: .relaxed)
@@ -57,7 +57,7 @@ import Testing
 
     @Test func eachCheckOfEachProbeIsCounted() throws {
         try withStillNode { still throws in
-            // Without a leader, only a probe that leaves the linearizable read out gets an answer.
+            // Without a leader, only a probe that leaves the linearizable read out gets a response.
             for isLearner in [false, false, true] {
                 still.node.status.isLearner.store(isLearner, ordering: .relaxed)
                 #expect(try still.http("GET", "/readyz?exclude=linearizable_read").status == (isLearner ? 503 : 200))

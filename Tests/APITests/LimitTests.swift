@@ -108,7 +108,7 @@ import Testing
     }
 }
 
-// MARK: Long replies
+// MARK: Long responses
 
 /// The client reads slowly, so most of the range is read after the keys have been deleted.
 @Test func aStreamedRangeIsOfOneRevision() throws {

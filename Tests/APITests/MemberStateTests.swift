@@ -20,7 +20,7 @@ import Testing
         return Set(try all.filter { try still.outcome($0, [0xFF]) != rejection })
     }
 
-    @Test func onlySerializableReadsAreAnsweredWithoutAskingTheLeader() throws {
+    @Test func onlySerializableReadsAreServedWithoutAskingTheLeader() throws {
         try withStillNode { still throws in
             let serializable = Encoded.range("k") { $0.serializable = true }
             #expect(try still.outcome(.range, serializable) == .ok)
@@ -219,7 +219,7 @@ import Testing
         }
     }
 
-    @Test func streamsAreToldWhenTheServerStops() throws {
+    @Test func streamsAreNotifiedWhenTheServerStops() throws {
         try withStillNode(options: { $0.http.hasConsole = true }) { still throws in
             let calls: [(MoonraftAPI.Method, [UInt8])] = [
                 (.watch, Encoded.watch("k")), (.leaseKeepAlive, Encoded.id(1)), (.observe, Encoded.name("e")),

@@ -51,7 +51,7 @@ func withUsers(
                 }
             }
             #expect(try allowed("root") == methods(\.needsUser))
-            // Leases and locks are judged later, by their keys.
+            // Leases and locks are evaluated later, by their keys.
             let expected: Set<MoonraftAPI.Method> = [
                 .status, .memberList, .consoleFigures, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
                 .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,

@@ -1,4 +1,4 @@
-// Ranges: in chunks, on which thread they are read, how long a reply may be, and what the log says about them.
+// Ranges: in chunks, on which thread they are read, how long a response may be, and what the log says about them.
 
 import Foundation
 import MoonraftRPC
@@ -21,7 +21,7 @@ import Testing
 
     /// What the log says about a call. The served node reports every call as slow.
     private func report(_ served: ServedNode, _ method: MoonraftAPI.Method, _ message: [UInt8]) throws -> SlowRequest {
-        // The loop reports an earlier call in the turn that answers it.
+        // The loop reports an earlier call in the turn that responds to it.
         try served.onLoop { _ in }
         let known = served.slowRequests.count
         served.call(method, message)
@@ -85,7 +85,7 @@ import Testing
     @Test func onlyRangesThatExamineManyKeysLeaveTheEventLoop() throws {
         try withNode(options: { $0.maxLoopRangeKeys = 4 }) { served throws in
             #expect(served.call(.txn, Encoded.txn(putting: keys(5))) == .ok)
-            // Only the range thread tells how long it has read.
+            // Only the range thread reports how long it has read.
             func leaves(to end: String = "l", _ options: (inout Etcdserverpb_RangeRequest) -> Void) throws -> Bool {
                 try report(served, .range, Encoded.range("k", to: end, options)).steps.read != nil
             }
@@ -127,7 +127,7 @@ import Testing
         }
     }
 
-    @Test func manyLongRangesAtOnceAreAllAnswered() throws {
+    @Test func manyLongRangesAtOnceAllGetResponses() throws {
         try withNode(options: { $0.maxLoopRangeKeys = 1 }) { served in
             #expect(served.call(.txn, Encoded.txn(putting: keys(30))) == .ok)
             let calls = try keys(20).map { try served.open(.range, Encoded.range($0, to: "l")) }

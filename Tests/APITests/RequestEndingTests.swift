@@ -1,4 +1,4 @@
-// Every request ends once, whatever happens to it: one answer, one duration, one line for a slow request, one audit record.
+// Every request ends once, whatever happens to it: one response, one duration, one line for a slow request, one audit record.
 
 import MoonraftKVCodec
 import MoonraftRPC
@@ -6,7 +6,7 @@ import Testing
 
 @testable import MoonraftAPI
 
-/// Methods with one message and one answer that do not wait for other clients.
+/// Methods with one message and one response that do not wait for other clients.
 private let shortCalls = Method.allCases.filter { $0.flow == .unary && !$0.waitsForOthers }
 
 /// A message with which the call succeeds on a new node, where that is possible.

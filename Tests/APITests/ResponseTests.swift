@@ -1,4 +1,4 @@
-// What clients are told: codes that they act on, and replies that must not mix up what several clients asked for.
+// What clients are told: codes that they act on, and responses that must not mix up what several clients asked for.
 
 import Foundation
 import MoonraftKVCodec
@@ -77,7 +77,7 @@ private func put(_ served: ServedNode, _ key: String, _ value: String = "v") thr
     }
 }
 
-/// A long range is read on another thread; its reply is the same.
+/// A long range is read on another thread; its response is the same.
 @Test func aRangeReadsTheSameOnBothThreads() throws {
     var responses: [[Data]] = []
     for bound in [Int64(2), 2000] {
@@ -188,8 +188,8 @@ private func put(_ served: ServedNode, _ key: String, _ value: String = "v") thr
 
 // MARK: Renewals
 
-/// A rejection ends the stream, but what was asked before it is answered.
-@Test func renewalsBeforeARejectedOneAreAnswered() throws {
+/// A rejection ends the stream, but earlier requests still get their responses.
+@Test func renewalsBeforeARejectedOneGetResponses() throws {
     let gate = """
         return { authz = function(req) return req.lease ~= 3 end }
         """

@@ -16,7 +16,7 @@ extension ServedNode {
         try engine().reload(
             try PluginBinding.parse((table["plugin"]?.array ?? []).compactMap(\.table)),
             for: .reload(how: "test", by: PluginIdentity()))
-        // The plugin thread answers a scrape only after it has started the new feeds.
+        // The plugin thread responds to a scrape only after it has started the new feeds.
         _ = try engine().metricsText(on: try #require(server.rpc.loops.first).eventLoop).wait()
     }
 

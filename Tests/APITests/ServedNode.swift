@@ -98,7 +98,7 @@ final class ServedNode {
         try FileManager.default.removeItem(atPath: directory)
     }
 
-    /// Sends one message; the status is OK when it was answered.
+    /// Sends one message; the status is OK when it got a response.
     @discardableResult
     func call(_ method: Method, _ message: [UInt8] = [], metadata: [(String, String)] = []) -> RPCStatus {
         switch client.unary(method.path, message, metadata: metadata) {

@@ -1,4 +1,4 @@
-// Whole replies of the services for leases, members, maintenance and shared plugins.
+// Whole responses of the services for leases, members, maintenance and shared plugins.
 
 import Foundation
 import MoonraftRPC
@@ -18,7 +18,7 @@ import Testing
         }
     }
 
-    @Test func aLeaseTellsItsTimesAndOnRequestItsKeys() throws {
+    @Test func aLeaseReportsItsTimesAndOnRequestItsKeys() throws {
         try withNode { served in
             #expect(served.grantLease(7) == .ok && served.grantLease(8) == .ok)
             for key in ["a", "b"] { #expect(served.call(.put, Encoded.put(key, lease: 7)) == .ok) }
@@ -96,7 +96,7 @@ import Testing
             #expect(served.call(.alarm, Encoded.alarm(.activate, .nospace, of: status.leader)) == .ok)
             status = try served.ask(.status)
             #expect(status.errors == ["memberID:\(status.leader) alarm:NOSPACE "])
-            // An alarm names the member that it is about, which need not be the one that answers.
+            // An alarm names the member that it is about, which need not be the one that responds.
             #expect(served.call(.alarm, Encoded.alarm(.activate, .nospace, of: 7)) == .ok)
             status = try served.ask(.status)
             #expect(status.errors.count == 2 && status.errors.contains("memberID:7 alarm:NOSPACE "))

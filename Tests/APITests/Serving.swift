@@ -44,14 +44,14 @@ extension Serving {
         try open(method, message, as: token).end().status
     }
 
-    /// Whether a call has no answer, although the server has answered later ones.
+    /// Whether a call has no response, although the server has responded to later ones.
     func isWaiting(_ stream: BlockingStream) -> Bool {
         for _ in 0..<3 { _ = client.unary(MoonraftAPI.Method.healthCheck.path, []) }
         if case .timedOut = stream.receive(timeout: .nanoseconds(0)) { return true }
         return false
     }
 
-    /// The header that a reply at this revision must have.
+    /// The header that a response at this revision must have.
     func header(_ revision: Int64) -> Etcdserverpb_ResponseHeader {
         var header = Etcdserverpb_ResponseHeader()
         (header.clusterID, header.memberID, header.revision) = (node.clusterID, node.memberID, revision)

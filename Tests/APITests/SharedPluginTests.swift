@@ -31,7 +31,7 @@ import Testing
         #expect(served.call(.pluginActivate) == .ok)
     }
 
-    /// Runs `body` with a function that tells the member of the replicated state until no activation is under way.
+    /// Runs `body` with a function that tells the member of the replicated state until no activation is in progress.
     private func following(
         _ served: ServedNode, _ body: (_ settle: () throws -> Moonraftpb_PluginListResponse) throws -> Void
     ) throws {

@@ -1,4 +1,4 @@
-// A member whose replica does not run. It has no leader and answers no question, and its status says whatever a test
+// A member whose replica does not run. It has no leader and responds to no request, and its status says whatever a test
 // stores there. So tests can hold states that last only for a moment in a real cluster.
 
 import Foundation

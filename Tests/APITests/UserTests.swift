@@ -55,7 +55,7 @@ import Testing
     }
 }
 
-/// As in etcd, the form of a request is checked before the rights of its user.
+/// As in etcd, the form of a request is checked before the permissions of its user.
 @Test func anInvalidRequestGetsTheSameErrorFromEveryUser() throws {
     try withNode(options: { $0.passwordCost = 4 }) { served in
         served.switchAuthenticationOn()

@@ -28,7 +28,7 @@ private typealias Response = Etcdserverpb_WatchResponse
                 try response(stream, Encoded.watch("k") { $0.watchID = id }).watchID
             }
             #expect(ids == [1, 0, 2, 3])
-            // An unknown id gets no answer.
+            // An unknown id gets no response.
             stream.send(cancel(9))
             let cancelled = try response(stream, cancel(3))
             #expect(cancelled == .with { ($0.header, $0.watchID, $0.canceled) = (still.header(1), 3, true) })

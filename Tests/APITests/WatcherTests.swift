@@ -74,7 +74,7 @@ private func watch(
         #expect(try watch(stream, "k", id: 1)?.created == true)
         for _ in 0..<12 { #expect(served.write("k", String(repeating: "x", count: 1_000_000)) == .ok) }
         stream.send(Etcdserverpb_WatchRequest.with { $0.cancelRequest.watchID = 1 }.encoded)
-        // The answer to this call means that the server has read the cancellation, too.
+        // The response to this call means that the server has read the cancellation, too.
         #expect(served.write("k") == .ok)
         var events = 0
         var response: Etcdserverpb_WatchResponse?

@@ -37,7 +37,7 @@ import Testing
         problem { try keys.verify(token, options, now: 1000) }
     }
 
-    /// Signer and verifier share one table, so only a signature made without it shows a mistake there.
+    /// Signer and verifier share one table, so only a signature made without it shows an error there.
     @Test func eachAlgorithmSignsAsRFC7518Says() throws {
         let methods: [(JWTAlgorithm, KeyKind, SignatureMethod)] = [
             (.rs256, .rsa, .rsa(.sha256)), (.rs384, .rsa, .rsa(.sha384)), (.rs512, .rsa, .rsa(.sha512)),

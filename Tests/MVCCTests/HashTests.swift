@@ -69,7 +69,7 @@ import Testing
         try expect(322_889_652)
     }
 
-    /// Records of another cluster arrive in pieces that do not end where a transaction ends.
+    /// Records of another cluster arrive in chunks that do not end where a transaction ends.
     @Test func aTransactionCanBePartlyInMemory() throws {
         store.transact(records) { for number in 0..<20 { $0.put(bytes("k\(number)"), bytes("v")) } }
         let expected = try store.hash(revision: 0, reader: records.reader()).hash

@@ -1,4 +1,4 @@
-// The store must answer every question as a list of all changes would (StoreModel), whatever was
+// The store must respond to every query as a list of all changes would (StoreModel), whatever was
 // frozen, committed, released, compacted or restored in between: checked by seeds of random
 // operations with tiny bounds, so that reads are cut into many chunks.
 

@@ -247,7 +247,7 @@ import Testing
         }
     }
 
-    @Test func aLostRecordIsAnErrorNotAnEmptyAnswer() throws {
+    @Test func aLostRecordIsAnErrorNotAnEmptyResponse() throws {
         put("a", "1")
         store.flush(records)
         var configuration = MVCCConfiguration()
@@ -260,7 +260,7 @@ import Testing
         }
     }
 
-    @Test func snapshotsAndTransactionsAnswerAlike() throws {
+    @Test func snapshotsAndTransactionsRespondAlike() throws {
         put("a", "1")
         put("b", "2", lease: 7)
         func ask(_ view: inout some KeyView) throws -> [String] {
@@ -313,7 +313,7 @@ private protocol KeyView {
         _ body: (_ key: UnsafeRawBufferPointer, KeyMetadata) -> Bool)
     /// The record at a revision from `metadata`. Valid as long as this state.
     mutating func record(at revision: Revision) -> UnsafeRawBufferPointer
-    /// Like `MVCCStore.range`, but for this state and in one piece.
+    /// Like `MVCCStore.range`, but for this state and in one step.
     mutating func range(
         _ query: RangeQuery, into writer: inout ByteWriter
     ) throws(MVCCError) -> RangeResult

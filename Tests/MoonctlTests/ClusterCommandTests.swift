@@ -1,4 +1,4 @@
-// Commands about members, endpoints, alarms and snapshots send what their arguments say, and tell each failure.
+// Commands about members, endpoints, alarms and snapshots send what their arguments say, and report each failure.
 
 import MoonraftRPC
 import Testing

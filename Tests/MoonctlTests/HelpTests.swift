@@ -11,7 +11,7 @@ struct HelpTests {
         }
     }
 
-    @Test func everyCommandAnswersHelp() throws {
+    @Test func everyCommandHasHelp() throws {
         let console = try Console()
         #expect(allCommands().count > 60)
         for (path, _) in allCommands() {

@@ -122,7 +122,7 @@ struct MemberTests {
         ] { #expect(MemberCommands.problem(ofURL: url) == problem) }
     }
 
-    @Test func aNewMemberIsToldHowToStart() {
+    @Test func aNewMemberGetsStartInstructions() {
         let lines = MemberAddReport.environment(
             name: "d", id: 0xD, peerURLs: ["http://d:2380"],
             members: initialMembers + [member(0xD, "", "http://d:2380")])

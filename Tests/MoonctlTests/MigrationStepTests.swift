@@ -29,7 +29,7 @@ import Testing
         try server.messages("Import").map { message in try message.withUnsafeBytes { field(try ImportStep($0)) } }
     }
 
-    @Test func eachStepBuildsOnTheLastAnswer() async throws {
+    @Test func eachStepBuildsOnTheLastResponse() async throws {
         server.on("Import", "7 2 5 9")
         let target = ImportTarget(try await session().client, source: 5)
         try target.begin()
@@ -158,7 +158,7 @@ import Testing
         #expect(try await follow(["canceled: true compact_revision: 6"]).end?.isTemporary == true)
     }
 
-    @Test func aDryRunChangesNothingAndTellsWhetherTheClusterIsEmpty() throws {
+    @Test func aDryRunChangesNothingAndReportsWhetherTheClusterIsEmpty() throws {
         let console = try Console()
         server.on("Range", "header { revision: 9 } count: 8")
         server.on("LeaseLeases", "leases { ID: 1 }")

@@ -120,7 +120,7 @@ import Testing
         [{"id":"i","name":"n","version":"v","digest":"d","mode":"m","hooks":["a","b"],"calls":3,"denies":2,"errors":1}]
         """
 
-    @Test func aMemberTellsItsPluginsAndTheirCounts() throws {
+    @Test func aMemberReportsItsPluginsAndTheirCounts() throws {
         server.serve("/plugins", plugins)
         let (at, calls) = (server.endpoint, ["GET /plugins"])
         try console.expect("plugin bound", sends: calls, .printed("\(at), i, n, v, m, d"))
@@ -135,7 +135,7 @@ import Testing
                 #""Errors" : 1"#, ""))
     }
 
-    @Test func aMemberThatDoesNotTellFailsTheCommand() throws {
+    @Test func aMemberThatDoesNotReportFailsTheCommand() throws {
         let failure = "plugins of \(server.endpoint): HTTP status 404: no such page\n"
         try console.expect(
             "plugin bound", sends: ["GET /plugins"], Outcome(err: "Failed to get the " + failure, code: 1))
@@ -143,7 +143,7 @@ import Testing
             "plugin reload", sends: ["POST /plugins/reload"], Outcome(err: "Failed to reload the " + failure, code: 1))
     }
 
-    @Test func aReloadTellsTheOutcomeOfEachMember() throws {
+    @Test func aReloadReportsTheOutcomeOfEachMember() throws {
         let other = try ScriptedServer()
         server.serve("/plugins/reload", #"{"ok":false,"error":"line 3"}"#, status: 400)
         other.serve("/plugins/reload", #"{"ok":true}"#)

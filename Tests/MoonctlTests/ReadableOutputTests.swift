@@ -94,7 +94,7 @@ struct ReadableOutputTests {
         #expect(try text(users, .columns) == "USERS\nroot\na\\nb\n")
     }
 
-    @Test func eachAnswerHasThem() {
+    @Test func eachResponseHasThem() {
         #expect(throws: CommandError.self) { try Etcdserverpb_RangeResponse.require(.table) }
         for format in OutputFormat.output.values {
             #expect(throws: Never.self) { try Etcdserverpb_RangeResponse.require(format) }

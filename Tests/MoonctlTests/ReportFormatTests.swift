@@ -1,4 +1,4 @@
-// Every field of an answer stands under its own name. No two fields of an answer have the same value here.
+// Every field of a response stands under its own name. No two fields of a response have the same value here.
 
 import MoonraftWire
 import SwiftProtobuf

@@ -18,7 +18,7 @@ struct ScriptedMethod: Sendable {
         encode = { try Response(textFormatString: $0).serializedBytes() }
     }
 
-    /// The steps of a migration have no generated messages. A step shows its action, and an answer is a list of the
+    /// The steps of a migration have no generated messages. A step shows its action, and a response is a list of the
     /// numbers in its fields from 2 on.
     private init(stepsAt path: String) {
         self.path = "/" + path

@@ -6,7 +6,7 @@ import SwiftProtobuf
 import Synchronization
 import Testing
 
-/// A server that notes every request and answers as a test has told it. Messages are written in protobuf's text format,
+/// A server that notes every request and responses as a test has scripted it. Messages are written in protobuf's text format,
 /// with single quotes.
 final class ScriptedServer {
     struct Response: Sendable, ExpressibleByStringInterpolation {
@@ -66,7 +66,7 @@ final class ScriptedServer {
 
     deinit { try? server.close() }
 
-    /// The answers to the next requests of a method. The last one is repeated. Without any, the answer is empty.
+    /// The responses to the next requests of a method. The last one is repeated. Without any, the response is empty.
     func on(_ method: String, _ responses: Response...) { script.state.withLock { $0.responses[method] = responses } }
 
     func serve(_ path: String, _ body: String, status: Int = 200) {

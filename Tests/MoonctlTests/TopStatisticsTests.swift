@@ -1,4 +1,4 @@
-// Each figure of `top` comes from its own series, and stands in its own column.
+// Each statistic of `top` comes from its own series, and stands in its own column.
 
 import MoonraftWire
 import SwiftProtobuf
@@ -139,7 +139,7 @@ import Testing
         #expect(lines.suffix(3) == ["CALL PER S MEAN 99 % FAIL/S BUSY", "Range 10 - - 0 -", "Put 4 - - 1 -"])
     }
 
-    @Test func aMemberThatTellsNothingIsUpUntilItAnswersAgain() throws {
+    @Test func aMemberThatReportsNothingIsUpUntilItRespondsAgain() throws {
         var member = try history(1, "leader: 1")
         let sample = try #require(member.new)
         member.add(.failure(ProbeFailure(reason: "no login", knowsLeader: true)))

@@ -3,7 +3,7 @@ import Testing
 
 @testable import moonctl
 
-// `top` turns two samples of each member into figures, also when some members are missing.
+// `top` turns two samples of each member into statistics, also when some members are missing.
 struct TopTests {
     private let start = ContinuousClock.now
 
@@ -94,7 +94,7 @@ struct TopTests {
         #expect(member.rate("grpc_server_msg_received_total") == 15)
     }
 
-    @Test func nobodyAnswers() {
+    @Test func nobodyResponds() {
         var down = MemberHistory()
         down.add(.failure(ProbeFailure(reason: "no route")))
         let lines = TopReport(overview: ClusterOverview(["a:1": down])).lines(.plain)

@@ -1,5 +1,5 @@
-// Property: a client that gets the answer to a change of users and roles, or its event, finds them changed; also after a
-// restart and after another member's snapshot. Method: a running node, looked at from its answers.
+// Property: a client that gets the response to a change of users and roles, or its event, finds them changed; also after a
+// restart and after another member's snapshot. Method: a running node, looked at from its responses.
 
 import Foundation
 import MoonraftRaftCore
@@ -11,7 +11,7 @@ import Testing
 
 @testable import MoonraftNode
 
-/// Notes what the node publishes at the moment of the answer.
+/// Notes what the node publishes at the moment of the response.
 private final class Witness: ResponseWaiter {
     let loopIndex = 0
     let seen = Mutex<(auth: AuthState, active: UInt64, user: AuthName?)?>(nil)
@@ -48,7 +48,7 @@ private final class Witness: ResponseWaiter {
         return node
     }
 
-    /// Applies a command and returns what the node published when it answered.
+    /// Applies a command and returns what the node published when it responded.
     private func apply(_ entry: [UInt8], _ node: Node) throws -> (auth: AuthState, active: UInt64, user: AuthName?) {
         let witness = Witness(node)
         #expect(node.propose(entry, waiter: witness))

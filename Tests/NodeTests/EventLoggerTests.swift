@@ -1,4 +1,4 @@
-// Writing facts to the log: the number of lines is limited, no fact is dropped without being counted, and no key
+// Writing events to the log: the number of lines is limited, no log event is dropped without being counted, and no key
 // can break a line.
 
 import MoonraftReplica
@@ -25,10 +25,10 @@ import Testing
         summaries += budget.endPeriods(now: 3700 * Self.second)
         #expect(reported == LogRateLimit.linesPerPeriod)
         #expect((55...61).contains(summaries.count))
-        // Every fact is either written or counted.
+        // Every log event is either written or counted.
         #expect(reported + summaries.reduce(0) { $0 + 1 + $1.others } == 3600)
         #expect(summaries.last?.event == slow(3599))
-        // After a quiet minute, facts are written at once again.
+        // After a quiet minute, log events are written at once again.
         #expect(budget.endPeriods(now: 3800 * Self.second).isEmpty)
         guard case .report = budget.decide(slow(0), now: 3801 * Self.second) else {
             Issue.record("a quiet minute changed nothing")
@@ -37,7 +37,7 @@ import Testing
     }
 
     /// Rare events are always written, however many there have been.
-    @Test func whatHappensOnceAnHourIsAlwaysTold() {
+    @Test func whatHappensOnceAnHourIsAlwaysReported() {
         var budget = LogRateLimit()
         for hour in 0..<100 {
             guard case .report = budget.decide(slow(hour), now: UInt64(hour) * 3600 * Self.second) else {
@@ -49,7 +49,7 @@ import Testing
 
     /// A peer that connects and disconnects repeatedly: the last line has its present state, and another peer is
     /// not affected.
-    @Test func theNewestOfWhatWasLeftOutIsTold() {
+    @Test func theNewestOfWhatWasLeftOutIsReported() {
         var budget = LogRateLimit()
         let peer = MemberName(id: 2, name: "n2")
         for _ in 0..<20 {
@@ -89,7 +89,7 @@ import Testing
         #expect(others == 5_000)
     }
 
-    @Test func whatEveryStartBringsIsNotTold() {
+    @Test func whatEveryStartBringsIsNotReported() {
         let lines = Mutex<[String]>([])
         let log = EventLogger { line, _ in lines.withLock { $0.append(line.message) } }
         let elected = NodeLogEvent.leaderElected(MemberName(id: 1, name: ""), term: 1, previous: nil, withoutLeader: 1)

@@ -67,7 +67,7 @@ private func revisions(_ delivery: EventDelivery) -> [Int64] {
     #expect(subscriber.take().droppedEvents == 1)
 }
 
-@Test func activationTellsWhatWillNotBeDelivered() {
+@Test func activationReportsWhatWillNotBeDelivered() {
     let subscriber = EventSubscriber(
         maxEvents: 100, maxBytes: 1 << 20, startRevision: 1, isActive: false, notify: {})
     let events = batches(4)

@@ -1,17 +1,17 @@
-// Shared by the tests of a running node: a sink that takes the answers, and a waiter for one answer.
+// Shared by the tests of a running node: a sink that takes the responses, and a waiter for one response.
 
 import MoonraftReplica
 
 @testable import MoonraftNode
 
-/// Passes answers to their waiters on the thread that delivers them.
+/// Passes responses to their waiters on the thread that delivers them.
 final class CollectingSink: ResponseSink {
     func deliver(_ responses: [PendingResponse]) {
         for response in responses { response.waiter.replicaResponded(response.response) }
     }
 }
 
-/// Waits for one answer, five seconds at most.
+/// Waits for one response, five seconds at most.
 final class Waiter: ResponseWaiter {
     let loopIndex = 0
     private let box = Mailbox<ReplicaResponse>(capacity: 1)

@@ -74,7 +74,7 @@ import Testing
             try ObservedNode.run(in: directory, joining()) { observed in
                 let node = observed.node
                 #expect(node.clusterID == 0xC1 && node.memberID == 0xB && node.members == Self.members)
-                // After this answer the first turn is over.
+                // After this response the first turn is over.
                 try observed.ask { node.members($0) }
                 #expect(observed.links.members.all.map(\.ids) == [[0xA, 0xB]])
             }
@@ -152,7 +152,7 @@ import Testing
         }
     }
 
-    // MARK: Greetings
+    // MARK: Hello messages
 
     private var pair: (options: NodeOptions, other: NodeID) {
         var options = directory.options

@@ -95,7 +95,7 @@ private func proposal(_ waiter: Waiter?, _ since: UInt64) -> QueuedProposal {
     #expect(queue.count == 0)
 }
 
-@Test func waitersThatWaitTooLongAreAnsweredOnce() {
+@Test func waitersThatWaitTooLongGetOneResponse() {
     var queue = WaiterQueue()
     queue.append(index: 1, term: 1, proposal(Waiter(), 10))
     queue.append(index: 2, term: 1, proposal(Waiter(), 20))

@@ -1,4 +1,4 @@
-// A node in a directory of its own, with everything that it reports: facts, events and calls to the transport.
+// A node in a directory of its own, with everything that it reports: log events, bus events and calls to the transport.
 import Foundation
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -109,7 +109,7 @@ final class ObservedNode {
         try body(observed)
     }
 
-    /// All events so far. Those of a request are there before its answer.
+    /// All events so far. Those of a request are there before its response.
     var events: [NodeEvent] {
         taken += subscriber.take().events
         return taken

@@ -145,7 +145,7 @@ import Testing
 
     // MARK: News
 
-    @Test func othersAreToldOnlyWhenTheNewestBackupChanges() {
+    @Test func othersAreNotifiedOnlyWhenTheNewestBackupChanges() {
         let (shared, reported) = (SharedBackups(), Noted<[String]>())
         shared.send { reported.add($0) }
         let (first, second) = (BackupAnnouncement(time: 10, history: 0xAB), BackupAnnouncement(time: 20, history: 0xAB))

@@ -27,7 +27,7 @@ import Testing
 
     private func machine(_ backend: Backend) throws -> StateMachine {
         var store = MVCCConfiguration()
-        // Every read comes from the backend, in several pieces.
+        // Every read comes from the backend, in several chunks.
         store.recentRecordBytes = 0
         store.rangeChunkKeys = 64
         let machine = StateMachine(
@@ -87,7 +87,7 @@ import Testing
                         RangeQuery(key: all, rangeEnd: all), reader: reader, into: &writer)
                 }
             } catch MVCCError.compacted {
-                // The store changed between two pieces. A real client gets this error and asks again.
+                // The store changed between two chunks. A real client gets this error and asks again.
                 continue
             }
             let text = String(decoding: writer.bytes, as: UTF8.self)

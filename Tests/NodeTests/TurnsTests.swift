@@ -23,7 +23,7 @@ private final class Round: TurnScheduler {
     }
 }
 
-/// Counts the applied requests, and remembers the thread that delivered the last answer.
+/// Counts the applied requests, and remembers the thread that delivered the last response.
 private final class CountingSink: ResponseSink {
     let count = Atomic<Int>(0)
     let thread = Atomic<UInt>(0)
@@ -90,7 +90,7 @@ private func put(_ key: String) -> [UInt8] {
 }
 
 /// Several threads send requests at the same time, and often find another thread running a turn. Every request left
-/// to that thread must be answered. A lost one would wait for the next tick, or forever.
+/// to that thread must get a response. A lost one would wait for the next tick, or forever.
 @Test func whatIsLeftToTheOneAtWorkIsDone() throws {
     let threads = 4
     let requests = 3_000
@@ -152,7 +152,7 @@ private func put(_ key: String) -> [UInt8] {
     #expect(!onPeerLoop.mayWaitForDisk(isLogIdleAndQuick: false, role: .follower, hasOtherWork: hasOtherWork))
 }
 
-/// The loop must wake up to send the answers, so it also applies the entries.
+/// The loop must wake up to send the responses, so it also applies the entries.
 @Test func theOnlyEventLoopRunsTheTurnAfterASync() throws {
     let (sink, loop) = (CountingSink(), TestLoop())
     let rarely: (inout NodeOptions) -> Void = {
@@ -175,7 +175,7 @@ private func put(_ key: String) -> [UInt8] {
             }
             if sink.thread.load(ordering: .relaxed) == UInt(pthread_self()) { own += 1 }
         }
-        // Not all answers: the replica's thread runs a turn after a commit of the backend.
+        // Not all responses: the replica's thread runs a turn after a commit of the backend.
         #expect(own > 10)
     }
 }

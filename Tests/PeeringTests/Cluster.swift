@@ -23,7 +23,7 @@ final class RecordingInbox: PeerInbox {
         var hellos: [PeerHello] = []
     }
 
-    /// The replica's answer to a greeting; nil accepts the peer.
+    /// The replica's response to a Hello; nil accepts the peer.
     let verdict = NIOLockedValueBox<@Sendable (PeerHello) -> HandshakeRejection?>({ _ in nil })
     let transport = NIOLockedValueBox<PeerTransport?>(nil)
     let seen = NIOLockedValueBox(Seen())
@@ -242,7 +242,7 @@ final class RawSocket {
 
     func send(_ kind: FrameKind, _ payload: [UInt8]) { send(frame(kind, payload)) }
 
-    /// Sends `bytes`. If they begin with a valid greeting, waits for the welcome before it sends the rest, as a
+    /// Sends `bytes`. If they begin with a valid Hello, waits for the welcome before it sends the rest, as a
     /// member does.
     func sendHello(_ bytes: [UInt8], hello: [UInt8]) {
         guard bytes.starts(with: hello) else { return send(bytes) }

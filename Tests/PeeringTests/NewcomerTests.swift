@@ -10,7 +10,7 @@ import Testing
     private func peer(_ id: UInt64, knows index: UInt64, _ configuration: PeerConfiguration = quickConfiguration())
         throws -> TestPeer
     {
-        // Its greeting must say where it listens.
+        // Its Hello must say where it listens.
         let port = try ReservedPort()
         defer { withExtendedLifetime(port) {} }
         var own = identity(id)
@@ -19,7 +19,7 @@ import Testing
         return try TestPeer(id, identity: own, configuration: configuration, port: port.number)
     }
 
-    @Test func aNewcomerIsLetInAndAnswered() throws {
+    @Test func aNewcomerIsLetInAndGetsAResponse() throws {
         let (one, four) = (try peer(1, knows: 5), try peer(4, knows: 9))
         defer { one.close(); four.close() }
         four.transport.setMembers([one.member, four.member], removed: [])

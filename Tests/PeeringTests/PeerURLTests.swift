@@ -33,7 +33,7 @@ import Testing
         #expect(urls.next == "e")
     }
 
-    /// A peer's greeting may arrive while this member dials the peer. The attempt then ends with another list.
+    /// A peer's Hello may arrive while this member dials the peer. The attempt then ends with another list.
     @Test func everyListHasANextURL() {
         var urls = PeerURLs([])
         #expect(urls.next == nil)

@@ -83,7 +83,7 @@ private final class PatientPeer {
         try body(one, two)
     }
 
-    @Test func eachChangeIsToldAtOnceOnTheSameConnection() throws {
+    @Test func eachChangeIsReportedAtOnceOnTheSameConnection() throws {
         try withPair { one, two in
             var expected = identity(1)
             func reported() throws { try wait { two.host.now.identities.last == expected } }

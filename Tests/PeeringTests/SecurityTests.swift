@@ -134,7 +134,7 @@ import Testing
         #expect(one.inbox.now.reachable.isEmpty && two.inbox.now.reachable.isEmpty)
     }
 
-    /// A dialler writes its greeting itself. So the URLs in it count only for a member that is not known here yet.
+    /// A dialler writes its Hello itself. So the URLs in it count only for a member that is not known here yet.
     @Test func aKnownMemberNeedsACertificateForItsKnownHost() {
         var sender = identity(2)
         sender.peerURLs = ["https://claimed.test:2380"]
@@ -184,7 +184,7 @@ import Testing
         #expect(!isAdmitted(.messages, as: 1, certificate: "b.test"))
         #expect(isAdmitted(.lookup, as: 0, certificate: "b.test"))
         #expect(!isAdmitted(.lookup, as: 0, certificate: "c.test"))
-        // The greeting counts only if the member is not known yet.
+        // The Hello counts only if the member is not known yet.
         #expect(!isAdmitted(.messages, as: 1, certificate: "n1"))
         #expect(isAdmitted(.messages, as: 4, certificate: "n4"))
         #expect(!isAdmitted(.messages, as: 4, certificate: "a.test"))

@@ -5,7 +5,7 @@ import NIOPosix
 
 @testable import MoonraftPeering
 
-/// Accepts connections and answers the handshake as configured. After that it reads nothing.
+/// Accepts connections and responses the handshake as configured. After that it reads nothing.
 final class SilentPeer {
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let channel: any Channel

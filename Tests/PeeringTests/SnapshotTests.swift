@@ -311,7 +311,7 @@ import Testing
         }
         #expect(eventually { outcomes.withLockedValue { $0[2] } == false })
         #expect(one.inbox.hasNote("2 others are in progress"))
-        // The two others end because nobody answers the handshake.
+        // The two others end because nobody responds to the handshake.
         #expect(eventually { outcomes.withLockedValue { $0.count } == 3 })
         #expect(one.inbox.hasNote("no response to the handshake"))
     }

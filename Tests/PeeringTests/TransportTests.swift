@@ -247,7 +247,7 @@ import Testing
         #expect(!two.inbox.hasNote("refused"))
     }
 
-    @Test func membersWithOtherPluginsConnectAndAreTold() throws {
+    @Test func membersWithOtherPluginsConnectAndAreNotified() throws {
         var own = identity(1)
         own.pluginDigest = "a=1"
         own.plugins = ["a files=1"]
@@ -263,7 +263,7 @@ import Testing
         #expect(one.inbox.now.reachable == [2] && one.inbox.now.unreachable == [2])
     }
 
-    @Test func aRemovedMemberIsToldToStop() throws {
+    @Test func aRemovedMemberIsAskedToStop() throws {
         let (one, two) = try rejection({ _ in }, known: false, removed: [1])
         defer { one.close(); two.close() }
         try #require(eventually { one.inbox.now.removal.count == 1 })
@@ -275,7 +275,7 @@ import Testing
         #expect(one.inbox.now.removal.count == 1)
     }
 
-    @Test func aConnectedMemberIsToldOfItsRemoval() throws {
+    @Test func aConnectedMemberIsNotifiedOfItsRemoval() throws {
         var configuration = quickConfiguration()
         configuration.removalGrace = .seconds(1)
         let (one, two) = try pair(configuration)
@@ -289,7 +289,7 @@ import Testing
         #expect(eventually { two.transport.counters.isEmpty })
     }
 
-    @Test func aPeerThatNeverAnswersTheHelloIsGivenUp() throws {
+    @Test func aPeerThatNeverRespondsToTheHelloIsGivenUp() throws {
         let mute = try SilentPeer(id: 2, responses: false)
         var configuration = quickConfiguration()
         configuration.handshakeTimeout = .milliseconds(200)
@@ -333,20 +333,20 @@ import Testing
         }
         try dial(stranger) { warnings($0) == 1 }
         try dial(two) { !$0.reachable.isEmpty }
-        // The good connection ends because its pings get no answer.
+        // The good connection ends because its pings get no response.
         try dial(stranger) { warnings($0) == 2 }
     }
 
     // MARK: Data
 
     /// The replica decides about a peer's data. The transport logs the reason on both sides, once each.
-    @Test func aPeerWithOtherDataIsToldWhy() throws {
+    @Test func aPeerWithOtherDataLearnsWhy() throws {
         let (one, two) = (try TestPeer(1), try TestPeer(2))
         defer { one.close(); two.close() }
         let rejection = HandshakeRejection(reason: .otherDirectory, message: "it has lost its data")
         one.inbox.verdict.withLockedValue { $0 = { _ in rejection } }
         for peer in [one, two] { peer.transport.setMembers([one.member, two.member], removed: []) }
-        // The peer is rejected again and again, and the answer goes to its replica each time.
+        // The peer is rejected again and again, and the response goes to its replica each time.
         #expect(eventually { two.inbox.now.hellos.count { $0.peer == 1 && $0.handshake == nil } > 3 })
         #expect(one.inbox.now.notes.count { $0.contains("it has lost its data") } == 1)
         #expect(two.inbox.now.notes.count { $0.contains("it has lost its data") } == 1)

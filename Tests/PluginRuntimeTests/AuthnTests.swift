@@ -67,7 +67,7 @@ import Testing
         }
     }
 
-    /// A plugin may look at the address, so its answer about one client says nothing about another.
+    /// A plugin may look at the address, so its result for one client says nothing about another.
     @Test func anIdentityIsRememberedForOneAddress() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(

@@ -1,4 +1,4 @@
-// Property: members notice every difference between their plugins that affects how requests are judged, and no
+// Property: members notice every difference between their plugins that affects how requests are evaluated, and no
 // other difference; what they send to each other reveals no secret. Method: one binding changed in one place at a
 // time.
 

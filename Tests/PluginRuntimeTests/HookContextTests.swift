@@ -1,4 +1,4 @@
-// Property: hooks get the facts that a policy needs. json.set changes one field and keeps every other byte; time.date knows
+// Property: hooks get the context that a policy needs. json.set changes one field and keeps every other byte; time.date knows
 // time zones. Method: scripts in a hook, whose assertions name the line.
 
 import MoonraftMVCC

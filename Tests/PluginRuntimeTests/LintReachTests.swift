@@ -1,5 +1,5 @@
-// Property: the search for mistakes reads all of Lua's syntax, counts lines correctly, and knows what each hook gets.
-// Method: correct code of each kind, followed by one mistake that must still be found.
+// Property: the search for errors reads all of Lua's syntax, counts lines correctly, and knows what each hook gets.
+// Method: correct code of each kind, followed by one error that must still be found.
 
 import MoonraftSettings
 import Testing

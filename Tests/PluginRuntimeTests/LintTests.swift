@@ -1,5 +1,5 @@
-// Property: mistakes in the code of a plugin are found before it runs, with file, line and a suggestion, and correct code has
-// none. Method: one mistake at a time, and all bundled plugins.
+// Property: errors in the code of a plugin are found before it runs, with file, line and a suggestion, and correct code has
+// none. Method: one error at a time, and all bundled plugins.
 
 import Foundation
 import Testing
@@ -25,7 +25,7 @@ import Testing
 
         """
 
-    /// The mistakes in a hook's line, which is line 5 of the file.
+    /// The errors in a hook's line, which is line 5 of the file.
     private func errors(_ line: String, hook: String = "admit_validate(req, id)") throws -> [String] {
         let fixture = try PluginFixture()
         let lua = """

@@ -64,7 +64,7 @@ import Testing
         #expect(loop.records.suffix(4).map(\.verdict.name) == ["skipped", "allow", "error", "allow"])
     }
 
-    @Test func leftOutLinesAreToldOnceAndPausesSaveNoMoreThanASecond() {
+    @Test func leftOutLinesAreReportedOnceAndPausesSaveNoMoreThanASecond() {
         var limit = LogRateLimit()
         let first = (0..<13).map { _ in limit.take(now: 0) }
         #expect(first == [Int?](repeating: 0, count: 10) + [nil, nil, nil])
@@ -208,7 +208,7 @@ import Testing
         #expect(prefixes.map(KeyMatch.end(ofPrefix:)) == ends)
     }
 
-    @Test func whatAnotherMemberToldCountsForThreeSeconds() {
+    @Test func whatAnotherMemberReportedCountsForThreeSeconds() {
         func clock(_ now: Double) -> PluginClock { PluginClock(now: { now }, monotonic: { now }) }
         let rates = PluginRates()
         rates.setMembers(10)

@@ -33,7 +33,7 @@ import Testing
 
     private func chain(_ pure: String, _ policy: String = policy) throws -> HookChain {
         let fixture = try PluginFixture()
-        // Counts every instruction, so that a run can be told from a memory.
+        // Counts every instruction, so that a run can be distinguished from a cached result.
         fixture.environment.hookPeriod = 1
         try fixture.package(
             "p", manifest: "hooks = [\"init\", \"admit_validate\"]\ncapabilities = [\"store\"]",
@@ -108,7 +108,7 @@ import Testing
         #expect(pure.validate(put("/b/1", String(repeating: "x", count: 101)), alice) == .allow)
     }
 
-    /// What a hook does beyond its answer happens each time.
+    /// What a hook does besides returning its result happens each time.
     @Test func effectsAreNotForgotten() throws {
         let pure = try chain(
             "hook.pure('admit_validate')",

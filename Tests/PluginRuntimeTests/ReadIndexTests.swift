@@ -1,6 +1,6 @@
 // Property: no hook decides on a store that may lack writes, and no visible effect happens twice because a hook had
 // to wait. Method: hooks that read, hooks that do not, and hooks that have effects before they read, first without
-// and then with a read point.
+// and then with a read index.
 
 import MoonraftRPC
 import Testing

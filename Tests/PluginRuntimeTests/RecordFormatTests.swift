@@ -1,4 +1,4 @@
-// Property: an audit record has each fact under its own name, and says no more than its level allows. Method: records
+// Property: an audit record has each value under its own name, and says no more than its level allows. Method: records
 // whose numbers all differ, written by plugins and compared with text written by hand.
 
 import MoonraftCryptography

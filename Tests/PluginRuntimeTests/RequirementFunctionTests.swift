@@ -1,5 +1,5 @@
 // Property: req:require sets exactly the condition that the script writes, and a wrong one is an error of the hook. Method:
-// hooks with one requirement each, judged by the store of the plugin tests.
+// hooks with one requirement each, evaluated by the store of the plugin tests.
 
 import MoonraftRPC
 import Testing

@@ -204,7 +204,7 @@ import Testing
         #expect(fixture.loadError("[[plugin]]\nname = \"p\"").contains("precompiled Lua is rejected"))
     }
 
-    /// Compares the matcher with Lua's documented behaviour, on cases with known answers.
+    /// Compares the matcher with Lua's documented behaviour, on cases with known results.
     @Test func patternsBehave() throws {
         let fixture = try PluginFixture()
         let loop = try fixture.loop(

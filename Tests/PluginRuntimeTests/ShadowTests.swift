@@ -1,4 +1,4 @@
-// Property: a shadow judges the requests of the plugin that it follows and changes nothing, and each difference is
+// Property: a shadow evaluates the requests of the plugin that it follows and changes nothing, and each difference is
 // counted and logged once. Method: two versions of a small plugin on one loop.
 
 import MoonraftRPC

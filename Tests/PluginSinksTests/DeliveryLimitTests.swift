@@ -40,7 +40,7 @@ import Testing
         #expect(abs(seconds - expected) < 1e-9)
     }
 
-    @Test func patienceStartsAgainAfterAnyAnswerAndAfterGivingUp() {
+    @Test func patienceStartsAgainAfterAnyResponseAndAfterGivingUp() {
         for between: ExportOutcome in [.received(1), .rejected("no"), away] {
             var pace = ExportPacer(most: 1, patience: 60)
             _ = pace.next(after: away, of: 1, now: 0, jitter: 0.5)

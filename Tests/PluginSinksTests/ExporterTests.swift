@@ -1,4 +1,4 @@
-// Property: each line is delivered or becomes a dead letter, once and in order, and the figures of the sink say so.
+// Property: each line is delivered or becomes a dead letter, once and in order, and the statistics of the sink say so.
 // Method: a carrier whose outcomes the test decides.
 
 import Foundation
@@ -153,7 +153,7 @@ import Testing
         #expect(await nextBatch() == "c\n")
     }
 
-    @Test func theWriterIsToldOnceWhenAFullSinkHasRoomAgain() async throws {
+    @Test func theWriterIsNotifiedOnceWhenAFullSinkHasRoomAgain() async throws {
         exporter.delivery.onRoom { [receiver] in receiver.log.withLock { $0.append("room") } }
         try write(Array(repeating: "x", count: 4_999))
         #expect(!state.isFull)

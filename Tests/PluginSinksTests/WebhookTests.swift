@@ -54,7 +54,7 @@ import Testing
         return WebhookOutcome(head, from: try SinkURL(url), of: 3)
     }
 
-    @Test func answersAreSuccessRejectionOrFailure() throws {
+    @Test func responsesAreSuccessRejectionOrFailure() throws {
         for status in [200, 202, 204] { #expect(try verdict(status) == .final(.received(3))) }
         for status in [400, 413, 422] { #expect(try verdict(status) == .final(.rejected("HTTP \(status)"))) }
         // A wrong token or address is put right by the operator, and nothing may be lost until then.

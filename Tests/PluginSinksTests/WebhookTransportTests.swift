@@ -1,5 +1,5 @@
 // Property: a webhook gets its requests over one connection, is followed through five redirects, and may close a
-// connection that was idle. Method: a server on this machine that answers by a script.
+// connection that was idle. Method: a server on this machine that responds by a script.
 
 import NIOCore
 import NIOHTTP1
@@ -11,7 +11,7 @@ import Testing
 
 @Suite(.timeLimit(.minutes(2))) struct WebhookTransportTests {
     private final class Script: Sendable {
-        /// Nil closes the connection without an answer.
+        /// Nil closes the connection without a response.
         let responses: Mutex<ArraySlice<Int?>>
         /// The number of the connection, and the path.
         let requests = Mutex([String]())

@@ -36,7 +36,7 @@ struct ProgressMeterTests {
         #expect(meter.rate == nil && meter.left == nil)
     }
 
-    @Test func withoutATotalItTellsTheTime() {
+    @Test func withoutATotalItReportsTheTime() {
         var meter = ProgressMeter("Rebuilding", at: start)
         meter.move(to: 0, at: start + .seconds(75))
         #expect(meter.line(width: 79) == "Rebuilding  1 min 15 s")

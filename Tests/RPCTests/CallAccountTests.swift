@@ -1,4 +1,4 @@
-// What a call answers and how it is counted, also when something other than gRPC carries it.
+// What a call returns and how it is counted, also when something other than gRPC carries it.
 import NIOCore
 import Testing
 
@@ -11,7 +11,7 @@ import Testing
 
     private func zeros(_ count: Int) -> [UInt8] { [UInt8](repeating: 0, count: count) }
 
-    // MARK: Answers and counters
+    // MARK: Responses and counters
 
     @Test func trailersAreEncodedAndNoneReachesTheNextCall() throws {
         let server = try EmbeddedServer()

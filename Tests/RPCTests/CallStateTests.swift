@@ -2,7 +2,7 @@ import Testing
 
 @testable import MoonraftRPC
 
-/// Each test tells the story of one call to its state, and checks what the state asks for.
+/// Each test feeds the events of one call to its state, and checks what the state asks for.
 @Suite struct CallStateTests {
     private func unary() -> CallState {
         var call = CallState()
@@ -82,7 +82,7 @@ import Testing
         #expect(inTwoPartsOfTheLastFrame.receiveData() == .reject)
     }
 
-    @Test func aRejectedHeadIsAnsweredAndTheRestIsDropped() {
+    @Test func aRejectedHeadGetsAResponseAndTheRestIsDropped() {
         var call = CallState()
         #expect(call.phase.isHead && !call.isOpen)
         call.reject()
@@ -125,7 +125,7 @@ import Testing
         #expect(call.receiveData() == .read)
     }
 
-    @Test func theEndOfAPausedStreamIsToldAfterItsLastMessage() {
+    @Test func theEndOfAPausedStreamIsReportedAfterItsLastMessage() {
         var call = stream()
         call.pause()
         #expect(call.receiveData() == .keep)
@@ -194,7 +194,7 @@ import Testing
         #expect(call.sent(isLow: true) == false)
     }
 
-    @Test func aFinishedStreamIsNotToldThatItMaySendAgain() {
+    @Test func aFinishedStreamIsNotNotifiedThatItMaySendAgain() {
         var call = stream()
         _ = call.send(isFull: true)
         #expect(call.finish(hasMessage: false) == .nothing)
@@ -215,7 +215,7 @@ import Testing
 
     // MARK: Deadlines, resets and late events
 
-    @Test func aDeadlineAnswersACallThatOwesTheClientNothingYet() {
+    @Test func aDeadlineEndsACallThatOwesTheClientNothingYet() {
         #expect(called().deadlineAction(hasUnsent: false) == .finish)
         var waiting = stream()
         _ = waiting.send(isFull: false)

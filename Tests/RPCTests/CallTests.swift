@@ -69,7 +69,7 @@ import Testing
         #expect(text == "secret|[0, 1, 255]|127.0.0.1:\(server.port)|agent|none")
     }
 
-    @Test func deadlineAnswersByItselfAndClosesTheHandlerOnce() throws {
+    @Test func deadlineRespondsByItselfAndClosesTheHandlerOnce() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
@@ -95,7 +95,7 @@ import Testing
         #expect(peer.response(7).headers["grpc-status"] == "0")
     }
 
-    @Test func clientDeadlineEndsACallThatIsNotAnswered() throws {
+    @Test func clientDeadlineEndsACallThatGetsNoResponse() throws {
         let server = try TestServer()
         defer { server.stop() }
         let client = try server.client()
@@ -177,7 +177,7 @@ import Testing
         #expect(try server.server.statistics().streamsOpen == 0)
     }
 
-    @Test func aThousandConcurrentCallsAreAllAnswered() async throws {
+    @Test func aThousandConcurrentCallsAllGetResponses() async throws {
         let server = try TestServer(threads: 2)
         defer { server.stop() }
         let client = try await RPCClient.connect(host: "127.0.0.1", port: server.port).get()

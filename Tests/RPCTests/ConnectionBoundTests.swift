@@ -99,7 +99,7 @@ import Testing
         try server.sendHello(window: 0)
         let calls = try (0..<6).map { try server.call(2 * $0 + 1) }
         var room: [Bool] = []
-        // Each reply has a prefix of five bytes.
+        // Each response has a prefix of five bytes.
         for (call, size) in zip(calls, [4995, 4995, 4096, 4096, 4095]) {
             room.append(call.hasRoom)
             call.respond(zeros(size))

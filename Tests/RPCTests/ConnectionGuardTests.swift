@@ -32,9 +32,9 @@ import Testing
         try peer.controlFrame(now: now)
     }
 
-    /// After the answer a client can end a stream only by cancelling it, and a deadline may pass because the server
+    /// After the response a client can end a stream only by cancelling it, and a deadline may pass because the server
     /// was slow. Neither counts.
-    @Test func onlyCancellationsBeforeTheServerCouldAnswerCount() throws {
+    @Test func onlyCancellationsBeforeTheServerCouldRespondCount() throws {
         var peer = guarded { $0.maxResetBurst = 1 }
         for _ in 0..<1000 { try peer.cancelled(.served, now: now) }
         try peer.cancelled(.untouched, now: now)
@@ -78,7 +78,7 @@ import Testing
         #expect(violation { try peer.data(63, now: now) } == "too_many_control_frames")
     }
 
-    @Test func answersPayForControlFrames() throws {
+    @Test func responsesPayForControlFrames() throws {
         var peer = guarded { $0.maxControlFrameBurst = 4 }
         for _ in 0..<4 { try peer.controlFrame(now: now) }
         peer.sentHeadersOrData()

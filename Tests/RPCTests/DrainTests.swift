@@ -8,13 +8,13 @@ import Testing
 /// Method: one call of each kind open while the drain begins.
 @Suite struct DrainTests {
     /// The stream ends when its last frame is handed to the socket, which may take much longer to send it.
-    @Test func aSlowReaderGetsItsWholeAnswerAlthoughTheConnectionEnds() throws {
+    @Test func aSlowReaderGetsItsWholeResponseAlthoughTheConnectionEnds() throws {
         let server = try TestServer {
             $0.lingerTimeout = .milliseconds(20)
             $0.sweepInterval = .milliseconds(20)
         }
         defer { server.stop() }
-        // One of these answers is a little longer than the buffers of the kernel.
+        // One of these responses is a little longer than the buffers of the kernel.
         let sizes = Array(stride(from: 400_000, to: 5_000_000, by: 400_000))
         let peers = try sizes.map { size in
             let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
@@ -32,7 +32,7 @@ import Testing
         }
     }
 
-    @Test func openCallsFinishAndStreamsAreTold() throws {
+    @Test func openCallsFinishAndStreamsAreNotified() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)

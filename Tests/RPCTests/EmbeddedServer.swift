@@ -9,7 +9,7 @@ final class EmbeddedServer {
     static let unary = "/test.Service/Unary"
     static let stream = "/test.Service/Stream"
 
-    /// Keeps what the server hands to its services. Tests answer the calls themselves.
+    /// Keeps what the server hands to its services. Tests respond to the calls themselves.
     final class Service: CallHandler {
         var calls: [ServerCall] = []
         var messages: [[UInt8]] = []
@@ -132,7 +132,7 @@ final class EmbeddedServer {
         return frames
     }
 
-    /// The new frames in words, without the two headers that every answer has.
+    /// The new frames in words, without the two headers that every response has.
     func lines() throws -> [String] {
         try frames().map { frame in
             let number = frame.payload.prefix(4).reduce(0) { $0 << 8 | Int($1) }

@@ -29,7 +29,7 @@ import Testing
             waitUntil { (try? server.server.statistics().streamsOpen) == 0 }, "\(name): streams")
     }
 
-    @Test func callsCancelledBeforeTheirAnswer() throws {
+    @Test func callsCancelledBeforeTheirResponse() throws {
         try expectCutOff("cancelled calls", text: "too_many_resets") {
             $0.maxResetBurst = 10
             $0.resetsPerSecond = 0
@@ -42,7 +42,7 @@ import Testing
         }
     }
 
-    /// The Go client renews a lease once with a stream that it cancels after the answer.
+    /// The Go client renews a lease once with a stream that it cancels after the response.
     @Test func cancellingAfterTheResponseIsNoFlood() throws {
         let server = try TestServer {
             $0.maxResetBurst = 3

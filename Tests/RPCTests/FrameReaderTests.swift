@@ -7,7 +7,7 @@ import Testing
     private static let hello =
         Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + RawFrame(type: RawFrame.settings).bytes
 
-    /// One line for each frame, and one for the error, if the bytes arrive in pieces of `size`.
+    /// One line for each frame, and one for the error, if the bytes arrive in chunks of `size`.
     private func read(_ bytes: [UInt8], inChunksOf size: Int) -> [String] {
         var reader = FrameReader(maxContinuationFrames: 2)
         var lines: [String] = []

@@ -43,7 +43,7 @@ import Testing
         #expect(server.service.requests.count == 2)
     }
 
-    @Test func aDrainTellsTheHandlerAndEndsTheConnectionAfterTheResponse() throws {
+    @Test func aDrainNotifiesTheHandlerAndEndsTheConnectionAfterTheResponse() throws {
         let server = try EmbeddedServer()
         try server.send(post(path))
         let responder = try server.responder()
@@ -63,7 +63,7 @@ import Testing
         #expect(try server.text().contains("\r\nconnection: close\r\n"))
     }
 
-    @Test func aClientThatAsksIsToldToContinueAndItsBodyMayHaveExactlyTheLimit() throws {
+    @Test func aClientThatAsksIsAskedToContinueAndItsBodyMayHaveExactlyTheLimit() throws {
         let server = try EmbeddedServer { $0.maxHTTPBodyBytes = 10 }
         let request = post("/x", "0123456789", "Expect: 100-Continue\r\n")
         try server.send(String(request.dropLast(3)))

@@ -5,7 +5,7 @@ import Testing
 @testable import MoonraftRPC
 
 /// The same port serves HTTP/1.1: keep-alive, pipelining, bodies, streaming, and limits.
-/// Method: requests written by hand, answers compared as text.
+/// Method: requests written by hand, responses compared as text.
 @Suite struct HTTP1Tests {
     /// Reads until `text` arrives or no more data does.
     private func read(_ peer: RawPeer, until text: String, seconds: Double = 3) -> String {
@@ -35,7 +35,7 @@ import Testing
     }
 
     /// `nc -N` and some proxies close their side after the request.
-    @Test func aHalfClosedClientGetsItsAnswers() throws {
+    @Test func aHalfClosedClientGetsItsResponses() throws {
         let server = try TestServer()
         defer { server.stop() }
         let get = "GET /v3/late HTTP/1.1\r\nHost: h\r\n\r\n"
@@ -49,7 +49,7 @@ import Testing
             #expect(count == requests.count, "\(requests) \(responses)")
             #expect(peer.isClosedByPeer)
         }
-        // Nobody answers half a request, and an answer that may never come is not waited for.
+        // Nobody responds to half a request, and a response that may never come is not waited for.
         for request in [String(withBody.dropLast()), "GET /watch HTTP/1.1\r\nHost: h\r\n\r\n"] {
             let peer = try RawPeer(port: server.port)
             peer.write(Array(request.utf8))
@@ -59,8 +59,8 @@ import Testing
         #expect(server.journal.waitFor("http closed"))
     }
 
-    /// A client that reads slowly gets the whole answer, although the connection ends after it.
-    @Test func theLastAnswerIsNotCutShort() throws {
+    /// A client that reads slowly gets the whole response, although the connection ends after it.
+    @Test func theLastResponseIsNotCutShort() throws {
         let server = try TestServer { $0.lingerTimeout = .milliseconds(50) }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
@@ -82,7 +82,7 @@ import Testing
         #expect(read(peer, until: "PUT /slow 3").contains("200 OK"))
     }
 
-    @Test func headAnswersHaveNoBody() throws {
+    @Test func headResponsesHaveNoBody() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
@@ -92,7 +92,7 @@ import Testing
         #expect(text.contains("content-length: 9") && !text.contains("HEAD /x 0"))
     }
 
-    @Test func streamedAnswersAndLostConnections() throws {
+    @Test func streamedResponsesAndLostConnections() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
@@ -119,7 +119,7 @@ import Testing
         return count
     }
 
-    @Test func aClientThatDoesNotReadGetsNoFurtherAnswers() throws {
+    @Test func aClientThatDoesNotReadGetsNoFurtherResponses() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)
@@ -141,7 +141,7 @@ import Testing
         #expect(server.journal.waitFor("http closed"))
     }
 
-    @Test func aDrainLetsTheLastAnswerArrive() throws {
+    @Test func aDrainLetsTheLastResponseArrive() throws {
         let server = try TestServer()
         defer { server.stop() }
         let peer = try RawPeer(port: server.port, receiveBuffer: 64 << 10)

@@ -26,11 +26,11 @@ import Testing
     private func setting(_ id: HTTP2Setting, _ value: UInt32) -> [UInt8] { [0, UInt8(id.rawValue)] + bigEndian(value) }
 
     private func ask(_ peer: RawPeer, _ stream: UInt32, forBytes count: Int) {
-        // The prefix of the reply takes five bytes.
+        // The prefix of the response takes five bytes.
         peer.request(stream, TestMethod.big.path, grpcMessage(Array("\(count - 5)".utf8)))
     }
 
-    /// The frames that the server sends as an answer to everything so far. It answers SETTINGS before the calls of the
+    /// The frames that the server sends as a response to everything so far. It responds to SETTINGS before the calls of the
     /// same read, so this asks twice.
     private func frames(_ peer: RawPeer) -> [RawFrame] {
         var frames: [RawFrame] = []
@@ -175,7 +175,7 @@ import Testing
         #expect(peer.response(3).reset == HTTP2ErrorCode.protocolError.rawValue)
     }
 
-    @Test func aClientThatSaysGoodbyeStillGetsItsAnswers() throws {
+    @Test func aClientThatSaysGoodbyeStillGetsItsResponses() throws {
         let peer = try connected()
         peer.request(1, TestMethod.delayed.path, grpcMessage([1]))
         peer.write(.init(type: RawFrame.goAway, payload: bigEndian(0) + bigEndian(0)))
@@ -200,7 +200,7 @@ import Testing
 
     /// The encoder keeps the usual blocks as table indexes. Errors add entries, which moves those indexes.
     @Test(arguments: [4096, 100, 0] as [UInt32])
-    func answersStayReadableWhileTheTableChanges(tableBytes: UInt32) throws {
+    func responsesStayReadableWhileTheTableChanges(tableBytes: UInt32) throws {
         let peer = try connected()
         for number in 0..<UInt32(60) {
             if number == 30 {

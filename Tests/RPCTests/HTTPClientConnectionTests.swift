@@ -39,7 +39,7 @@ import Testing
         #expect(try results(text) == [HTTPClientConnection.Failure.malformed.description])
     }
 
-    @Test func aSilentServerIsToldFromAMalformedResponse() throws {
+    @Test func aSilentServerIsDistinguishedFromAMalformedResponse() throws {
         #expect(try results() == [HTTPClientConnection.Failure.closed.description])
     }
 

@@ -7,7 +7,7 @@ import Testing
 /// Requests that break gRPC's rules get the status that grpc-go would send, and the connection continues to serve.
 /// Method: frames written by hand.
 @Suite struct HostileMessageTests {
-    @Test func brokenMessagesGetGRPCGoAnswersAndTheConnectionLives() throws {
+    @Test func brokenMessagesGetGRPCGoResponsesAndTheConnectionLives() throws {
         let server = try TestServer { $0.maxReceiveMessageBytes = 1000 }
         defer { server.stop() }
         let peer = try RawPeer(port: server.port)
@@ -63,7 +63,7 @@ import Testing
                 stream += 2
             }
         }
-        // If the client has not ended the stream, RST_STREAM(NO_ERROR) follows the answer.
+        // If the client has not ended the stream, RST_STREAM(NO_ERROR) follows the response.
         peer.request(stream, TestMethod.echo.path, [0, 255, 255, 255, 255], ends: false)
         let headers = peer.find { $0.type == RawFrame.headers && $0.stream == stream }
         #expect(headers?.flags == 5)

@@ -44,7 +44,7 @@ import Testing
         }
     }
 
-    @Test func answersMayComeInParts() throws {
+    @Test func responsesMayComeInParts() throws {
         try withPeer { server, peer in
             peer.write(.init(type: RawFrame.headers, flags: 5, stream: 1, payload: head("GET", "/stream")))
             #expect(String(decoding: peer.response(1).data, as: UTF8.self) == "one two")

@@ -4,7 +4,7 @@ import Testing
 
 @testable import MoonraftRPC
 
-/// Pings are judged as grpc-go judges them with etcd's settings (grpc-go internal/transport/http2_server.go,
+/// Pings are counted as grpc-go counts them with etcd's settings (grpc-go internal/transport/http2_server.go,
 /// handlePing; etcd server/embed/config.go, GRPCKeepAliveMinTime). Method: the policy with invented times, then one
 /// run over a socket.
 @Suite struct PingPolicyTests {

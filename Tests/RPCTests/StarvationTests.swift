@@ -26,11 +26,11 @@ import Testing
         let rejected = peer.find { $0.type == RawFrame.headers && $0.flags & 1 != 0 }
         #expect(rejected.map(peer.decode)?["grpc-status"] == "8")
         let held = try server.bufferedBytes()
-        // Five replies of 1 MB fit before the bound; each stream may hold its high-water mark and one message.
+        // Five responses of 1 MB fit before the bound; each stream may hold its high-water mark and one message.
         #expect(held < 6 << 20 + 20 * (RPCServerConfiguration().writeBufferHighWaterBytes + 4096))
     }
 
-    /// Replies that wait for room are produced as the peer reads; none is rejected.
+    /// Responses that wait for room are produced as the peer reads; none is rejected.
     @Test func largeResponsesWaitUntilThePeerReads() throws {
         let server = try TestServer { $0.maxBufferedBytesPerConnection = 2 << 20 }
         defer { server.stop() }
@@ -234,7 +234,7 @@ import Testing
     @Test func aDeadPeerIsFoundByKeepalive() throws {
         let server = try TestServer {
             $0.keepaliveInterval = .milliseconds(200)
-            // This test must get its turn to answer within this time.
+            // This test must get its turn to respond within this time.
             $0.keepaliveTimeout = .milliseconds(1500)
         }
         defer { server.stop() }
@@ -242,7 +242,7 @@ import Testing
         peer.sendHello()
         let ping = peer.find { $0.type == RawFrame.ping }
         #expect(ping != nil)
-        // A peer that answers stays connected; a silent one does not.
+        // A peer that responds stays connected; a silent one does not.
         if let ping { peer.write(.init(type: RawFrame.ping, flags: 1, payload: ping.payload)) }
         #expect(peer.find { $0.type == RawFrame.ping } != nil)
         #expect(peer.isClosed())

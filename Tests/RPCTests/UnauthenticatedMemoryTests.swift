@@ -8,7 +8,7 @@ import Testing
     private let rejected = "grpc-status=8 grpc-message=\(RPCStatus.unauthenticatedLimit.message)"
     private let login = [("authorization", "good")]
 
-    /// A stranger has room for two calls.
+    /// An unauthenticated client has room for two calls.
     private func server() throws -> EmbeddedServer {
         let server = try EmbeddedServer {
             ($0.unauthenticatedCallBytes, $0.unauthenticatedMessageBytes, $0.maxUnauthenticatedGzipBytes) = (

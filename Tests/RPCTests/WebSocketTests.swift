@@ -80,7 +80,7 @@ import Testing
         #expect(server.service.requests.count == 1 && server.service.messages == [[0x61]])
     }
 
-    @Test func aWebSocketAnswersPingsAndAGoodbye() throws {
+    @Test func aWebSocketRespondsToPingsAndAGoodbye() throws {
         let server = try EmbeddedServer()
         let socket = try upgraded(server)
         try server.send(frame(0x89, [1, 2]) + frame(0x8A, []) + frame(0x81, [0x61]))
@@ -122,7 +122,7 @@ import Testing
         #expect(server.service.events == ["closed"] && server.loop.partialBytes == 0)
     }
 
-    @Test func aSilentWebSocketIsPingedAndAnyByteAnswersThat() throws {
+    @Test func aSilentWebSocketIsPingedAndAnyByteCountsAsAPong() throws {
         let server = try EmbeddedServer { ($0.keepaliveInterval, $0.keepaliveTimeout) = (.seconds(70), .seconds(30)) }
         let socket = try upgraded(server)
         for isAnswered in [true, false] {

@@ -50,7 +50,7 @@ import Testing
         #expect(scenario[2].core.role == .follower)
     }
 
-    @Test func resigningWithNobodyInSightTellsNobody() throws {
+    @Test func resigningWithNobodyInSightNotifiesNobody() throws {
         var scenario = try cluster("voters=1,2,3 checkquorum=off")
         try scenario.play("cut 2\ncut 3\ntick 1 10\nheal\nresign 1\nready 1")
         #expect(scenario[1].core.role == .follower)
@@ -62,7 +62,7 @@ import Testing
     }
 
     @Test func aHastySuccessorThatLacksACommittedEntryLoses() throws {
-        // Besides the leader, only 3 has entry 3, so it is committed. The answer of 3 is lost, and then 3 stops
+        // Besides the leader, only 3 has entry 3, so it is committed. The response of 3 is lost, and then 3 stops
         // responding.
         var scenario = try cluster("voters=1,2,3 checkquorum=off election=5")
         try scenario.play("propose 1 a\nready 1\ndrop 2\npersist 1\nsettle 1,3\ndrop 2\ncut 3")
@@ -106,14 +106,14 @@ import Testing
         #expect(scenario[1].core.bestTransferTarget == nil)
     }
 
-    // MARK: Who answers
+    // MARK: Who responds
 
     @Test func activityIsASlidingElectionTimeout() throws {
         var scenario = try cluster("voters=1,2,3 election=5")
         try scenario.play("cut 3")
         for tick in 1...12 {
             try scenario.play("tick 1\nquietly")
-            // A member that answers never looks silent, at any tick.
+            // A member that responds never looks silent, at any tick.
             #expect(scenario[1].core.isRecentlyActive(2))
             #expect(scenario[1].core.isRecentlyActive(3) == (tick < 5))
         }
@@ -152,14 +152,14 @@ import Testing
         #expect(scenario[1].core.log.payloadBytes == 530)
     }
 
-    @Test func anAnsweringPeerIsKeptInTheLogLongerThanASilentOne() throws {
+    @Test func anResponseingPeerIsKeptInTheLogLongerThanASilentOne() throws {
         var scenario = try cluster(
             "voters=1,2,3 retain=2 catchup=10 checkquorum=off election=5 inflight=1")
         func write(_ count: Int) throws {
             for _ in 0..<count { try scenario.play("propose 1 a\nready 1\nsettle 2\npersist 1\nsettle 1,2") }
             try scenario.play("compact 1")
         }
-        // 3 answers heartbeats, but its appends are lost.
+        // 3 responds to heartbeats, but its appends are lost.
         try scenario.play("drop 3")
         try write(8)
         #expect(scenario[1].core.log.firstIndex == 3)
@@ -201,7 +201,7 @@ import Testing
         }
         #expect(bytesUnderWay() == 30, "the message that reaches the bound still goes")
         #expect(scenario[1].core.progress[2].isPaused)
-        // An answer makes room for the same amount again.
+        // A response makes room for the same amount again.
         try scenario.play("deliver 3 1\nready 3\npersist 3\nready 3\ndeliver 1 from 3\nready 1")
         #expect(bytesUnderWay() == 30)
         try scenario.play("quietly")

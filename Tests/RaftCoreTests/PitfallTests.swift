@@ -51,18 +51,18 @@ import Testing
     }
 
     /// etcd issue 20418.
-    @Test func p03_readNeedsAQuorumThatAnsweredAfterIt() throws {
+    @Test func p03_readNeedsAQuorumThatRespondedAfterIt() throws {
         var scenario = try cluster()
         try scenario.play("tick 1\nready 1\ndeliver 2\ndeliver 3\nready 2\nready 3")
-        // These answers belong to a heartbeat that was sent before the read arrived.
+        // These responses belong to a heartbeat that was sent before the read arrived.
         try scenario.play("read 1 7\ndeliver 1")
         #expect(try scenario.play("ready 1").contains("read 7") == false)
-        // Repeated answers do not help; the next round does.
+        // Repeated responses do not help; the next round does.
         try scenario.play("deliver 3\nready 3\nduplicate 1\ndeliver 1 from 3 1")
         #expect(try scenario.play("ready 1").contains("read 7 at 2"))
     }
 
-    @Test func p04_readsAreNeverAnsweredByTheClockAlone() throws {
+    @Test func p04_readsAreNeverServedByTheClockAlone() throws {
         // A leader that was confirmed at this moment, well within any lease, still asks the others.
         var scenario = try cluster()
         try scenario.play("tick 1\nquietly\ncut 2\ncut 3\nread 1 7")
@@ -186,7 +186,7 @@ import Testing
     }
 
     @Test func p08_anOldPreVoteDoesNotCount() throws {
-        // 2 asks for votes in term 10. A grant for term 9 answers an earlier request.
+        // 2 asks for votes in term 10. A grant for term 9 responds to an earlier request.
         var scenario = Scenario()
         try scenario.play("cluster voters=1,2,3\ninject 1->2 term=9 newerterm\nready 2\npersist 2\ncampaign 2")
         func grant(_ term: Term) throws {
@@ -354,7 +354,7 @@ import Testing
         #expect(core.commitIndex == 2)
     }
 
-    @Test func p11_whatAVoteTellsToBeCommittedMustBeTheSameEntry() throws {
+    @Test func p11_whatAVoteReportsAsCommittedMustBeTheSameEntry() throws {
         var core = try RaftCore(
             configuration: RaftConfiguration(id: 1), hardState: HardState(term: 3, vote: 0, commit: 1),
             confState: ConfState(voters: [1, 2, 3]),
@@ -429,7 +429,7 @@ import Testing
         #expect(scenario[2].core.role == .leader)
     }
 
-    @Test func p14_learnerAnswersVotesAndNeverCampaigns() throws {
+    @Test func p14_learnerRespondsToVotesAndNeverCampaigns() throws {
         var scenario = try cluster("voters=1,2,3 learners=4")
         try scenario.play("tick 4 100\ncampaign 4")
         #expect(scenario[4].core.role == .follower)
@@ -491,7 +491,7 @@ import Testing
         #expect(scenario[4].core.confState == ConfState(voters: [1, 2, 3], learners: [4]))
         #expect(scenario[4].core.appliedIndex == scenario[4].core.commitIndex)
         #expect(scenario[4].disk.hardState.commit == scenario[4].disk.snapshotIndex)
-        // An older snapshot changes nothing. The answer contains the commit index.
+        // An older snapshot changes nothing. The response contains the commit index.
         let commit = scenario[4].core.commitIndex
         scenario.with(4) {
             try? $0.step(
@@ -512,7 +512,7 @@ import Testing
             scenario.inbox(3).count { if case .snapshot = $0.body { true } else { false } }
         }
         #expect(snapshots() == 1)
-        // Late answers to earlier messages ask for entries that are no longer in the log.
+        // Late responses to earlier messages ask for entries that are no longer in the log.
         for body in [
             Message.Body.appendResponse(.accepted(match: 2)), .heartbeatResponse(round: 1),
             .appendResponse(.rejected(previous: 5, hintIndex: 2, hintTerm: 2)),
@@ -626,7 +626,7 @@ import Testing
         let response = try scenario.play("settle 2,3")
         #expect(scenario[3].core.lastIndex == 203)
         #expect(response.components("Rejected") == 1)
-        // A lost probe is repeated once a heartbeat is answered.
+        // A lost probe is repeated once a heartbeat gets a response.
         try scenario.play("campaign 3\nready 3\npersist 3\nready 3\nsettle 2\ndeliver 3\nready 3\ndrop 2")
         #expect(scenario[3].core.progress.first { $0.id == 2 }?.isPaused == true)
         try scenario.play("tick 3\nquietly")

@@ -14,7 +14,7 @@ import MoonraftRaftCore
 ///     quietly                     the same without a trace
 ///     propose 1 a b c · change 1 [implicit|explicit] voter=4 learner=5 remove=2 | change 1 leave
 ///     read 2 77 · transfer 1 2 · resign 1 · compact 1 [index] · reported 1 2 ok|failed · unreachable 1 2
-///     restream 1 3                the snapshot under way from 1 to 3 carries the present state of 1
+///     restream 1 3                the snapshot in progress from 1 to 3 carries the present state of 1
 ///     inject 1->2 term=5 newerterm|timeoutnow|heartbeat|prevote|vote
 ///     inject 1->2 term=5 append prev=1@1 commit=1 2@4=payload …
 ///     cut 3 · heal · crash 2 [batches] · restart 2

@@ -61,7 +61,7 @@ struct TestDisk {
     }
 }
 
-/// A host with the duties listed in RaftCore.swift. Each step happens only when the test asks for it.
+/// A host with the responsibilities listed in RaftCore.swift. Each step happens only when the test asks for it.
 struct TestHost {
     let configuration: RaftConfiguration
     var core: RaftCore
@@ -81,7 +81,7 @@ struct TestHost {
     /// Whether entries wait for `apply(_:)` or are applied with the `Ready`.
     var appliesLater = false
 
-    /// Starts a founding member, or a member that will join if `initialMembers` is nil.
+    /// Starts an initial member, or a member that will join if `initialMembers` is nil.
     init(configuration: RaftConfiguration, initialMembers: ConfState?, seed: UInt64) throws {
         self.configuration = configuration
         disk = TestDisk()

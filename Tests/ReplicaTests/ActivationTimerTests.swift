@@ -1,4 +1,4 @@
-// The leader ends an activation of plugins when all members have answered, are away, or have had their time.
+// The leader ends an activation of plugins when all members have responded, are away, or have had their time.
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -6,7 +6,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct ActivationTimerTests {
-    /// Three members that check set 1, of which `agreeing` have answered. They have five seconds.
+    /// Three members that check set 1, of which `agreeing` have responded. They have five seconds.
     private func activating(agreeing: [NodeID]) throws -> Cluster {
         let cluster = try Cluster.led { $0.replica.activationTimeoutMilliseconds = 5000 }
         try cluster.introduceAll()
@@ -54,7 +54,7 @@ import Testing
         #expect(try cluster.replica(2).machine.plugins.active == 1)
     }
 
-    @Test(arguments: [1, 3] as [NodeID]) func aRunningMemberThatNeverAnswersMakesItFail(silent: NodeID) throws {
+    @Test(arguments: [1, 3] as [NodeID]) func aRunningMemberThatNeverRespondsMakesItFail(silent: NodeID) throws {
         let cluster = try activating(agreeing: [1, 2, 3].filter { $0 != silent })
         #expect(try ticksToTheEnd(cluster) == 51)
         let plugins = try cluster.replica(2).machine.plugins

@@ -1,4 +1,4 @@
-// A caller that wants the applied state to be in the backend gets it with the next commit, and is answered after
+// A caller that wants the applied state to be in the backend gets it with the next commit, and gets a response after
 // that commit.
 
 import MoonraftRaftCore
@@ -35,7 +35,7 @@ import Testing
         try cluster.settle()
         #expect(isCommitted(first))
         #expect(replica.pendingBytes == 0)
-        // There is nothing to commit, and the caller is answered all the same.
+        // There is nothing to commit, and the caller gets a response all the same.
         let second = try asked(cluster)
         replica.tick(now: cluster.now)
         try cluster.settle()

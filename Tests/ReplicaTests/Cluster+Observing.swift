@@ -6,7 +6,7 @@ import Testing
 @testable import MoonraftReplica
 
 extension Cluster {
-    /// A running cluster that member 1 leads. The facts of the start are removed.
+    /// A running cluster that member 1 leads. The log events of the start are removed.
     static func led(_ count: Int = 3, _ configure: @escaping (inout RecoveryOptions) -> Void = { _ in }) throws
         -> Cluster
     {
@@ -92,7 +92,7 @@ extension Cluster {
 }
 
 extension Asked {
-    /// The ids of the members after a change; nil for any other answer.
+    /// The ids of the members after a change; nil for any other response.
     var memberIDs: [NodeID]? {
         if case .membershipChanged(let members)? = responses.first, responses.count == 1 {
             members.map(\.id)

@@ -11,7 +11,7 @@ import Testing
 @testable import MoonraftReplica
 @testable import MoonraftSimulation
 
-/// Records its answers; the cluster takes them from the effects.
+/// Records its responses; the cluster takes them from the effects.
 final class Asked: ResponseWaiter, @unchecked Sendable {
     // Unchecked: one thread runs a test.
     var responses: [ReplicaResponse] = []
@@ -60,7 +60,7 @@ final class Cluster {
     /// Decides which messages arrive.
     var passes: (PeerMessage) -> Bool = { _ in true }
     private(set) var snapshots: [(from: NodeID, request: SnapshotRequest)] = []
-    /// The facts that each member reported for its operator, in order.
+    /// The log events that each member reported for its operator, in order.
     var logEvents: [NodeID: [NodeLogEvent]] = [:]
     /// Members whose snapshot transfers were told to hurry, in order.
     private(set) var hurried: [NodeID] = []
@@ -69,7 +69,7 @@ final class Cluster {
     private(set) var interruptions: [NodeID] = []
     var machineConfiguration = StateMachineConfiguration()
     var configure: (inout RecoveryOptions) -> Void = { _ in }
-    /// The members' reactions to greetings, in order; a test may clear it.
+    /// The members' reactions to Hello messages, in order; a test may clear it.
     var handshakes: [HandshakeEffect] = []
 
     init(_ count: Int = 3) {

@@ -183,7 +183,7 @@ import Testing
             replica.handle(.backendCommitted(commit), now: cluster.now)
             if let release = replica.takeEffects(now: cluster.now).release { releases.append(release) }
         }
-        // The founding members stand at index 1.
+        // The initial members stand at index 1.
         #expect(releases.map(\.applied) == [11, 21, 31].map { WALSnapshot(index: $0, term: replica.term) })
         #expect(releases.map(\.keepFrom) == [1, 6, 16])
         #expect(releases.map(\.commit) == [11, 21, 31])

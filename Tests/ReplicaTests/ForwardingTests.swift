@@ -13,7 +13,7 @@ import Testing
         return nil
     }
 
-    @Test func aForwardedPutIsAppliedOnceAndAnswered() throws {
+    @Test func aForwardedPutIsAppliedOnceAndGetsAResponse() throws {
         let cluster = Cluster()
         try cluster.startAll()
         try cluster.elect(1)
@@ -22,9 +22,9 @@ import Testing
         for id in cluster.ids { #expect(try cluster.version(of: "a", at: id) == 1) }
     }
 
-    /// Its removal is committed before the member has answered the client. The leader's last message tells the
-    /// member, so it can answer at once.
-    @Test func aMemberThatIsRemovedByItsOwnRequestAnswersIt() throws {
+    /// Its removal is committed before the member has responded to the client. The leader's last message informs the
+    /// member, so it can respond at once.
+    @Test func aMemberThatIsRemovedByItsOwnRequestRespondsToIt() throws {
         let cluster = Cluster(4)
         try cluster.startAll()
         try cluster.elect(1)
@@ -124,7 +124,7 @@ import Testing
         #expect(try cluster.version(of: "a", at: 1) == 1)
     }
 
-    /// A reply names a range of request numbers. A range that covers every number must cost nothing.
+    /// A response names a range of request numbers. A range that covers every number must cost nothing.
     @Test func aResponseForEveryNumberThereIsCostsNothing() throws {
         let cluster = Cluster()
         try cluster.startAll()

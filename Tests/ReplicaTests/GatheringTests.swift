@@ -6,7 +6,7 @@ import Testing
 @testable import MoonraftReplica
 
 @Suite struct GatheringTests {
-    /// A cluster whose leader has committed a write and gets no more answers to its appends.
+    /// A cluster whose leader has committed a write and gets no more responses to its appends.
     private func cluster(_ change: @escaping (inout RecoveryOptions) -> Void = { _ in }) throws -> Cluster {
         let cluster = Cluster()
         cluster.configure = change

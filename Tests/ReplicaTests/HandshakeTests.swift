@@ -1,4 +1,4 @@
-// Which members may take part. Each test shows in a few greetings what would happen to a cluster with real disks.
+// Which members may take part. Each test shows in a few Hello messages what would happen to a cluster with real disks.
 // Longer sequences are left to the simulator, which loses disks at random.
 
 import MoonraftRaftCore
@@ -19,14 +19,14 @@ private struct Meeting {
         try cluster.startAll()
     }
 
-    /// The answer of `host` to a greeting of `guest`, and all other effects of the greeting.
+    /// The response of `host` to a Hello of `guest`, and all other effects of the Hello.
     @discardableResult
     func sendHello(_ host: NodeID, by guest: NodeID) throws -> [HandshakeEffect] {
         let peerInfo = try cluster.replica(guest).peerInfo
         return try give(host, PeerHello(peer: guest, peerInfo: peerInfo, handshake: 1))
     }
 
-    /// Passes the answer of a host that rejected it to `guest`.
+    /// Passes the response of a host that rejected it to `guest`.
     func respond(_ guest: NodeID, by host: NodeID) throws -> [HandshakeEffect] {
         let peerInfo = try cluster.replica(host).peerInfo
         return try give(guest, PeerHello(peer: host, peerInfo: peerInfo, handshake: nil))
@@ -39,7 +39,7 @@ private struct Meeting {
     }
 
     func sendHelloToAll() throws {
-        // Twice, because the members that greeted first were told to wait.
+        // Twice, because the members that sent their Hello first were told to wait.
         for _ in 0..<2 {
             for host in cluster.ids { for guest in cluster.ids where guest != host { try sendHello(host, by: guest) } }
         }
@@ -177,7 +177,7 @@ extension [HandshakeEffect] {
         #expect(try meeting.sendHello(3, by: 2).rejection?.reason == .otherDirectory)
     }
 
-    /// Members 2 and 3 founded the cluster again while member 1, which had the data, was away.
+    /// Members 2 and 3 bootstrapped the cluster again while member 1, which had the data, was away.
     @Test func twoHistoriesRejectEachOther() throws {
         let meeting = try Meeting(wait: 1_000)
         let cluster = meeting.cluster

@@ -1,4 +1,4 @@
-// What members answer about leases, what they count, and the clock by which leases run.
+// What members report about leases, what they count, and the clock by which leases run.
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -17,7 +17,7 @@ import Testing
         return status
     }
 
-    @Test(arguments: [1, 2] as [NodeID]) func everyMemberTellsTheTimeThatTheLeaderCounts(member: NodeID) throws {
+    @Test(arguments: [1, 2] as [NodeID]) func everyMemberReportsTheTimeThatTheLeaderCounts(member: NodeID) throws {
         let cluster = try Cluster.led()
         try cluster.propose(Command.leaseGrant(id: 7, ttlSeconds: 60), by: 1)
         // PutRequest {1 key, 3 lease}

@@ -1,4 +1,4 @@
-// The facts that operators get: each event once, with its reason and its numbers.
+// The log events that operators get: each event once, with its reason and its numbers.
 
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -10,7 +10,7 @@ import Testing
 @Suite struct LogEventTests {
     private let second: UInt64 = 1_000_000_000
 
-    /// Three members led by the first; the facts so far are removed.
+    /// Three members led by the first; the log events so far are removed.
     private func led(_ configure: @escaping (inout RecoveryOptions) -> Void = { _ in }) throws -> Cluster {
         let cluster = Cluster()
         cluster.configure = configure
@@ -36,7 +36,7 @@ import Testing
 
     // MARK: Leadership
 
-    @Test func anIdleClusterTellsNothing() throws {
+    @Test func anIdleClusterReportsNothing() throws {
         let cluster = try led()
         try cluster.pass(ticks: 300)
         #expect(cluster.logEvents.values.joined().isEmpty)
@@ -80,7 +80,7 @@ import Testing
 
     // MARK: Changes
 
-    @Test func aCompactionIsToldWhenItsRecordsAreGone() throws {
+    @Test func aCompactionIsReportedWhenItsRecordsAreGone() throws {
         let cluster = try led()
         for _ in 0..<20 { try cluster.put("k", by: 1) }
         try cluster.propose(Command.compact(revision: 21), by: 2, requester: "10.0.0.9:4711")
@@ -97,7 +97,7 @@ import Testing
         }
     }
 
-    @Test func anAlarmOfTheQuotaTellsSizeAndLimitWhereItWasRaised() throws {
+    @Test func anAlarmOfTheQuotaReportsSizeAndLimitWhereItWasRaised() throws {
         let cluster = try led()
         try cluster.replica(2).machine.storageBytes = 3 << 30
         try cluster.propose(Command.alarm(.activate, member: 2, type: .noSpace, origin: .core), by: 2)

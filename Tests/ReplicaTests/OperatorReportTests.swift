@@ -11,7 +11,7 @@ import Testing
 
     // MARK: Leaders
 
-    /// The facts of member 1, whose election timeout is 1000.
+    /// The log events of member 1, whose election timeout is 1000.
     private func logEvents(
         _ leadership: inout Leadership, leader: NodeID?, term: Term, at now: UInt64, heard: UInt64? = nil,
         isMember: Bool = true
@@ -122,7 +122,7 @@ import Testing
 
     // MARK: Members and users
 
-    @Test func changedAddressesAreToldButNotTheFirstPublication() throws {
+    @Test func changedAddressesAreReportedButNotTheFirstPublication() throws {
         let cluster = try Cluster.led()
         try cluster.change(.newLearner(9))
         cluster.logEvents = [:]
@@ -160,7 +160,7 @@ import Testing
         #expect(try cluster.replica(3).machine.member(2) == expected)
     }
 
-    @Test func aPromotedLearnerIsToldAndVotes() throws {
+    @Test func aPromotedLearnerIsReportedAndVotes() throws {
         let cluster = Cluster(3)
         cluster.configure = { options in
             guard case .found(let initialMembers) = options.beginning else { return }

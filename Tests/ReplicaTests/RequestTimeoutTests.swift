@@ -1,4 +1,4 @@
-// Every request gets one answer: when it is served, when its time of seven seconds is over, or when the member stops.
+// Every request gets one response: when it is served, when its time of seven seconds is over, or when the member stops.
 import MoonraftRaftCore
 import MoonraftStateMachine
 import Testing
@@ -42,7 +42,7 @@ import Testing
         #expect(try cluster.replica(2).pendingRequests == 0)
     }
 
-    @Test func whatTheLeaderCannotCommitTimesOutAndIsNotAnsweredAgain() throws {
+    @Test func whatTheLeaderCannotCommitTimesOutAndGetsNoSecondResponse() throws {
         let cluster = try Cluster.led { $0.replica.maximumLearners = 2 }
         cluster.loseAppends()
         let asked = [
@@ -139,7 +139,7 @@ import Testing
         #expect(replica.pendingRequests == 0 && replica.statistics.failedProposals == 0)
     }
 
-    // MARK: Requests and replies that are not right
+    // MARK: Requests and responses that are not right
 
     @Test func onlyAFittingResponseEndsARequest() throws {
         let cluster = try Cluster.led()

@@ -1,4 +1,4 @@
-// Sending and installing snapshots, and recovery: which answers must not be wrong, and which errors must not stop a
+// Sending and installing snapshots, and recovery: which responses must not be wrong, and which errors must not stop a
 // member.
 
 import MoonraftRaftCore
@@ -174,7 +174,7 @@ import Testing
         #expect(retries.takeDue(now: .max) == [])
     }
 
-    /// Without its backend a member does not know the membership. If it founded a cluster of its own, there would
+    /// Without its backend a member does not know the membership. If it bootstrapped a cluster of its own, there would
     /// be two leaders.
     @Test func aMemberWithoutBackendDoesNotFoundAnew() throws {
         let cluster = Cluster()

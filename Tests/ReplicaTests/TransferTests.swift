@@ -1,4 +1,4 @@
-// Each client that asks to move the leader gets one answer, whatever becomes of the move.
+// Each client that asks to move the leader gets one response, whatever becomes of the move.
 
 import MoonraftRaftCore
 import Testing

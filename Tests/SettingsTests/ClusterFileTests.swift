@@ -1,5 +1,5 @@
 // One file for all members: each member gets its own table and the shared settings, and every member reports a
-// mistake in any table, with its position.
+// error in any table, with its position.
 
 import Foundation
 import Testing

@@ -1,5 +1,5 @@
 // A node must start with exactly the settings that its file, environment and flags give, or fail with the position
-// of the mistake. Each test loads from strings and compares values or whole error texts.
+// of the error. Each test loads from strings and compares values or whole error texts.
 
 import Testing
 

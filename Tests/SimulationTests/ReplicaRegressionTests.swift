@@ -7,13 +7,13 @@ import Testing
 @testable import MoonraftReplica
 @testable import MoonraftSimulation
 
-/// One replica of a founding member, without a cluster around it.
+/// One replica of an initial member, without a cluster around it.
 private struct Bench {
     let simulation = Simulation(seed: 1, operations: 0, isTraced: false)
     let replica: Replica
     var now: UInt64 = 1_000_000_000_000
 
-    /// Member `id` of the founders 1, 2 and 3.
+    /// Member `id` of the initial members 1, 2 and 3.
     init(member id: NodeID) throws {
         let initialMembers = (1...3).map { Simulation.describe($0) }
         let member = SimulatedMember(id: id, initialMembers: initialMembers)

@@ -12,7 +12,7 @@ import Testing
         let raised = machine.alarm(.activate, .noSpace, member: 9)
         #expect(try Response.alarms(raised.body) == ["9:1"])
         #expect(raised.effect == .alarmChanged(member: 9, type: .noSpace, active: true))
-        // Raised again: there is an answer, but nothing changes.
+        // Raised again: there is a response, but nothing changes.
         let again = machine.alarm(.activate, .noSpace, member: 9)
         #expect(try Response.alarms(again.body) == ["9:1"])
         #expect(again.effect == .none)
@@ -30,7 +30,7 @@ import Testing
         #expect(try Response.alarms(machine.alarm(.get, nil).body) == ["3:1", "9:2"])
     }
 
-    @Test func oddRequestsAreAnsweredTheSameWayEveryTime() throws {
+    @Test func oddRequestsGetTheSameResponseEveryTime() throws {
         let machine = Machine()
         let request = { (action: UInt8, type: UInt8) in
             machine.apply([1, 8, 0, 0, 0x08, action, 0x10, 1, 0x18, type])

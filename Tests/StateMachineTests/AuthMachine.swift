@@ -25,10 +25,10 @@ extension Machine {
 
     var root: Caller { caller("root") }
 
-    /// A caller whose rights were checked at the current auth revision.
+    /// A caller whose permissions were checked at the current auth revision.
     func caller(_ user: AuthName) -> Caller { Caller(user: user, revision: state.auth.revision) }
 
-    /// A caller whose rights must be checked again.
+    /// A caller whose permissions must be checked again.
     func staleCaller(_ user: AuthName) -> Caller { Caller(user: user, revision: .max) }
 
     @discardableResult

@@ -1,6 +1,6 @@
-// Property: the same log gives the same replies and the same state, whatever the clock says, whichever member
+// Property: the same log gives the same responses and the same state, whatever the clock says, whichever member
 // leads, and however often the process restarts. Method: random logs applied by machines that differ in all of
-// these; every reply and the hash of the state are compared.
+// these; every response and the hash of the state are compared.
 
 import MoonraftMVCC
 import Testing

@@ -1,4 +1,4 @@
-// Property: put, delete and compaction give the same answers and make the same changes as etcd's. Method:
+// Property: put, delete and compaction give the same responses and make the same changes as etcd's. Method:
 // scenarios.
 
 import MoonraftKVCodec
@@ -106,7 +106,7 @@ import Testing
         #expect(machine.put(Put("a", lease: 9, ignoreValue: true)).error == .leaseNotFound)
     }
 
-    @Test func eventsTellWhoChangedAKey() {
+    @Test func eventsReportWhoChangedAKey() {
         let machine = Machine()
         machine.grant(7, ttl: 60)
         machine.grant(8, ttl: 60)
@@ -140,7 +140,7 @@ import Testing
                 == "then {get@6 [a=4(c2 m5 v4)] of 1}")
     }
 
-    @Test func overQuotaAWriteHappensYetIsAnsweredNoSpace() throws {
+    @Test func overQuotaAWriteHappensYetGetsNoSpace() throws {
         var configuration = StateMachineConfiguration()
         configuration.quotaBytes = 10_000
         let machine = Machine(configuration)
@@ -165,7 +165,7 @@ import Testing
         #expect(machine.state.leaseIDs() == [1])
     }
 
-    @Test func theQuotaIsTwoGibibytesUnlessToldOtherwiseOrTurnedOff() {
+    @Test func theQuotaIsTwoGibibytesUnlessConfiguredOrTurnedOff() {
         var configuration = StateMachineConfiguration()
         #expect(configuration.effectiveQuotaBytes == 2 << 30)
         configuration.quotaBytes = 5

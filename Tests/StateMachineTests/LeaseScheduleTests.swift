@@ -1,4 +1,4 @@
-// When the leader writes checkpoints of leases, to the millisecond, and what it tells about leases and their keys.
+// When the leader writes checkpoints of leases, to the millisecond, and what it reports about leases and their keys.
 import Testing
 
 @testable import MoonraftStateMachine

@@ -29,7 +29,7 @@ import Testing
 
     // MARK: Grant
 
-    @Test func aGrantAnswersItsIdAndTTL() throws {
+    @Test func aGrantReturnsItsIdAndTTL() throws {
         let machine = leader()
         let granted = machine.grant(7, ttl: 60)
         #expect(try response(granted) == (7, 60))
@@ -410,13 +410,13 @@ import Testing
         #expect(sizes == [10, 10, 5])
     }
 
-    @Test func renewingTakesACheckpointBackBeforeItIsAnswered() throws {
+    @Test func renewingTakesACheckpointBackBeforeTheResponse() throws {
         let machine = leader()
         machine.grant(1, ttl: 1000)
         machine.clock = 400_000
         let entry = try #require(machine.checkpoint())
 
-        // While the command is on its way, a renewal must not be answered either.
+        // While the command is on its way, a renewal must not get a response either.
         let renewal = machine.state.leaseRenew(1, now: machine.now)
         guard case .checkpointFirst(let clear) = renewal else {
             Issue.record("\(renewal)")
@@ -428,7 +428,7 @@ import Testing
         machine.apply(clear)
         #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: 1000))
 
-        // The answer to the client also holds for the next leader.
+        // The response to the client also holds for the next leader.
         machine.state.promote(now: machine.now, extendMilliseconds: 0)
         #expect(machine.secondsLeft(1) == 1000)
         // The next checkpoint is written as usual.
@@ -462,7 +462,7 @@ import Testing
         machine.grant(1, ttl: 500)
         machine.clock = 1000
         #expect(try checkpoints(machine.checkpoint(isRejected: true)) == ["0:1000", "1:499"])
-        // There is no checkpoint in the log, so a renewal is answered at once.
+        // There is no checkpoint in the log, so a renewal gets a response at once.
         #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: 500))
         machine.clock = 301_000
         #expect(try checkpoints(machine.checkpoint()) == ["0:301000", "1:200"])
@@ -575,7 +575,7 @@ import Testing
     }
 
     /// etcd issue 14253.
-    @Test func noLeaseEndsBeforeWhatWasAnsweredWhateverFails() {
+    @Test func noLeaseEndsBeforeItsReportedTTLWhateverFails() {
         // Random renewals, checkpoints that are applied late or lost, and changes of leader: a lease never expires
         // before the last TTL that a client was told is over.
         var random = SplitMix(seed: 42)

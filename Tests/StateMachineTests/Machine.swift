@@ -184,7 +184,7 @@ final class Machine {
         apply(Command.encode(kind: .txn, body: txn.message))
     }
 
-    /// The reply to a transaction, or the name of its error.
+    /// The response to a transaction, or the name of its error.
     func response(_ txn: Txn) throws -> String {
         let result = self.txn(txn)
         if let error = result.error { return "\(error)" }

@@ -113,7 +113,7 @@ import Testing
 
     // MARK: Writes
 
-    @Test func aWriteNeedsTheJudgementOfThePluginsInForceAtItsPlace() {
+    @Test func aWriteNeedsEvaluationByThePluginsActiveAtItsPlace() {
         let machine = cluster()
         #expect(put(machine, under: 0) == nil)
         machine.activate(.set(1))
@@ -244,7 +244,7 @@ extension Machine {
         return apply(Command.pluginSet(PluginSetRecord(bindings: "x", packages: [package], created: 5), base: base))
     }
 
-    /// A whole activation, with the answers of all members.
+    /// A whole activation, with the responses of all members.
     fileprivate func activate(_ target: PluginState.Target) {
         apply(Command.pluginActivate(target))
         guard let activation = state.plugins.pending else { return }

@@ -89,7 +89,7 @@ import Testing
         #expect(upload(1) == .noSpace)
     }
 
-    @Test func aSetMustFitItsLimitsAndIsAnsweredWithItsNumber() {
+    @Test func aSetMustFitItsLimitsAndGetsItsNumber() {
         let names = (0..<64).map { "p\($0)" }
         let longest = String(repeating: "x", count: 256 << 10)
         let rejected = [
@@ -102,7 +102,7 @@ import Testing
 
     @Test func onlyASetThatExistsIsActivatedAndOnlyOnce() {
         #expect(machine.apply(Command.pluginActivate(.head)).error == .pluginSetNotFound)
-        // Revision 1 tells that there is nothing to wait for.
+        // Revision 1 means that there is nothing to wait for.
         #expect(machine.apply(Command.pluginActivate(.none)).body == [0x12, 2, 0x38, 1])
         push()
         #expect(machine.apply(Command.pluginActivate(.set(2))).error == .pluginSetNotFound)

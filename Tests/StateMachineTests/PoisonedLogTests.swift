@@ -60,7 +60,7 @@ import Testing
         return all
     }
 
-    /// Applies a log twice and expects the same result; returns the replies.
+    /// Applies a log twice and expects the same result; returns the responses.
     @discardableResult
     private func agree(_ log: [[UInt8]]) throws -> [String] {
         let first = Machine()

@@ -1,4 +1,4 @@
-// Requests as values that a test can read, their protobuf form, and replies as text.
+// Requests as values that a test can read, their protobuf form, and responses as text.
 
 import MoonraftKVCodec
 import MoonraftStateMachine
@@ -190,7 +190,7 @@ struct Txn {
     }
 }
 
-// MARK: Replies as text
+// MARK: Responses as text
 
 /// `a=1(c2 m3 v1)`, with ` l7` for a lease.
 func line(_ record: KeyValueView) -> String {
@@ -199,7 +199,7 @@ func line(_ record: KeyValueView) -> String {
         + "(c\(record.createRevision) m\(record.modRevision) v\(record.version)\(lease))"
 }
 
-/// The fields of a reply after its header, as text.
+/// The fields of a response after its header, as text.
 enum Response {
     static func put(_ body: [UInt8]) throws -> String {
         try body.withUnsafeBytes { try put($0) }

@@ -176,7 +176,7 @@ extension Condition {
         #expect(other.state.stateHash() == machine.state.stateHash())
     }
 
-    @Test func damagedRequirementsAreAnswered() {
+    @Test func damagedRequirementsGetResponses() {
         let machine = Machine()
         let put = Command.encode(kind: .put, body: Put("k", "v").message)
         for damaged in [[9], [0x0A], [0x0A, 2, 0x12, 5], [0x0A, 4, 0x12, 2, 0x08, 99]] as [[UInt8]] {

@@ -1,4 +1,4 @@
-// A transaction whose reply would exceed its limit is executed and answered with an error, and reads no more data.
+// A transaction whose response would exceed its limit is executed but returns an error, and reads no more data.
 // Checked with a limit of a few bytes.
 
 import MoonraftKVCodec

@@ -1,4 +1,4 @@
-// Property: any mix of puts, deletes, leases and nested transactions gives the same answers and the same state as a
+// Property: any mix of puts, deletes, leases and nested transactions gives the same responses and the same state as a
 // naive store. Method: random commands against a model that keeps every state of all keys in a dictionary and uses
 // the request values, not their bytes.
 

@@ -74,7 +74,7 @@ import Testing
         #expect(seen.count == 7, "\(seen)")
     }
 
-    @Test func anEmptyStoreAnswersToo() throws {
+    @Test func anEmptyStoreRespondsToo() throws {
         let machine = Machine()
         #expect(try read(machine, Txn(then: [.get(Get("a", revision: -1))])) == "then {get@1 [] of 0}")
     }
@@ -130,7 +130,7 @@ private final class Shared: @unchecked Sendable {
         machine.txn(Txn(then: keys.map { .put(Put($0, value)) })).revision
     }
 
-    /// All six pairs of the reply show the same value and the header's revision.
+    /// All six pairs of the response show the same value and the header's revision.
     func read() {
         message.withUnsafeBytes { bytes in
             var response = ByteWriter()

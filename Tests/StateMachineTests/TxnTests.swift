@@ -1,4 +1,4 @@
-// Property: a transaction compares, checks and executes as etcd's does. Method: scenarios with replies as text; `@`
+// Property: a transaction compares, checks and executes as etcd's does. Method: scenarios with responses as text; `@`
 // is the revision in an inner header.
 
 import MoonraftKVCodec
@@ -139,7 +139,7 @@ import Testing
                 == "then {get@5 [a=1(c2 m2 v1)] more of 3}")
     }
 
-    @Test func theOtherBranchAnswersSucceededFalse() throws {
+    @Test func theOtherBranchReturnsSucceededFalse() throws {
         let machine = filled()
         let result = machine.txn(
             Txn([Compare("a", "", Outcome.equal, .version(9))], then: [.put(Put("x"))]))

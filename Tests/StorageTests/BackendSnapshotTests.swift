@@ -72,7 +72,7 @@ extension BackendReader {
             path: temporary.path + "/" + name, configuration: BackendConfiguration(mapBytes: 64 << 20))
     }
 
-    /// Reads a snapshot in pieces that do not match the page size, and calls `between` after each one.
+    /// Reads a snapshot in chunks that do not match the page size, and calls `between` after each one.
     private func bytes(
         _ source: some ByteSource, chunk: Int = 10_007, between: () throws -> Void = {}
     ) throws -> [UInt8] {
@@ -93,7 +93,7 @@ extension BackendReader {
         return path
     }
 
-    /// Commits that free and use pages follow each piece. The snapshot still contains exactly the pinned commit.
+    /// Commits that free and use pages follow each chunk. The snapshot still contains exactly the pinned commit.
     @Test(arguments: [0, 1]) func aSnapshotIsOneCommitWhateverIsWrittenMeanwhile(odd: Int) throws {
         let backend = try open("db")
         try backend.fill(from: 1, count: 3000, mark: "old")

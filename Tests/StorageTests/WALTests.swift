@@ -134,7 +134,7 @@ import Testing
         while wal.needsPreparation {
             let before = disk.operations.count
             try wal.prepareSegment()
-            // A step writes 1 MiB, into the page cache in pieces of 32 KiB, and syncs once.
+            // A step writes 1 MiB, into the page cache in chunks of 32 KiB, and syncs once.
             let zeros = [DiskError.Operation](repeating: .write, count: hasDirectIO ? 1 : 32) + [.synchronize]
             #expect(Array(disk.operations[before...]) == (steps == 0 ? [.open, .preallocate] : zeros))
             steps += 1

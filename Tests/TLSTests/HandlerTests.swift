@@ -45,7 +45,7 @@ import Testing
         #expect(server.firstRejection().hasPrefix("tls: "))
     }
 
-    @Test func plainTextOnATLSPortGetsAClearAnswer() throws {
+    @Test func plainTextOnATLSPortGetsAClearResponse() throws {
         let server = try TestServer(authority.serverOptions())
         let response = exchange(port: server.port, Array("GET /health HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
         #expect(response.hasPrefix("HTTP/1.0 400 Bad Request\r\n"))
@@ -54,14 +54,14 @@ import Testing
         #expect(exchange(port: server.port, [1, 2, 3, 4, 5]) == "")
     }
 
-    @Test func gRPCWithoutTLSOnATLSPortGetsAClearAnswer() throws {
+    @Test func gRPCWithoutTLSOnATLSPortGetsAClearResponse() throws {
         let server = try TestServer(authority.serverOptions())
         let client = try server.client(nil)
         #expect(server.say("hello", client) == "failedPrecondition: this port speaks TLS: use an https:// endpoint")
         #expect(server.firstRejection() == "scheme: an HTTP request without TLS")
     }
 
-    @Test func tlsOnAPlainPortGetsAClearAnswer() throws {
+    @Test func tlsOnAPlainPortGetsAClearResponse() throws {
         let server = try TestServer(authority.serverOptions(), hasTLS: false)
         let client = try server.client(authority.clientOptions())
         #expect(server.say("hello", client).hasPrefix("unavailable"))
@@ -82,7 +82,7 @@ import Testing
         #expect(server.firstRejection() == "busy: too many handshakes are queued")
     }
 
-    /// A flood of new connections does not hold up the clients that have been answered already.
+    /// A flood of new connections does not hold up the clients that have had a response already.
     @Test func handshakesThatHaveBegunGoFirst() {
         let threads = HandshakeThreads(count: 1)
         defer { threads.stop() }

@@ -82,7 +82,7 @@ import Testing
         #expect(!pair.server.encrypt(ByteBuffer(string: "more"), into: &wire))
     }
 
-    @Test func aCloseIsToldFromACut() throws {
+    @Test func aCloseIsDistinguishedFromACut() throws {
         let pair = try openPair()
         pair.client.close()
         let goodbye = try #require(pair.client.takeOutput())

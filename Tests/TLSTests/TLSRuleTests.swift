@@ -29,7 +29,7 @@ import Testing
         #expect(!ciphers.isOnlyFor13 && !TLSCiphers().isOnlyFor13)
     }
 
-    @Test func aCertificateTellsItsHosts() throws {
+    @Test func aCertificateListsItsHosts() throws {
         let pair = try SessionPair(
             authority.clientOptions(authority.client), authority.serverOptions(clientsNeedCertificate: true))
         try #require(pair.handshake().isComplete)
@@ -59,7 +59,7 @@ import Testing
         #expect(TLSCertificateInfo.all(in: .authorities, bundle).count == 16)
     }
 
-    @Test func theFirstBytesTellWhatAClientSpeaks() {
+    @Test func theFirstBytesShowWhatAClientSpeaks() {
         func guess(_ text: String) -> String {
             switch PlainTextClient.guess(ByteBuffer(string: text)) {
             case .tls: "tls"
@@ -76,7 +76,7 @@ import Testing
         }
     }
 
-    @Test func aCallWithoutTLSIsAnsweredOnItsStreamEvenIfItArrivesByteByByte() throws {
+    @Test func aCallWithoutTLSGetsAResponseOnItsStreamEvenIfItArrivesByteByByte() throws {
         let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
         guard case .plainText(var client) = PlainTextClient.guess(ByteBuffer(string: preface)) else {
             Issue.record("the preface was not recognized")

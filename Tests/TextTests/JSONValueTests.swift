@@ -90,7 +90,7 @@ import Testing
         #expect(read("1." + String(repeating: "0", count: 62)) == "a number with more than 63 characters @64")
     }
 
-    @Test func accessorsAnswerOnlyForTheirKind() throws {
+    @Test func accessorsReturnAValueOnlyForTheirKind() throws {
         let value = try JSONValue.parse(Array(#"{"n":null,"i":2,"f":0.5,"s":"3","a":[1]}"#.utf8))
         let fields = ["n", "i", "f", "s", "a"].compactMap { value[$0] }
         #expect(fields.map(\.isNull) == [true, false, false, false, false])

@@ -64,7 +64,7 @@ class Mixed(Client):
                               (0.76, self.delete_range), (0.91, self.swap), (1.0, self.many)):
             if roll < limit:
                 operation = action()
-                # A member that does not answer is tried again in a moment, not at once.
+                # A member that does not respond is tried again in a moment, not at once.
                 if operation.outcome != OK:
                     self.stopping.wait(0.05)
                 return
@@ -266,7 +266,7 @@ class Watcher(Client):
     def take(self, reply, member):
         now = self.history.now()
         if not reply.events:
-            # etcd 3.5.1 answers a request for progress whatever is still to come (issue 15220).
+            # etcd 3.5.1 responds to a request for progress whatever is still to come (issue 15220).
             asked = reply.watch_id == -1 and IS_ETCD and not CORRECTED_ETCD
             if not reply.created and not asked and reply.header.revision >= self.next:
                 # Progress: everything up to here was delivered, so nothing at or below it may follow.
@@ -325,7 +325,7 @@ class Compactor(Client):
         revision = min(w.next for w in self.run_.watchers) - 300
         if revision <= self.run_.compacted:
             return
-        # Raised first: from now on reads below may be rejected, whatever the answer.
+        # Raised first: from now on reads below may be rejected, whatever the response.
         self.run_.compacted = revision
         try:
             self.member().client.compact(revision, physical=self.chance.random() < 0.3, timeout=TIMEOUT)

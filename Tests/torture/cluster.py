@@ -127,7 +127,7 @@ class Member:
         shutil.rmtree(self.data, ignore_errors=True)
 
     def status(self, timeout=harness.TIMEOUT):
-        """The member's Status, or None when it does not answer."""
+        """The member's Status, or None when it does not respond."""
         try:
             return self.client.call("Maintenance.Status", timeout=timeout)
         except grpc.RpcError:
@@ -135,7 +135,7 @@ class Member:
 
     @property
     def id(self):
-        """The member id, as the member itself tells."""
+        """The member id, as the member itself reports."""
         return harness.eventually(self.status, 10).header.member_id
 
     def log_text(self):
@@ -225,7 +225,7 @@ class Cluster:
         return [m for m in self.list() if m.serving]
 
     def statuses(self, timeout=0.7):
-        """The Status of every serving member that answers in time, asked at once."""
+        """The Status of every serving member that responds in time, asked at once."""
         asked = [(m, m.client.future("Maintenance.Status", timeout=timeout)) for m in self.serving()]
         answers = {}
         for member, future in asked:

@@ -21,7 +21,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
 import harness  # noqa: E402
 from cluster import ELECTION, Cluster  # noqa: E402
 
-#: Seconds between probes; at most this many wait for an answer at once (a probe may hang at a member without leader).
+#: Seconds between probes; at most this many wait for a response at once (a probe may hang at a member without leader).
 INTERVAL, WAITING, LIMIT = 0.02, 400, 20.0
 
 

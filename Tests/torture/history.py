@@ -19,7 +19,7 @@ _NOT_PROPOSED = ("etcdserver: no leader", "etcdserver: too many requests", "etcd
 
 
 class Operation:
-    """One call: what was asked of whom, when, and the answer. `found` is the revision the judge found it at."""
+    """One call: what was asked of whom, when, and the response. `found` is the revision the checker found it at."""
 
     __slots__ = ("method", "request", "client", "member", "start", "end", "floor", "outcome", "reply", "error",
                  "token", "found", "serializable")

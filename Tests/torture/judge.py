@@ -1,7 +1,7 @@
-"""Judges a recorded run: one true order of all writes, and everything that clients were told is explained by it.
+"""Checks a recorded run: one true order of all writes, and everything that clients were told is explained by it.
 
 The true order is what the watchers saw. It is replayed once, revision by revision; each operation is compared with the
-model's answer on the state of its revision:
+model's response on the state of its revision:
 
   writes    an acknowledged one stands at its revision exactly once and as asked; one of unknown fate at most once and
             whole; a failed one nowhere; and nothing stands there that nobody sent
@@ -202,7 +202,7 @@ class Judge:
     # -----------------------------------------------------------------------------------------------------------
 
     def check_probes(self):
-        """What short watches got is a gapless piece of the truth from their start revision on."""
+        """What short watches got is a gapless part of the truth from their start revision on."""
         for member, start, key, range_end, filters, events, prev_kv in self.run.probes:
             self.notes["probe events judged"] += len(events)
             if not events:
@@ -249,7 +249,7 @@ class Judge:
                 due = max(due, end + lease.ttl + self.run.LEASE_GRACE)
         at, revision = gone.get(lease.key, (None, None))
         if at is not None:
-            # The watchers may be far behind after many writes. Any answer with this revision shows that the key is gone.
+            # The watchers may be far behind after many writes. Any response with this revision shows that the key is gone.
             at = min(at, self.history.known_at(revision))
         if at is None and due < self.run.finished or at is not None and at > due:
             self.fail("lease %x with TTL %d, last renewed at %.3f s, should have ended by %.3f and did %s" % (

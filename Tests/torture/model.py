@@ -1,7 +1,7 @@
-"""The key-value model: what etcd answers to Put, Range, DeleteRange and Txn on a given state, as values.
+"""The key-value model: what etcd returns for Put, Range, DeleteRange and Txn on a given state, as values.
 
-A state is a dict of key to mvccpb.KeyValue; `run` does not change it but returns the reply and the events, which the
-judge compares with what the server said. Only what the workload sends is modelled (no sort, limit or nested txn).
+A state is a dict of key to mvccpb.KeyValue; `run` does not change it but returns the response and the events, which the
+checker compares with what the server said. Only what the workload sends is modelled (no sort, limit or nested txn).
 """
 
 from wire import M
@@ -15,7 +15,7 @@ def selected(state, key, range_end):
 
 
 def run(request, state, revision):
-    """(reply without headers, events) of a request that takes effect as `revision` on `state`."""
+    """(response without headers, events) of a request that takes effect as `revision` on `state`."""
     after, events = dict(state), []
     reply = _apply(request, after, revision, events)
     return reply, events
@@ -83,7 +83,7 @@ def _txn(request, state, revision, events):
 
 
 def without_headers(reply):
-    """A copy of a server's reply that can be compared with the model's."""
+    """A copy of a server's response that can be compared with the model's."""
     bare = type(reply)()
     bare.CopyFrom(reply)
     bare.ClearField("header")

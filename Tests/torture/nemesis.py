@@ -192,7 +192,7 @@ class Nemesis:
         self.sleep(2.0, 5.0)
 
     def deafen_leader(self):
-        """The leader's heartbeats arrive, no answer reaches it."""
+        """The leader's heartbeats arrive, no response reaches it."""
         self.isolate(self.cluster.wait_leader(), both_ways=False, outwards=False)
         self.sleep(2.0, 5.0)
 
@@ -284,7 +284,7 @@ class Nemesis:
             victim.kill()
             victim.spawn()
 
-    #: Threads that write as fast as they are answered, to get the log forward.
+    #: Threads that write as fast as they get responses, to get the log forward.
     FILLERS = 6
 
     def fill(self, enough, members):
@@ -333,7 +333,7 @@ class Nemesis:
         victim.spawn()
         try:
             status = victim.process.wait(SETTLE)
-            # It asks the others who belongs to the cluster. Other faults may keep them from answering.
+            # It asks the others who belongs to the cluster. Other faults may keep them from responding.
             while "no member responds" in victim.log_text().splitlines()[-1] and time.monotonic() < deadline:
                 victim.reap(1)
                 time.sleep(0.5)

@@ -4,7 +4,7 @@ A member has a single peer URL for all who dial it, so the proxy finds out who d
 up in /proc/net/tcp and among the file descriptors of the members' processes. No privileges are needed for that, and
 each ordered pair of members becomes a link of its own, whichever of the two opened the connection.
 
-Commands come as JSON lines on standard input and are each answered by one line. At the end of the input, however the
+Commands come as JSON lines on standard input and each gets one line in response. At the end of the input, however the
 driver ended, the members it named are killed and the proxy goes: nothing outlives a test.
 
 A link is what bytes from one member to another go through:
@@ -28,7 +28,7 @@ import sys
 
 #: Bytes read at once, and chunks that wait behind a delay before the sender is made to wait: both bound memory.
 CHUNK, QUEUED = 16 * 1024, 256
-#: A dialler is looked for this often; its process may be newer than what the driver told.
+#: A dialler is looked for this often; its process may be newer than what the driver reported.
 LOOKUPS, LOOKUP_PAUSE = 4, 0.01
 HEALTHY = {"hold": False, "cut": False, "delay": None, "stall": None, "rate": None, "reset": 0.0}
 

@@ -1,4 +1,4 @@
-"""Runs a cluster under concurrent clients and faults, and judges everything the clients saw.
+"""Runs a cluster under concurrent clients and faults, and checks everything the clients saw.
 
     python torture.py --seconds 120 --seed 7              actions drawn by the seed until the time is over
     python torture.py --actions freeze_leader,kill_all    these, once each
@@ -104,7 +104,7 @@ class Run:
         tormentor.note_crashes()
 
     def finish(self):
-        """Ends the load, demands convergence, and judges; returns the violations."""
+        """Ends the load, demands convergence, and checks; returns the violations."""
         self.say("the end of the faults")
         for member in self.cluster.list():
             if not self.catches_up(member):
@@ -147,7 +147,7 @@ class Run:
         return False
 
     def drain_leases(self):
-        """Waits for the last leases to end; what is left after their time is a finding of the judge."""
+        """Waits for the last leases to end; what is left after their time is a finding of the checker."""
         limit = max((lease.last_sent() + lease.ttl for lease in self.leases), default=0)
         limit = max(limit, self.disturbances[-1][1] + 5) + self.LEASE_GRACE + 0.5
         while self.history.now() < limit:

@@ -145,7 +145,7 @@ final class RawPeer {
         return true
     }
 
-    /// Tells the server that nothing more follows. Answers can still be read.
+    /// Tells the server that nothing more follows. Responses can still be read.
     func closeOutput() { shutdown(descriptor, Int32(SHUT_WR)) }
 
     @discardableResult

@@ -6,7 +6,7 @@ import NIOCore
 struct SessionPair {
     let client: TLSSession
     let server: TLSSession
-    /// The longest piece of bytes that is passed on at once.
+    /// The longest chunk of bytes that is passed on at once.
     var chunkBytes = Int.max
 
     init(_ client: TLSContext.Options, _ server: TLSContext.Options, host: String? = "node.test") throws {
@@ -42,7 +42,7 @@ struct SessionPair {
         }
     }
 
-    /// Passes the next piece. After its handshake a session reads tickets and alerts as data.
+    /// Passes the next chunk. After its handshake a session reads tickets and alerts as data.
     private func pass(_ bytes: inout ByteBuffer, to session: TLSSession, _ status: inout TLSSession.Status) {
         guard var chunk = bytes.readSlice(length: min(chunkBytes, bytes.readableBytes)), chunk.readableBytes > 0 else {
             return

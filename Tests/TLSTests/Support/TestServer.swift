@@ -6,7 +6,7 @@ import NIOPosix
 
 @testable import MoonraftTLS
 
-/// A server with TLS. Its call `/test.Echo/Say` answers with the client's certificate name and the message, and its
+/// A server with TLS. Its call `/test.Echo/Say` responds with the client's certificate name and the message, and its
 /// pages say `page`.
 final class TestServer {
     static let path = "/test.Echo/Say"
@@ -61,7 +61,7 @@ final class TestServer {
             .wait()
     }
 
-    /// The answer to one call, or its error.
+    /// The response to one call, or its error.
     func say(_ text: String, _ client: RPCClient) -> String {
         switch client.unary(Self.path, Array(text.utf8), timeout: .seconds(30)) {
         case .success(let response): String(decoding: response.message, as: UTF8.self)

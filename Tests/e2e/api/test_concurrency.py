@@ -127,7 +127,7 @@ def test_a_holder_s_lease_that_ends_hands_the_lock_on(client, name, leases):
     assert waiting.result(5).key == name + b"/%x" % leases[1]
 
 
-def test_a_waiter_s_lease_that_ends_is_told_at_its_turn(client, name, leases):
+def test_a_waiter_s_lease_that_ends_is_reported_at_its_turn(client, name, leases):
     held = lock(client, name, leases[0])
     waiting = client.future("Lock.Lock", name=name, lease=leases[1], timeout=20)
     eventually(lambda: len(names(client, name)) == 2)
@@ -242,8 +242,8 @@ def test_locks_are_given_back_without_space(tmp_path, binary):
 
 @pytest.mark.moonraft
 @pytest.mark.single_member("uses a socket without TLS")
-def test_a_place_whose_answer_is_rejected_is_given_up(server, client, leases):
-    """Who asks for much and reads nothing is rejected long answers, and has no lock that it was not told of."""
+def test_a_place_whose_response_is_rejected_is_given_up(server, client, leases):
+    """Who asks for much and reads nothing is rejected long responses, and has no lock that it was not told of."""
     client.put(b"unread", bytes(1_400_000))
     name = b"n" * 5000
     with h2raw.Connection(server.address, initial_window=0) as silent:
@@ -347,7 +347,7 @@ def test_election_errors_have_etcd_s_texts(client, name, leases):
     assert client.get(leader.key).value == b"one"
 
 
-def test_observe_tells_every_proclamation_and_every_leader_in_order(client, name, leases):
+def test_observe_reports_every_proclamation_and_every_leader_in_order(client, name, leases):
     told = []
     stream = client.call("Election.Observe", name=name, timeout=30)
     threading.Thread(target=lambda: _collect(stream, told), daemon=True).start()
@@ -375,7 +375,7 @@ def test_observe_tells_every_proclamation_and_every_leader_in_order(client, name
     late.cancel()
 
 
-def test_observe_tells_of_a_leader_that_spoke_before_the_last_one_s_last_words(client, name, leases):
+def test_observe_reports_a_leader_that_spoke_before_the_last_one_s_last_words(client, name, leases):
     leader = campaign(client, name, leases[0], b"one")
     stream = client.call("Election.Observe", name=name, timeout=20)
     assert next(stream).kv.value == b"one"
@@ -469,7 +469,7 @@ def test_a_key_that_was_there_is_no_caller_s_to_delete(tmp_path, binary):
             lock(client, b"jobs", other, timeout=0.3)
         eventually(lambda: client.get(b"jobs/%x" % other) is None)
         assert client.get(b"jobs/%x" % lease).value == b"another's"
-        # The call is over when its caller's deletion is judged, and still has his name.
+        # The call is over when its caller's deletion is evaluated, and still has his name.
         client.put(b"ours/0")
         client.put(b"ours/%x" % lease, lease=lease)
         with pytest.raises(grpc.RpcError):
@@ -569,7 +569,7 @@ def test_a_holder_whose_call_ends_on_its_way_keeps_what_it_has(cluster, whole, n
     for call in calls:
         with pytest.raises(grpc.RpcError):
             call.result()
-    # The member knows that the calls have ended once it answers a later one on their connection.
+    # The member knows that the calls have ended once it responds to a later one on their connection.
     client.get(held.key, serializable=True)
     for member in followers:
         member.wake()
@@ -583,7 +583,7 @@ def test_a_holder_whose_call_ends_on_its_way_keeps_what_it_has(cluster, whole, n
 
 @pytest.mark.moonraft  # etcd's deletion is lost with its leader, and the lease has to end it.
 def test_a_place_is_given_up_across_a_change_of_leader(cluster, whole, name):
-    """The client leaves while the leader does not answer, and lives on: the next leader hears of it."""
+    """The client leaves while the leader does not respond, and lives on: the next leader hears of it."""
     leader, (member, *_) = leader_and_followers(cluster)
     client = member.client
     leases = [client.grant(60).ID for _ in range(2)]

@@ -1,4 +1,4 @@
-"""Random requests, valid and broken, are answered by Moonraft as by etcd 3.5.1, and watchers are told the same.
+"""Random requests, valid and broken, get the same responses from Moonraft as from etcd 3.5.1, and watchers get the same events.
 
 Method: differential.py, a few fixed seeds against fresh servers. `E2E_SEEDS=100-199 E2E_STEPS=600` runs others, longer.
 """
@@ -26,14 +26,14 @@ METHODS = ["KV.Range", "KV.Put", "KV.DeleteRange", "KV.Txn", "KV.Compact", "Watc
 
 @pytest.mark.timeout(60 + STEPS)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_answers_are_etcds(seed, tmp_path):
+def test_responses_are_etcds(seed, tmp_path):
     rounds = [name for name in differential.ROUNDS if _CHOSEN or seed == 1 or name not in LONG]
     asked = differential.run(seed, tmp_path, STEPS, rounds)
     assert all(asked[method] for method in METHODS), asked
 
 
 @pytest.mark.timeout(120)
-def test_a_follower_answers_as_one_etcd(cluster, tmp_path):
+def test_a_follower_responds_as_one_etcd(cluster, tmp_path):
     differential.run_follower(SEEDS[0], tmp_path, cluster, STEPS)
 
 
@@ -62,7 +62,7 @@ def test_plugins_that_change_nothing_change_no_response(tmp_path):
 
 
 def test_differences_are_found(tmp_path):
-    """The comparison is no formality: answers that differ in one field, code, text or event are told apart."""
+    """The comparison is no formality: responses that differ in one field, code, text or event are told apart."""
     M = differential.M
     request = differential.Request("KV.Range", M.RangeRequest(key=b"a"))
 

@@ -36,7 +36,7 @@ def etcdctl(request):
 
 @pytest.fixture(scope="module")
 def forms(etcdctl):
-    """The older release prints in the same way; two formats show that it understands the answers."""
+    """The older release prints in the same way; two formats show that it understands the responses."""
     return FORMATS if etcdctl == ETCDCTL_35 else ["simple", "json"]
 
 

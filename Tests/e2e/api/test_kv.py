@@ -1,4 +1,4 @@
-"""Range, Put, DeleteRange and Compact answer every field with etcd's values, codes and texts.
+"""Range, Put, DeleteRange and Compact return every field with etcd's values, codes and texts.
 
 Method: raw gRPC calls against one member whose behaviour was first confirmed on etcd 3.5.1; expectations are written
 out, not computed by a second implementation.

@@ -17,7 +17,7 @@ NOT_FOUND = "etcdserver: requested lease not found"
 # -- Grant
 
 
-def test_grant_answers_id_and_ttl(client):
+def test_grant_returns_id_and_ttl(client):
     before = client.revision()
     reply = client.grant(60)
     assert reply.ID > 0 and reply.TTL == 60 and reply.error == ""
@@ -133,7 +133,7 @@ def test_keep_alive_renews_to_the_full_ttl(client):
     client.revoke(lease)
 
 
-def test_keep_alive_stream_answers_in_order_and_zero_for_unknown(client):
+def test_keep_alive_stream_responds_in_order_and_with_zero_for_unknown(client):
     lease = client.grant(30).ID
     replies = client.keep_alive(lease, 998877, lease, 0, lease)
     assert [(r.ID, r.TTL) for r in replies] == [(lease, 30), (998877, 0), (lease, 30), (0, 0), (lease, 30)]

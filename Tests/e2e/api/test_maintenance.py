@@ -1,4 +1,4 @@
-"""Maintenance, Cluster, Auth and health RPCs answer what operators' tools read from them, on a single member.
+"""Maintenance, Cluster, Auth and health RPCs return what operators' tools read from them, on a single member.
 
 Method: raw gRPC against one member with a known name and URLs.
 """

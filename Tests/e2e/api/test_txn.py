@@ -90,7 +90,7 @@ def test_compares_are_joined_by_and(client, prefix):
     assert not holds(client, false, true)
 
 
-# -- Branches and replies
+# -- Branches and responses
 
 
 def test_taken_branch_runs_and_the_other_does_not(client, prefix):
@@ -310,7 +310,7 @@ def test_rejected_transactions_write_nothing(refused_txn, prefix, fields, code, 
 
 
 def test_bad_operations_of_the_branch_not_taken(client, prefix):
-    """What depends on the store is judged on the taken path only; the shape of a request everywhere."""
+    """What depends on the store is evaluated on the taken path only; the shape of a request everywhere."""
     taken = [put_op(prefix)]
     for other in ([put_op(b"none", ignore_value=True)], [put_op(b"k", lease=987654)],
                   [range_op(b"k", revision=10**9)]):

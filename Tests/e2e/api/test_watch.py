@@ -1,6 +1,6 @@
-"""A watch is ordered, complete, atomic per revision and resumable, and its stream answers each request as etcd does.
+"""A watch is ordered, complete, atomic per revision and resumable, and its stream responds to each request as etcd does.
 
-Method: raw bidirectional streams against one member; every reply is checked, silence included.
+Method: raw bidirectional streams against one member; every response is checked, silence included.
 """
 
 import threading
@@ -50,7 +50,7 @@ def test_ids_may_be_used_again_after_a_cancel(watch, client, prefix):
     assert (reply.watch_id, reply.canceled) == (9, False)
 
 
-def test_cancel_answers_and_stops_only_that_watcher(client, watch, prefix):
+def test_cancel_responds_and_stops_only_that_watcher(client, watch, prefix):
     first, second = watch.open(prefix).watch_id, watch.open(prefix).watch_id
     watch.cancel(first)
     reply = watch.next()
@@ -111,7 +111,7 @@ def test_stream_deadline(client, prefix):
     with client.watch(timeout=2) as stream:
         stream.open(prefix)
         code, _ = stream.ended()
-        assert code == "DEADLINE_EXCEEDED" or IS_ETCD, code   # etcd answers Unknown when its own timer is first
+        assert code == "DEADLINE_EXCEEDED" or IS_ETCD, code   # etcd returns Unknown when its own timer is first
 
 
 # -- Events
@@ -364,7 +364,7 @@ def test_history_never_splits_a_revision(client, watch, prefix):
 
 
 def test_fragments_of_a_long_history(client, watch, prefix):
-    """With `fragment` no reply is over 2 MiB; all but the last of a group carry the flag."""
+    """With `fragment` no response is over 2 MiB; all but the last of a group carry the flag."""
     start = client.put(prefix, b"0" * 700_000).header.revision
     for number in range(1, 5):
         client.put(prefix, b"%d" % number * 700_000)
@@ -424,7 +424,7 @@ def test_progress_notify(client, watch, prefix):
     asked = watch.open(prefix, progress_notify=True).watch_id
     revision = client.put(prefix + b"unwatched", b"").header.revision
     answered = time.monotonic()
-    # While the put is under way, a notification every 0.3 s may still have the revision before it.
+    # While the put is in progress, a notification every 0.3 s may still have the revision before it.
     for _ in range(2 + int((answered - began) / 0.3)):
         reply = watch.next()
         assert (reply.watch_id, len(reply.events), reply.created) == (asked, 0, False)
@@ -566,7 +566,7 @@ def test_a_stalled_stream_does_not_delay_other_streams_of_its_connection(client,
 
 
 def test_closing_streams_frees_their_watchers(client, server):
-    """Two hundred streams opened and dropped; the server still answers promptly."""
+    """Two hundred streams opened and dropped; the server still responds promptly."""
     for _ in range(20):
         streams = [client.watch(lazy=True) for _ in range(10)]
         for stream in streams:

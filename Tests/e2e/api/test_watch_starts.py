@@ -1,7 +1,7 @@
-"""A new watch tells of everything that is written after its creation, however much is written meanwhile.
+"""A new watch reports everything that is written after its creation, however much is written meanwhile.
 
 Method: one stream creates and cancels thousands of watchers, so that each of them is the first one of its event loop. Each
-asks for its progress, and must have told all revisions up to the answer.
+asks for its progress, and must have delivered all revisions up to the response.
 """
 
 import threading
@@ -24,7 +24,7 @@ def requests(number):
 
 
 def replies(connection, stream):
-    """The replies of a watch stream as they arrive."""
+    """The responses of a watch stream as they arrive."""
     start = 0
     while True:
         data = connection.data_bytes(stream)

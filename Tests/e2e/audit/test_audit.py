@@ -94,7 +94,7 @@ def test_a_rejection_leads_to_its_record(tmp_path, binary):
         assert [p["text"] for p in record["plugins"] if p["verdict"] == "deny"] == ["closed"]
         # Other errors keep their texts, too.
         assert refusal(client.put, b"", b"v")[0] == "etcdserver: key is not provided"
-        # "Why was this refused an hour ago?"
+        # "Why was this rejected an hour ago?"
         client.put(b"/a", b"good")
         eventually(lambda: len(found("--prefix", "/a", "--config", member.config, "--data-dir", member.data)) == 4)
         lines = query("--refused", "--since", "1h", "--prefix", "/", sinks).stdout.splitlines()

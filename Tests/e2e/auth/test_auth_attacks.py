@@ -2,7 +2,7 @@
 
 Method: in protobuf a field may stand more than once, and parts of one message may stand apart. So a request for a key of
 the user's own is mixed with one for a secret key, in every order and at several depths. The server may join the parts, as
-protobuf's own libraries do, or take the last one, or reject the message. Whatever it answers, a secret stays a secret.
+protobuf's own libraries do, or take the last one, or reject the message. Whatever it returns, a secret stays a secret.
 """
 
 import itertools
@@ -45,7 +45,7 @@ def field(number, content):
 
 
 def check(root, user, method, payload):
-    """Sends the bytes. Returns the reply, or None if the server rejected them."""
+    """Sends the bytes. Returns the response, or None if the server rejected them."""
     before = root.get(SECRET)
     try:
         reply = user.raw(METHODS[method].path, payload)
@@ -91,7 +91,7 @@ def test_operations_that_stand_twice(root, user):
 
 
 def test_comparisons_that_stand_twice(root, user):
-    """The answer would tell what a secret value is."""
+    """The response would reveal a secret value."""
     parts = [compare(OWN, "VALUE", "EQUAL", VALUE), compare(SECRET, "VALUE", "EQUAL", VALUE), M.Compare(range_end=b"\0")]
     for count in (1, 2, 3):
         for chosen in itertools.combinations(parts, count):

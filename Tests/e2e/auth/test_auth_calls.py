@@ -162,7 +162,7 @@ def candidate(request, server, callers):
 
 
 def check(client, method, request):
-    """Compares one answer with the model; returns whether the request was allowed."""
+    """Compares one response with the model; returns whether the request was allowed."""
     allowed = access_model.allows(client.permissions, access_model.needs(method, request))
     seen = ask(client, method, request)
     if IS_ETCD and seen:
@@ -200,7 +200,7 @@ def test_who_leads(callers, candidate, method):
 
 @pytest.mark.parametrize("method", ["Election.Proclaim", "Election.Resign"])
 def test_a_place_of_somebody_else(callers, candidate, method):
-    """Proclaim and Resign change only the key of a leader, by the rights of the caller."""
+    """Proclaim and Resign change only the key of a leader, by the permissions of the caller."""
     root = callers["root"]
     leader = root.call("Election.Campaign", name=b"q/b%d" % next(_serial), value=b"old").leader
     # A lease of the candidate's own: what somebody else's lease allows is the subject of test_auth_leases.py.

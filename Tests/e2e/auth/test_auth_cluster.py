@@ -64,7 +64,7 @@ def test_a_login_is_valid_on_every_member_at_once(cluster, root):
 
 
 def test_a_new_permission_is_valid_on_every_member_at_once(cluster, root):
-    """Nobody who was told that a user has a right may see that user rejected, wherever it asks."""
+    """Nobody who was told that a user has a permission may see that user rejected, wherever it asks."""
     leader = cluster.wait_leader()
     late, other = cluster.followers()
     add_user(root, "newcomer")
@@ -86,7 +86,7 @@ def test_a_new_permission_is_valid_on_every_member_at_once(cluster, root):
 
 
 class Traffic:
-    """A user's threads that write and read through all members, and note each answer that must not be."""
+    """A user's threads that write and read through all members, and note each response that must not be."""
 
     def __init__(self, cluster, name):
         self.wrong, self.done, self.ended = [], 0, threading.Event()
@@ -160,7 +160,7 @@ def failure_or_none(call, *arguments):
 
 
 def test_a_change_of_permissions_between_check_and_apply(cluster, root):
-    """Thousands of writes while their right comes and goes. Each of them is judged by the rights of its place in the
+    """Thousands of writes while their permission comes and goes. Each of them is evaluated by the permissions of its place in the
     log: after each removal the key must stand still."""
     add_user(root, "flicker", (BOTH, b"f"))
     clients = everywhere(cluster, bearing(token(root, "flicker")))

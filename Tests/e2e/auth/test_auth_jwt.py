@@ -30,7 +30,7 @@ def decode(part):
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
-    """Two RSA key pairs: the cluster's and a stranger's."""
+    """Two RSA key pairs: the cluster's and an untrusted one."""
     directory = tmp_path_factory.mktemp("keys")
     for name in ("own", "other"):
         private, public = directory / (name + ".pem"), directory / (name + ".pub")

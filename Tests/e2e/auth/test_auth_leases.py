@@ -1,7 +1,7 @@
 """Leases belong to those who may write their keys, and to those to whom they were granted.
 
-Method: every use of a lease, by users with different rights, on leases with different keys and owners; the expected
-answers are computed. The rule protects in two directions. Ending a lease deletes its keys, so a user must be allowed
+Method: every use of a lease, by users with different permissions, on leases with different keys and owners; the expected
+responses are computed. The rule protects in two directions. Ending a lease deletes its keys, so a user must be allowed
 to write them. And nobody may take a lease from its owner by attaching a key that the owner may not write.
 """
 
@@ -148,7 +148,7 @@ def test_a_put_that_keeps_its_lease_needs_no_permission_to_it(root, clients):
 
 
 def test_leases_that_do_not_exist(root, clients):
-    """The same answer for everyone: it tells nothing that LeaseLeases does not."""
+    """The same response for everyone: it reveals nothing that LeaseLeases does not."""
     for client in clients.values():
         with refused("NOT_FOUND", "etcdserver: requested lease not found"):
             client.revoke(404)

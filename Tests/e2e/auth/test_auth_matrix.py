@@ -1,7 +1,7 @@
 """A request may do only what its user may do, wherever in the message a key or a range stands.
 
-Method: every place of a range in a request, times every form of a range, times users with different rights, and random
-transactions on top. The expected answer of each is computed by access_model.py. All run on one server. Requests that
+Method: every place of a range in a request, times every form of a range, times users with different permissions, and random
+transactions on top. The expected response of each is computed by access_model.py. All run on one server. Requests that
 must be rejected are sent first, together, and must leave the store as it is.
 """
 
@@ -160,7 +160,7 @@ def answers(client, calls):
 
 
 def check(client, root, calls, wrong=DENIED):
-    """Sends all calls and compares the answers with the model. Returns how many were allowed and rejected."""
+    """Sends all calls and compares the responses with the model. Returns how many were allowed and rejected."""
     sides = {True: [], False: []}
     for method, request in calls:
         sides[access_model.allows(client.permissions, access_model.needs(method, request))].append((method, request))

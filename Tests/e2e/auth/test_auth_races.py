@@ -1,7 +1,7 @@
-"""Rights that come and go under load are judged as if each change had happened at one moment.
+"""Permissions that come and go under load are evaluated as if each change had happened at one moment.
 
 Method: three members whose links are slow in turn and whose leader changes. One thread gives and takes a right, others use
-it through all members. Each answer is compared with the history of the changes, of which only the calls' beginnings and
+it through all members. Each response is compared with the history of the changes, of which only the calls' beginnings and
 ends are known: a request that began after the right was gone and ended before it came back must have been rejected, and the
 other way round.
 """
@@ -54,7 +54,7 @@ class Right:
 
 
 def run(threads, seconds, right):
-    """Runs functions in threads; each gets a function that tells whether to go on. A slow machine gets more time, until
+    """Runs functions in threads; each gets a function that says whether to go on. A slow machine gets more time, until
     the right has changed often enough."""
     end = time.monotonic() + seconds
     problems = []
@@ -128,8 +128,8 @@ def test_no_response_contradicts_the_history(cluster):
     assert len(right.changes) > 20 and {answer[3] for answer in answers} == {True, False}
 
 
-def test_no_watch_tells_what_was_written_without_permission(cluster):
-    """A change of rights has its place between two revisions. Once the right is back, a watch may tell the past."""
+def test_no_watch_reports_what_was_written_without_permission(cluster):
+    """A change of permissions has its place between two revisions. Once the permission is back, a watch may report the past."""
     root, right, seen = cluster.list()[0].client, Right(), []
     login = bearing(token(root, "alice"))
 

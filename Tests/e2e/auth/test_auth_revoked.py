@@ -1,6 +1,6 @@
-"""Rights that were taken away are gone everywhere: the next request on any member is rejected.
+"""Permissions that were taken away are gone everywhere: the next request on any member is rejected.
 
-Method: three members. One of them answers the change; the user's requests follow at once on all three, also while a
+Method: three members. One of them responds to the change; the user's requests follow at once on all three, also while a
 member lags behind, was paused, or has just started. Running watches are the subject of test_auth_watches.py.
 """
 
@@ -40,7 +40,7 @@ def test_the_next_request_is_rejected_on_every_member(cluster, take_away):
 
 @pytest.mark.parametrize("take_away", WAYS)
 def test_a_member_that_lags_behind_rejects_too(cluster, take_away):
-    """It learns of the change 0.4 s after the others, but its answers may not be older than the change."""
+    """It learns of the change 0.4 s after the others, but its responses may not be older than the change."""
     leader = cluster.wait_leader()
     late, other = cluster.followers()
     user = User(cluster)
@@ -133,7 +133,7 @@ def test_restarts_bring_nothing_back(cluster, take_away):
 
 
 def test_no_login_with_the_old_password_outlives_it(cluster):
-    """Logins are under way on all members while the password changes. Some fail; the tokens of the others are dead."""
+    """Logins are in progress on all members while the password changes. Some fail; the tokens of the others are dead."""
     leader = cluster.wait_leader()
     late, other = cluster.followers()
     user = User(cluster)

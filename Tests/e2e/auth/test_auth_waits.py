@@ -1,6 +1,6 @@
 """A user can lose a right while a request waits in the server. The user then learns nothing that was written afterwards.
 
-Method: a client that does not read its replies makes its next requests wait, and long keys make a watch begin slowly.
+Method: a client that does not read its responses makes its next requests wait, and long keys make a watch begin slowly.
 Then the right is taken away, and the client reads on.
 """
 
@@ -13,7 +13,7 @@ from accounts import BOTH, FLAGS, READ, add_user, sign_in, switch_on, token
 from harness import METHODS, M
 
 pytestmark = pytest.mark.moonraft
-#: The server keeps one large reply for a connection; other large reads wait.
+#: The server keeps one large response for a connection; other large reads wait.
 FLAGS = [*FLAGS, "--transport.unread-bytes", "1MiB"]
 KEY = b"a/k"
 

@@ -1,6 +1,6 @@
-"""Watches end when their user may no longer read what they watch, before they tell of anything written later.
+"""Watches end when their user may no longer read what they watch, before they report anything written later.
 
-Method: three members, one of which learns of each change late. A user watches on all of them; its rights are taken away,
+Method: three members, one of which learns of each change late. A user watches on all of them; its permissions are taken away,
 and the watched keys change at once.
 """
 
@@ -61,7 +61,7 @@ def test_watches_end_before_later_events(cluster, take_away):
 
 
 def test_other_watches_go_on(cluster):
-    """Every change of users and roles judges all watches again. Those that are still allowed lose no event."""
+    """Every change of users and roles evaluates all watches again. Those that are still allowed lose no event."""
     user = User(cluster)
     permit(user.root, user.name, READ, b"more")
     with user.clients[cluster.list()[1]].watch() as stream:

@@ -1,4 +1,4 @@
-"""Three members behave as one: every call on every member, loss of the quorum, restarts, strangers.
+"""Three members behave as one: every call on every member, loss of the quorum, restarts, unknown peers.
 
 Method: one cluster for the whole file, on loopback behind the faulty network of Tests/torture, so that many checks
 share a start. Each test leaves three healthy members behind. The expectations are etcd's; what etcd lacks is marked.
@@ -248,7 +248,7 @@ def test_thousands_of_requests_wait_for_the_next_leader(cluster, prefix):
     assert not failed, "%d of %d: %s" % (len(failed), len(calls), set(failed))
 
 
-def test_a_member_that_is_cut_off_does_not_answer_reads_as_if_it_were_not(cluster, prefix):
+def test_a_member_that_is_cut_off_does_not_serve_reads_as_if_it_were_not(cluster, prefix):
     """The leader alone on its side: no linearizable read from it; when the network heals it has what it missed."""
     leader, followers = leader_and_followers(cluster)
     leader.client.put(prefix + b"k", b"before")
@@ -305,7 +305,7 @@ def test_a_returning_follower_does_not_depose_the_leader(cluster):
     assert (leader.status().raftTerm, cluster.wait_leader()) == (term, leader)
 
 
-# ------------------------------------------------------------------------------------------------- restarts and strangers
+# ------------------------------------------------------------------------------------------------- restarts and unknown peers
 
 
 def test_kill_all_and_nothing_is_lost(cluster, prefix):
@@ -357,7 +357,7 @@ def test_a_restarted_leader_does_not_give_leases_their_full_time_again(cluster, 
 
 
 def test_another_cluster_is_rejected_by_name(cluster, tmp_path):
-    """A stranger that takes two members' URLs for its own cluster's is rejected; both sides' ids are in its log."""
+    """A foreign node that takes two members' URLs for its own cluster's is rejected; both sides' ids are in its log."""
     ours = "%x" % cluster.list()[0].client.range(b"x").header.cluster_id
     term = cluster.wait_leader().status().raftTerm
     with Cluster(tmp_path, 1, FLAGS, token="another") as strangers:

@@ -163,7 +163,7 @@ def test_snapshot_install_under_open_watches_and_defragmentation(cluster, prefix
         for round_ in range(2):
             cluster.separate([behind], [leader, other], hold=True)
             other.client.put(prefix + b"gone", b"x")
-            # The log is kept longer for a peer that has just answered.
+            # The log is kept longer for a peer that has just responded.
             time.sleep(1.5 * ELECTION_SECONDS)
             futures = [other.client.future("KV.Put", key=prefix + b"%d" % (n % 60), value=b"%d" % n) for n in range(900)]
             [f.result() for f in futures]
@@ -205,7 +205,7 @@ def test_snapshot_install_under_open_watches_and_defragmentation(cluster, prefix
             stream.close()
 
 
-# ------------------------------------------------------------------------------------------------- one answer on all
+# ------------------------------------------------------------------------------------------------- one response on all
 
 
 def test_etcd18667_a_compacted_range_in_a_transaction_fails_alike_everywhere(cluster, prefix):

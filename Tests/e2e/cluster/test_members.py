@@ -213,7 +213,7 @@ def test_a_member_that_was_away_follows_a_leader_it_does_not_know(tmp_path, bina
 
 
 def test_a_member_that_was_away_follows_a_leader_to_its_new_address(tmp_path, binary):
-    """Nobody answers at the old one."""
+    """Nobody responds at the old one."""
     with Cluster(tmp_path, 3, FLAGS) as cluster:
         away, moved, other = cluster.start().list()
         away.kill()
@@ -233,7 +233,7 @@ def test_a_member_that_was_away_follows_a_leader_to_its_new_address(tmp_path, bi
 
 
 @pytest.mark.moonraft
-def test_changes_that_follow_each_other_are_all_answered(cluster):
+def test_changes_that_follow_each_other_all_get_responses(cluster):
     """etcd drops all but the first and lets them time out. Six at once, through all members: each is done or rejected
     in time, none silently dropped."""
     settled(cluster.list()[0].client.call, "Cluster.MemberUpdate", ID=cluster.list()[0].id,
@@ -326,7 +326,7 @@ def write_gap(members, prefix, action):
                     pass
                 stopping.wait(0.01)
 
-    # Two a member: one may wait for an answer that never comes.
+    # Two a member: one may wait for a response that never comes.
     threads = [threading.Thread(target=write, args=(m,), daemon=True) for m in members for _ in range(2)]
     [t.start() for t in threads]
     time.sleep(0.3)

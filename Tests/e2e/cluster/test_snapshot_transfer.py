@@ -61,7 +61,7 @@ def fall_behind(cluster, prefix):
 
 
 def installed(member):
-    """How many snapshots it took over since it started; None while it does not answer."""
+    """How many snapshots it took over since it started; None while it does not respond."""
     try:
         return metric(member, "moonraft_snapshots_installed_total")
     except OSError:

@@ -96,11 +96,11 @@ def test_writes_are_accepted_soon_after_the_leader_was_killed(tmp_path, binary):
     assert times[2] <= 2 and times[-1] <= 5, times
 
 
-# ------------------------------------------------------------------------------------------------- the judge is judged
+# ------------------------------------------------------------------------------------------------- the checker is checked
 
 
 @pytest.mark.timeout(180)
-def test_the_judge_finds_what_is_wrong(runs, binary):
+def test_the_checker_finds_what_is_wrong(runs, binary):
     """Each of these changes to what a run recorded must be found."""
     _, run = runs("kills")
     operations = run.history.operations
@@ -143,7 +143,7 @@ def test_the_judge_finds_what_is_wrong(runs, binary):
     def double_event():
         watcher = run.watchers[0]
         again = M.Event()
-        # A second delete could pass for one whose client got no answer.
+        # A second delete could pass for one whose client got no response.
         again.CopyFrom(next(e for e in watcher.events[5:] if e.type == 0))
         again.kv.mod_revision = watcher.events[-1].kv.mod_revision + 1
         for watcher in run.watchers:

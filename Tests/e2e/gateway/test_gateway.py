@@ -1,6 +1,6 @@
-"""The JSON gateway beyond single answers: streams, WebSockets, TLS, limits, and which web pages are let in.
+"""The JSON gateway beyond single responses: streams, WebSockets, TLS, limits, and which web pages are let in.
 
-What it answers to each request is in test_gateway_recordings.py.
+Its response to each request is in test_gateway_recordings.py.
 """
 
 import json
@@ -42,7 +42,7 @@ def start(tmp_path, binary):
 @moonraft
 @pytest.mark.single_member("uses a socket without TLS")
 def test_a_client_that_closes_its_side(server, prefix):
-    """`nc -N` and some proxies do that after their request, and still want the answer."""
+    """`nc -N` and some proxies do that after their request, and still want the response."""
     key = b64(prefix)
     for path, body, expected in [("put", {"key": key, "value": b64("late")}, '"revision"'),
                                  ("range", {"key": key}, '"value":"%s"' % b64("late"))]:
@@ -144,7 +144,7 @@ def test_many_long_ranges_at_once(server, client, prefix):
         client.txn(success=[put_op(prefix + b"%05d" % number, b"x" * 200) for number in range(start, start + 100)])
     body = {"key": b64(prefix), "range_end": b64(prefix_end(prefix))}
     with ThreadPoolExecutor(8) as pool:
-        # Some clients do not wait for their answer.
+        # Some clients do not wait for their response.
         for _ in range(5):
             gone = gateway.connect(server, 5)
             gone.request("POST", "/v3/kv/range", json.dumps(body), server.headers)
@@ -207,7 +207,7 @@ def test_renewals_over_a_websocket(dial, server):
 
 @moonraft
 def test_a_put_over_a_websocket(dial, server, prefix):
-    """etcd answers only once the client has closed its side."""
+    """etcd responds only once the client has closed its side."""
     connection = dial("/v3/kv/put")
     connection.send(json.dumps({"key": b64(prefix), "value": "MQ=="}))
     assert "header" in json.loads(connection.recv())
@@ -237,7 +237,7 @@ def test_frames_of_every_form(dial, server, prefix):
 
 @moonraft
 def test_an_error_ends_the_watches_of_a_websocket(dial, server, prefix):
-    """The client hears of its mistake; nothing may stay behind on the server."""
+    """The client hears of its error; nothing may stay behind on the server."""
     eventually(lambda: watch_streams(server) == 0)
     connection = dial("/v3/watch")
     connection.send(json.dumps({"create_request": {"key": b64(prefix)}}))

@@ -26,7 +26,7 @@ def test_keys(etcd, prefix):
     assert etcd.delete_prefix(key) and etcd.get_prefix(key) == []
 
 
-def test_a_version_is_found_without_being_told(server, prefix):
+def test_a_version_is_found_without_configuration(server, prefix):
     etcd = etcd3gw.client(host="127.0.0.1", port=server.client_port)
     assert etcd.put(prefix.decode(), "1") and etcd.api_path == "/v3/"
 

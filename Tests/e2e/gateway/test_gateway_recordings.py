@@ -1,4 +1,4 @@
-"""The JSON gateway answers as etcd 3.7.1 did, request by request."""
+"""The JSON gateway responds as etcd 3.7.1 did, request by request."""
 
 import json
 
@@ -9,7 +9,7 @@ from harness import Server
 
 pytestmark = pytest.mark.moonraft
 
-#: What Moonraft answers otherwise, and why.
+#: What Moonraft returns otherwise, and why.
 DIFFERENT = {
     "defragment": "the answer has a header, like all others",
     "status": "its own version, and no limit of bbolt",

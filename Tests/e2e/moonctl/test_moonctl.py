@@ -173,7 +173,7 @@ def test_a_watch_without_an_event_so_far_misses_none(tmp_path, binary):
     command = Command([moonctl_binary(), *server.ctl_flags, "watch", "t/w"])
     try:
         eventually(lambda: scrape(server)[1]["etcd_debugging_mvcc_watcher_total"] == 1)
-        time.sleep(0.2)  # For the answer to reach the client.
+        time.sleep(0.2)  # For the response to reach the client.
         send_signal(command.process, signal.SIGSTOP)
         server.kill()
         server.start()

@@ -53,7 +53,7 @@ PROMPT = r"(?:Password of \S+: |Type password of \S+ again for confirmation: |Pa
 
 
 def message(arguments, output):
-    """A protobuf answer without its header."""
+    """A protobuf response without its header."""
     name = "".join(part.capitalize() for word in arguments[:2] for part in word.split("-"))
     parsed = getattr(M, "AuthStatusResponse" if name == "AuthStatus" else "Auth%sResponse" % name)()
     parsed.ParseFromString(output)

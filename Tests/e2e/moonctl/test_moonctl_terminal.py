@@ -38,7 +38,7 @@ def moonctl(*arguments, check=True, env=None, stdin=None):
 
 def test_top_shows_the_members_and_what_they_do(cluster, whole):
     leader, (first, second) = cluster.wait_leader(), cluster.followers()
-    # One endpoint is enough: the members tell of each other.
+    # One endpoint is enough: each member lists the others.
     with Terminal([moonctl_binary(), "--endpoints", first.address, "top", "--interval=300ms"]) as terminal:
         terminal.wait_for(r"3 of 3 members respond   leader %s" % leader.name)
         # Until it shows, because rates need two looks with puts between them.
@@ -166,7 +166,7 @@ def test_a_snapshot_has_a_progress_bar_on_a_terminal_only(large, tmp_path):
     assert done.stderr == "" and "Saving" not in done.stdout
 
 
-def test_a_defragmentation_tells_how_far_it_is(large):
+def test_a_defragmentation_reports_how_far_it_is(large):
     with Terminal([moonctl_binary(), "--endpoints", large.address, "defrag", "--command-timeout=60s"]) as terminal:
         assert terminal.finish(60) == 0
         assert "Finished defragmenting etcd member[%s]" % large.address in terminal.text
@@ -207,7 +207,7 @@ def test_output_for_scripts(server, client):
     assert member["ID"] in moonctl(*ctl, "member", "list").stdout
     lease = json.loads(moonctl(*ctl, "lease", "grant", "100", "-o", "json").stdout)["ID"]
     moonctl(*ctl, "lease", "revoke", lease)
-    # Also where the answer is only a sentence.
+    # Also where the response is only a sentence.
     revision = client.put(b"out/a", b"").header.revision
     done = json.loads(moonctl(*ctl, "compaction", str(revision), "-o", "json").stdout)
     assert done == {"message": "compacted revision %d" % revision}

@@ -1,4 +1,4 @@
-"""Settings come from a TOML file, variables and flags in that order, and every mistake is named with its place.
+"""Settings come from a TOML file, variables and flags in that order, and every error is named with its place.
 
 Method: the binary as a process: `check`, `config --effective`, and real starts.
 """

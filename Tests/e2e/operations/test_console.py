@@ -374,7 +374,7 @@ def test_a_member_is_lost_and_the_leader_moves(tmp_path, binary, page):
         page.type("[name=name]", "new")
         page.type("[name=url]", "http://127.0.0.1:1")
         page.wait_text("moonctl member replace %x new --peer-urls=http://127.0.0.1:1 --yes" % lost_id, form)
-        # Somebody else does the step while the question is open. The answer to it must not begin the next step.
+        # Somebody else does the step while the question is open. Confirming it must not begin the next step.
         page.click(form + " form .row button")
         eventually(lambda: adds_learner(leader, "http://127.0.0.1:1"), 20)
         page.click("#confirm-yes")

@@ -127,7 +127,7 @@ def test_unknown_paths(server):
 
 
 @pytest.mark.moonraft
-def test_a_client_of_the_v2_api_is_told_what_is_missing(server):
+def test_a_client_of_the_v2_api_learns_what_is_missing(server):
     """The text reaches the user of such a client, so it names the cause, in the form of an error of etcd."""
     status, body, headers = fetch(server, "/v2/keys", "POST", "value=1")
     error = json.loads(body)
@@ -136,7 +136,7 @@ def test_a_client_of_the_v2_api_is_told_what_is_missing(server):
 
 
 def test_keep_alive_and_pipelining(server):
-    """Two requests in one packet on one connection get two answers in order."""
+    """Two requests in one packet on one connection get two responses in order."""
     request = b"GET /version HTTP/1.1\r\nHost: a\r\n\r\nGET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
     with socket.create_connection(("127.0.0.1", server.client_port), 5) as connection:
         connection.sendall(request)
@@ -262,7 +262,7 @@ def test_grpc_series_exist_before_the_first_call(exercised):
 
 
 def growth(server, name):
-    """A function that tells by how much a series has grown since this call."""
+    """A function that reports by how much a series has grown since this call."""
     before = metrics(server)[1][name]
     return lambda: metrics(server)[1][name] - before
 

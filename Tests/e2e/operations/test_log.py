@@ -72,7 +72,7 @@ def test_three_members_start_and_idle_silently(tmp_path):
 # -- What is slow
 
 
-def test_a_slow_disk_is_told_and_0s_means_off(node):
+def test_a_slow_disk_is_reported_and_0s_means_off(node):
     server = node("--log.slow-disk", "1us", "--log.slow-apply", "0s")
     with server.client() as client:
         client.put(b"a", b"b")
@@ -148,10 +148,10 @@ def test_a_full_quota_and_the_way_out(node):
 
 
 def test_the_death_of_a_leader_is_a_story(cluster):
-    """Followers tell that it is gone, for how long it was silent, who leads now, and that it is back."""
+    """Followers report that it is gone, for how long it was silent, who leads now, and that it is back."""
     leader = cluster.wait_leader()
     followers = cluster.followers()
-    # The port opens just before this line, and until then a member tells nothing about peers, leaders and pauses.
+    # The port opens just before this line, and until then a member reports nothing about peers, leaders and pauses.
     for member in cluster.list():
         told(member, "ready")
     name, term = leader.name, leader.status().raftTerm

@@ -1,4 +1,4 @@
-"""Alerts and dashboards that were made for etcd tell the truth: a real Prometheus scrapes the members every second and
+"""Alerts and dashboards that were made for etcd are accurate: a real Prometheus scrapes the members every second and
 evaluates the rules of deploy/prometheus with short windows, while the cluster is healthy, changes its leader, loses a
 member, runs full and is cleaned up."""
 
@@ -15,7 +15,7 @@ from monitoring import WINDOW, Prometheus, program
 pytestmark = [pytest.mark.skipif(program() is None, reason="no Prometheus: scripts/install-deps.sh --test brings one"),
               pytest.mark.timeout(120)]
 
-#: They judge the machine, which may be busy with other tests.
+#: They measure the machine, which may be busy with other tests.
 SPEED = {"MoonraftRequestsSlow", "MoonraftPeersSlow", "MoonraftLogDiskSlow", "MoonraftDatabaseDiskSlow",
          "MoonraftHeartbeatsLate"}
 
@@ -121,7 +121,7 @@ def test_a_cluster_is_healthy_changes_its_leader_and_loses_a_member(cluster, who
         lost.spawn()
         eventually(lambda: prometheus.alerts() <= SPEED, 2 * WINDOW + 10, 0.5)
         if not IS_ETCD:
-            # The leader tells the lag, and its last scrape may be older than that of the member that is back.
+            # The leader reports the lag, and its last scrape may be older than that of the member that is back.
             eventually(lambda: prometheus.query("max(moonraft_follower_lag_entries) < 10"), 5)
 
 

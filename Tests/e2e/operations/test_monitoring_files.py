@@ -2,7 +2,7 @@
 runbook, and every panel of the dashboard has data.
 
 Method: promtool runs the tests of the rules. A real Prometheus scrapes three members that have a plugin and certificates, and
-answers every query of the dashboard as Grafana would ask it.
+responds to every query of the dashboard as Grafana would ask it.
 """
 
 import json

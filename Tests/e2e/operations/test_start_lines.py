@@ -166,7 +166,7 @@ def test_all_interfaces_include_ipv6(tmp_path, binary):
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
-def test_systemd_is_told(tmp_path, binary, kind):
+def test_systemd_is_notified(tmp_path, binary, kind):
     address = str(tmp_path / "notify") if kind == "path" else "\0moonraft-%d" % os.getpid()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(address)

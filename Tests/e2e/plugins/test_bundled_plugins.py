@@ -472,7 +472,7 @@ def audit_file(server):
 
 def records(server):
     path = audit_file(server)
-    # A write that is under way can be seen in part, so a line counts only with its end.
+    # A write that is in progress can be seen in part, so a line counts only with its end.
     return [json.loads(line) for line in path.read_bytes().split(b"\n")[:-1]] if path else []
 
 

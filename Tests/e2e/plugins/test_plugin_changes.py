@@ -1,4 +1,4 @@
-"""Plugins are changed member by member without any loss of service, and everybody can see that it is under way.
+"""Plugins are changed member by member without any loss of service, and everybody can see that it is in progress.
 
 Method: three members, each with a configuration and a plugin directory of its own, restarted or reloaded one after the
 other while clients write through all of them.
@@ -77,7 +77,7 @@ def test_a_rolling_restart_with_other_plugins_costs_no_quorum(members):
     assert "plugins are the same again as on another member" in second.log_text()
 
 
-def test_a_reload_of_one_member_is_told_to_the_others(members):
+def test_a_reload_of_one_member_is_reported_to_the_others(members):
     first, second, third = members.list()
     connections = third.log_text().count("peers:")
     first.plugins.bind(BINDING % 6)

@@ -1,7 +1,7 @@
 """The plugins that a whole cluster shares take effect on all members at one revision, or on none.
 
 Method: three members without plugins of their own; `moonctl plugin` pushes small plugins and activates them while clients
-write through all members. Every value says by which plugin it was judged.
+write through all members. Every value says by which plugin it was evaluated.
 """
 
 import json
@@ -133,7 +133,7 @@ def test_a_set_takes_effect_at_one_revision_under_load(shared):
         activate("rollback")
         activate("deactivate")
     assert writers.errors == [] and writers.written > 200
-    # Every change between two activations was judged by the same plugin, and by no other before.
+    # Every change between two activations was evaluated by the same plugin, and by no other before.
     expected = [b"v", b"v#1", b"v#2", b"v#1", b"v"]
     found = {value: 0 for value in expected}
     for kv in client.prefix(b"w/").kvs:
@@ -180,7 +180,7 @@ def test_push_finds_errors_in_the_code(shared):
 
 
 def test_a_set_that_forbids_everything_can_be_taken_back(shared):
-    """The command also tells the outcome then."""
+    """The command also reports the outcome then."""
     deny = "return { authz = function() return false end }"
     assert shared.put_in_force("deny", "authz", deny).stdout.startswith("Set 1 is active after revision")
     directory = shared.plugins.write("broken", ["init"], "return { init = function() end }", '[config.list]\ntype = "file"\n')
@@ -489,7 +489,7 @@ def test_a_snapshot_keeps_the_set(shared, tmp_path):
 
 
 def test_only_the_plugins_in_force_warn(shared):
-    """A request that is judged again does not show the warnings of the plugins before."""
+    """A request that is evaluated again does not show the warnings of the plugins before."""
     warn = 'return { admit_validate = function(req) req:warn("%d") end }'
     shared.put_in_force("warner", "admit_validate", warn % 1)
     shared.push("warner", "admit_validate", warn % 2)
@@ -518,7 +518,7 @@ def test_only_the_plugins_in_force_warn(shared):
 
 
 def test_locks_and_leases_go_on_while_a_set_takes_effect(shared):
-    """Requests that the server makes for its clients, and leases, are judged again as well."""
+    """Requests that the server makes for its clients, and leases, are evaluated again as well."""
     shared.push("limit", "admit_validate", LIMIT % 99)
     client, stopped, errors = shared.cluster.followers()[0].client, threading.Event(), []
 

@@ -1,7 +1,7 @@
 """A policy that reads the store sees every write that was acknowledged before its request, on every member.
 
 Method: three members with policies that look keys up. A follower is stopped while such a key changes; requests that reach
-it meanwhile are judged when it wakes, and must be judged by the key as it is then.
+it meanwhile are evaluated when it wakes, and must be evaluated by the key as it is then.
 """
 
 import time

@@ -1,5 +1,5 @@
 """A policy can be tried before it decides: over an audit trail, over the history and the keys of a node, as a warning, and in
-the shadow of the version in force.
+the shadow of the active version.
 
 Method: small plugins on one member; `moonraft plugin replay` and `scan` on what the member left; moonctl and etcdctl as
 users run them.
@@ -113,7 +113,7 @@ def test_warnings_reach_the_user(server, client):
 
 
 def test_conditions_warn_too(server, client):
-    """They are judged when the write is applied, so a client that fails on the warning would not know of its write."""
+    """They are evaluated when the write is applied, so a client that fails on the warning would not know of its write."""
     client.put(b"/room/a")
     moonctl = [moonctl_binary(), "--endpoints", server.address]
     assert run([*moonctl, "put", "/room/b", "v"]).stderr == "Warning: plugin room: Gr\u00f6\u00dfe 100%\nplease\n"
@@ -139,7 +139,7 @@ def test_the_shadow_is_compared(server, client):
 
 
 def test_replay_and_scan(server, client, plugins, tmp_path):
-    """What the member left is judged as if the policy had been in force."""
+    """What the member left is evaluated as if the policy had been active."""
     for key, value in (("a", "ann"), ("b", "bob"), ("c", "ann"), ("d", "a long name"), ("d", "dan")):
         client.put(b"/names/%s" % key.encode(), value.encode())
     client.delete(b"/names/c")
@@ -178,7 +178,7 @@ end }
 
 
 def test_each_write_meets_the_state_before_it(plugins, tmp_path):
-    """The history begins at the last compaction. Older keys are there, but are not judged."""
+    """The history begins at the last compaction. Older keys are there, but are not evaluated."""
     steps = plugins.write("steps", ["admit_validate"], STEPS, 'capabilities = ["kv.read"]\n')
     member = Server(tmp_path).start()
     try:

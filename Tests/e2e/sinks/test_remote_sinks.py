@@ -208,7 +208,7 @@ def test_tls_with_a_client_certificate(tmp_path, binary):
         put(member, ["/config/a"])
         eventually(lambda: hook.keys() == ["/config/a"])
         member.stop()
-        # A stranger's certificate is not accepted.
+        # An untrusted certificate is not accepted.
         other = Authority(tmp_path / "other", name="another authority")
         configure(tmp_path, url=hook.url, ca=other.path("ca.crt"), certificate=own[0], key=own[1])
         member.start()

@@ -40,7 +40,7 @@ def lines(server, message):
 
 
 def end_between_backups(server, directory, condition=lambda kept: True):
-    """Ends the server when it has three backups that meet the condition, and no other one is under way. Returns them.
+    """Ends the server when it has three backups that meet the condition, and no other one is in progress. Returns them.
 
     The server is paused for each look, or it would replace the files while they are read.
     """
@@ -114,7 +114,7 @@ def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):
     assert len(backups(directory)) == 1 and metric(server, "moonraft_backup_successes_total") == 0
 
 
-def test_a_failure_is_told_and_costs_no_good_backup(start, tmp_path):
+def test_a_failure_is_reported_and_costs_no_good_backup(start, tmp_path):
     directory = tmp_path / "mount/backups"
     server = start(*flags(directory, 1))
     eventually(lambda: metric(server, "moonraft_backup_failures_total") >= 1)
@@ -236,7 +236,7 @@ def test_one_member_works_for_all_and_others_take_over(tmp_path):
         [busy] = [member for member in directories if backups(directories[member])]
         assert busy is not leader
 
-        # Its disk is gone, but it still answers the others. The pause keeps it from making the directory again.
+        # Its disk is gone, but it still responds to the others. The pause keeps it from making the directory again.
         busy.freeze()
         directories[busy].rename(tmp_path / "kept")
         directories[busy].write_text("a file where the folder was")

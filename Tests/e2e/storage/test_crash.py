@@ -3,7 +3,7 @@
 Some of these tests rightly fail on etcd 3.5.1, by chance: a single member acknowledged before its log was written (etcd issue
 14370). They pass on etcd 3.4.23 (ETCD_BIN=/usr/bin/etcd), which has the correction.
 
-Method: writers that remember every answer run while the server is killed and restarted in a loop; a watcher resumes over
+Method: writers that remember every response run while the server is killed and restarted in a loop; a watcher resumes over
 all restarts; in the end the whole history is compared with what the writers were told (accounting.py). Small log segments
 and frequent snapshots make the kills hit rotation and truncation too.
 """
@@ -211,7 +211,7 @@ def test_history_is_readable_after_restart(tmp_path, binary):
 
 @pytest.mark.moonraft
 def test_sigterm_drains_and_exits_with_zero(tmp_path, binary):
-    """Under load: calls in flight are answered or rejected as unavailable, streams are ended, the status is zero, and
+    """Under load: calls in flight complete or are rejected as unavailable, streams are ended, the status is zero, and
     everything acknowledged is there afterwards."""
     member = Server(tmp_path).start()
     writers = [Writer(member.address, b"drain/%d/" % n, n, seed=n) for n in range(4)]

@@ -94,7 +94,7 @@ def hashes(client, revisions):
 
 
 def people(client):
-    """Users with and without rights, and authentication switched on."""
+    """Users with and without permissions, and authentication switched on."""
     accounts.add_user(client, "ann", (accounts.BOTH, b"many/", b"many0"), (accounts.READ, b"long"))
     accounts.add_user(client, "bob")
     accounts.switch_on(client)
@@ -436,7 +436,7 @@ def test_a_killed_etcd_is_imported_from_its_directory(tmp_path):
         client.call("Auth.UserChangePassword", name="bob", password="new")
         client.call("Auth.RoleGrantPermission", name="ann", perm=accounts.permission(accounts.READ, b"late/", b"late0"))
         last = client.put(b"last", b"word").header.revision
-        # etcd 3.5.1 may answer before it has written its log (etcd 14370). A linearizable read waits for that.
+        # etcd 3.5.1 may respond before it has written its log (etcd 14370). A linearizable read waits for that.
         client.get(b"last")
     old.kill()
 

@@ -1,7 +1,7 @@
 """`moonctl migrate` moves a running etcd into Moonraft while clients write to it: every revision arrives whole and under its
 own number, between the last write to etcd and the first one to Moonraft none is lost, and until then nobody can read the copy.
 
-Method: real etcd with writers that remember their answers, real Moonraft with one and three members, kills of either side at
+Method: real etcd with writers that remember their responses, real Moonraft with one and three members, kills of either side at
 every stage. etcd 3.4 is the one that scripts/install-deps.sh unpacks.
 """
 
@@ -54,7 +54,7 @@ def as_root(address):
 
 
 def is_level(old, new, connect=Client):
-    """The copy cannot be read, but its status tells the revision."""
+    """The copy cannot be read, but its status reports the revision."""
     try:
         with connect(old.address) as client, connect(new.address) as copy:
             return client.revision() == copy.call("Maintenance.Status").header.revision
@@ -79,7 +79,7 @@ def closed(client):
 
 
 class Writers:
-    """Clients that write to etcd until it rejects them. `acked` holds the revision of each answered write."""
+    """Clients that write to etcd until it rejects them. `acked` holds the revision of each acknowledged write."""
 
     def __init__(self, address, count=3):
         self.acked, self.ends = {}, []
@@ -110,7 +110,7 @@ class Writers:
         assert set(self.ends) == {"etcdserver: corrupt cluster"}, self.ends
 
     def check(self, client):
-        """Every answered write is there."""
+        """Every acknowledged write is there."""
         for key, (revision, value) in self.acked.items():
             found = client.get(key)
             if value is None:
@@ -294,7 +294,7 @@ def test_three_members_one_of_which_fails(tmp_path, cluster):
 
 
 def test_the_first_member_of_etcd_is_frozen(tmp_path):
-    """It accepts connections and never answers."""
+    """It accepts connections and never responds."""
     members = [etcd(tmp_path / name, name) for name in ("e1", "e2", "e3")]
     initial = ",".join("%s=http://127.0.0.1:%d" % (member.name, member.peer_port) for member in members)
     for member in members:
@@ -381,7 +381,7 @@ def test_scheduled_backups_wait_for_the_cut_over(tmp_path):
     eventually(lambda: is_level(old, new), 20)
     tool.terminate()
     tool.wait()
-    # Backups are switched on only now, so that none is under way when the migration begins.
+    # Backups are switched on only now, so that none is in progress when the migration begins.
     new.terminate()
     new.flags += ["--backup.folder", str(directory), "--backup.interval", "1s"]
     new.spawn()
@@ -421,7 +421,7 @@ def test_the_longest_values(tmp_path):
 
 
 def test_data_that_does_not_fit(tmp_path):
-    """That must be told before etcd stops to accept writes."""
+    """That must be reported before etcd stops to accept writes."""
     old = etcd(tmp_path / "old").start()
     new = moonraft(tmp_path / "new", flags=["--quota-backend-bytes", "4000000"]).start()
     with old.client() as client:
@@ -538,7 +538,7 @@ def test_a_member_struck_in_the_cut_over(tmp_path, number):
 
 @pytest.mark.skipif(not os.access(ETCD_34, os.X_OK), reason="etcd 3.4 is missing")
 def test_users_of_etcd_34_change_until_the_end(tmp_path, monkeypatch):
-    """This version tells only among its metrics that users have changed, and no alarm stops such changes."""
+    """This version reports only among its metrics that users have changed, and no alarm stops such changes."""
     monkeypatch.setattr(test_etcd_snapshots, "ETCD", ETCD_34)
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new", flags=accounts.FLAGS).start()
     with old.client() as client:

@@ -46,7 +46,7 @@ def fill(client, count, size, prefix=b"fill/"):
 
 
 def stream(client, timeout=30):
-    """The replies of one Snapshot call."""
+    """The responses of one Snapshot call."""
     return list(client._call("Maintenance.Snapshot")(M.SnapshotRequest(), timeout=timeout))
 
 
@@ -399,7 +399,7 @@ def test_force_new_cluster_is_a_flag_only(tmp_path, binary):
 
 
 class Trio:
-    """Three members restored from one file, or founded when there is none, started together."""
+    """Three members restored from one file, or bootstrapped when there is none, started together."""
 
     def __init__(self, tmp_path, snapshot=None):
         self.members = [Server(tmp_path / name, name=name) for name in ("r1", "r2", "r3")]

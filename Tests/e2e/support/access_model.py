@@ -1,6 +1,6 @@
 """What a request needs of its user, computed from the request itself, and whether permissions cover it.
 
-This is etcd's rule in a few lines, written without a look at the server: reading for every key that a reply can tell
+This is etcd's rule in a few lines, written without a look at the server: reading for every key that a response can tell
 about, writing for every key that can change, in both branches of a transaction.
 """
 

@@ -1,7 +1,7 @@
 """Writers that remember what they were told, and the comparison of that with a server's whole history.
 
 Each writer owns its keys and writes one operation at a time, so its own view is exact: an operation was acknowledged
-with a revision, or its fate is unknown because the server died. The judge then takes the complete sequence of events
+with a revision, or its fate is unknown because the server died. The checker then takes the complete sequence of events
 and demands that every acknowledged operation stands there once at its revision, that unknown ones stand there at most
 once and whole, and that nothing else does.
 """

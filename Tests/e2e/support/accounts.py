@@ -16,7 +16,7 @@ DENIED = ("PERMISSION_DENIED", "etcdserver: permission denied")
 BAD_TOKEN = ("UNAUTHENTICATED", "etcdserver: invalid auth token")
 BAD_LOGIN = ("INVALID_ARGUMENT", "etcdserver: authentication failed, invalid user ID or password")
 OLD_REVISION = ("INVALID_ARGUMENT", "etcdserver: revision of auth store is old")
-#: What a caller may hear whose rights were taken away, whatever the way.
+#: What a caller may hear whose permissions were taken away, whatever the way.
 REFUSALS = {DENIED, BAD_TOKEN, NO_USER}
 
 READ, WRITE, BOTH = "READ", "WRITE", "READWRITE"

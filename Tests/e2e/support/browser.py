@@ -72,7 +72,7 @@ class Browser:
         self._buffer, self._number, self._session = b"", 0, None
         #: Errors of scripts, rejections by the Content-Security-Policy, and failed requests.
         self.complaints = []
-        #: Answers requests whose address has this text from a directory, to try pages without a build.
+        #: Serves requests whose address has this text from a directory, to try pages without a build.
         self.pages = None
         target = self.send("Target.createTarget", url="about:blank")["targetId"]
         self._session = self.send("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]

@@ -78,7 +78,7 @@ def put_somewhere(members, key, value):
 
 
 def found_somewhere(members, key):
-    """Whether a linearizable read finds the key; true as well when no member answers."""
+    """Whether a linearizable read finds the key; true as well when no member responds."""
     for member in members:
         try:
             return member.client.get(key, timeout=1) is not None

@@ -1,7 +1,7 @@
-"""The same random requests to Moonraft and to etcd 3.5.1, and whether their answers are the same.
+"""The same random requests to Moonraft and to etcd 3.5.1, and whether their responses are the same.
 
 A run of one seed starts both servers afresh, so revisions, leases and watch ids must be equal all the way. Requests are
-bytes made from wire.txt, valid or broken on purpose; of an answer the code, the text and every byte of the message are
+bytes made from wire.txt, valid or broken on purpose; of a response the code, the text and every byte of the message are
 compared. Left out are only what names a server (cluster, member, term) and what a clock decides (time left of leases).
 The first difference ends a run, since what follows it proves nothing. Deliberate differences (docs/reference/divergence.md, and what
 3.5.1 does otherwise than its successors) are not asked.
@@ -35,7 +35,7 @@ def parsed(method, body):
 
 
 def canonical(method, body, problems):
-    """The answer without what may differ; notes when its encoding is not the one generated code makes."""
+    """The response without what may differ; notes when its encoding is not the one generated code makes."""
     message = parsed(method, body)
     if message.SerializeToString() != body:
         problems.append("unusual encoding of %s: %s" % (method, body.hex()))
@@ -61,7 +61,7 @@ def canonical(method, body, problems):
 
 
 def neutralize(message):
-    """Clears what names a server in the headers of an answer."""
+    """Clears what names a server in the headers of a response."""
     if hasattr(message, "header") and message.HasField("header"):
         message.header.cluster_id = message.header.member_id = message.header.raft_term = 0
 
@@ -103,7 +103,7 @@ _SAME_MEMBER = {"etcdserver: Peer URLs already exists", "etcdserver: member ID a
 
 
 def difference(request, etcd, moonraft):
-    """What differs between two answers to a request, or None."""
+    """What differs between two responses to a request, or None."""
     if request.method == "KV.Txn" and etcd.text in _OF_PUTS and moonraft.text in _OF_PUTS + _OF_RANGES:
         return None
     if request.method == "Cluster.MemberAdd" and {etcd.text, moonraft.text} == _SAME_MEMBER:
@@ -198,7 +198,7 @@ class Pair:
             side.stop()
 
     def restart(self):
-        """Moonraft is killed. etcd is asked to end, since 3.5.1 may answer before it has written (etcd 14370)."""
+        """Moonraft is killed. etcd is asked to end, since 3.5.1 may respond before it has written (etcd 14370)."""
         self.leases_tie = True
         for side in self.sides:
             side.client.close()
@@ -208,7 +208,7 @@ class Pair:
             side.start()
 
     def ask(self, *requests):
-        """Sends the requests to both, all at once on one connection each, and compares every answer with its twin.
+        """Sends the requests to both, all at once on one connection each, and compares every response with its twin.
         More than one at a time must not depend on their order."""
         asked = [(request, [side.future(request) for side in self.sides]) for request in requests]
         answers = []
@@ -219,7 +219,7 @@ class Pair:
         return answers[0] if len(answers) == 1 else answers
 
     def ask_alike(self, request, count):
-        """Sends one request many times at once: whatever order the servers take, the answers are the same all told."""
+        """Sends one request many times at once: whatever order the servers take, the responses are the same in total."""
         futures = [[side.future(request) for _ in range(count)] for side in self.sides]
         told = []
         for side in futures:
@@ -347,7 +347,7 @@ def watch_round(pair, generator, steps):
             watches.settle()
             if generator.chance(0.15):
                 pair.ask(Request("KV.Compact", generator.compact_request()))
-        # Every watcher has caught up, and none waits for the future: both tell the same revision.
+        # Every watcher has caught up, and none waits for the future: both report the same revision.
         pair.ask(Request("KV.Put", M.PutRequest(key=b"zz", value=b"end")))
         watches.settle()
         watches.send(M.WatchRequest(progress_request=M.WatchProgressRequest()))
@@ -382,7 +382,7 @@ ODD_KEEPALIVES = [b"", b"\x08", b"\x0a\x01x", b"\x08\x01\x08\x02", b"\xa2\x06\x0
 
 
 def streams_alike(pair, method, payloads):
-    """Sends messages one behind the other without waiting, then ends the client's half; compares all the answers."""
+    """Sends messages one behind the other without waiting, then ends the client's half; compares all the responses."""
     pair.asked[method] += len(payloads)
     watch = method == "Watch.Watch"
     streams = [RawStream(side, method) for side in pair.sides]
@@ -461,7 +461,7 @@ def learner_round(pair, generator, steps):
 
 
 def large_round(pair, generator, steps):
-    """More keys than Moonraft reads at once (2,000), and events of one revision beyond what one reply may hold (2 MiB)."""
+    """More keys than Moonraft reads at once (2,000), and events of one revision beyond what one response may hold (2 MiB)."""
     def pair_of(number):
         return harness.put_op(b"large/%05d" % number, generator.pick(b"", b"v%d" % generator.random.randint(0, 40)))
 

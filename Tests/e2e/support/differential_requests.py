@@ -1,6 +1,6 @@
 """Random requests for the differential test: valid, wrong, and bytes that are almost messages.
 
-Both servers get the same requests, so this makes only what every release of etcd answers, and answers alike. Bytes changed
+Both servers get the same requests, so this makes only what every release of etcd handles, and handles alike. Bytes changed
 at random (`Generator.garbled`) are for Moonraft alone: test_hostile.py.
 """
 

@@ -13,7 +13,7 @@ from wire import METHODS, M
 
 
 class Difference(AssertionError):
-    """The servers answered one request differently."""
+    """The servers responded to one request differently."""
 
 
 @dataclass
@@ -27,14 +27,14 @@ class Answer:
 
 
 class RawStream:
-    """A bidirectional stream of bytes whose answers are read into a list."""
+    """A bidirectional stream of bytes whose responses are read into a list."""
 
     def __init__(self, side, method):
         self._requests = queue.Queue()
         self.answers, self.end = [], None
-        #: On a watch stream, by watcher the last revision told.
+        #: On a watch stream, by watcher the last revision delivered.
         self.reached = {}
-        #: On a watch stream, how many creations have been answered.
+        #: On a watch stream, how many creations have had a response.
         self.created = 0
         make = side.client.channel.stream_stream(METHODS[method].path, request_serializer=None,
                                                  response_deserializer=None)
@@ -68,7 +68,7 @@ class RawStream:
 
 @dataclass
 class Told:
-    """What a watch stream has said: its control answers in order, and by watcher the events in order."""
+    """What a watch stream has said: its control responses in order, and by watcher the events in order."""
 
     control: list = field(default_factory=list)
     events: dict = field(default_factory=dict)
@@ -111,7 +111,7 @@ class Told:
         return watcher > FIRST_SENTINEL and not any(c[0] == watcher and c[2] for c in self.control)
 
 
-#: Its events show how far a watch stream has told what happened.
+#: Its events show how far a watch stream has reported what happened.
 SENTINEL = Request("KV.Put", M.PutRequest(key=b"~sentinel"))
 FIRST_SENTINEL = 1000
 
@@ -133,7 +133,7 @@ class Watches:
             self.pair.asked["Watch"] += 1
             for stream in self.streams:
                 stream.send(request.SerializeToString())
-        # Answers to creations come in order, so a creation that must fail shows that all before it has been done.
+        # Responses to creations come in order, so a creation that must fail shows that all before it has been done.
         barrier = self.sentinel(FIRST_SENTINEL)
         self.creations += 1 + sum(request.HasField("create_request") for request in requests)
         for stream in self.streams:
@@ -169,7 +169,7 @@ class Watches:
             watch_id=generator.pick(0, 1, 2, 3, 5, -7, 404, INT64_MIN)))
 
     def settle(self, timeout=20):
-        """Waits until both have told everything, which the sentinels' events show, and compares it."""
+        """Waits until both have delivered everything, which the sentinels' events show, and compares it."""
         deadline = time.monotonic() + timeout
         self.pair.ask(SENTINEL)
         if self.created:
@@ -191,7 +191,7 @@ class Watches:
             raise Difference("moonraft's watch stream: %s" % moonraft.problems[0])
 
     def wait(self, watcher, deadline):
-        """Until both streams have told the watcher the present revision."""
+        """Until both streams have sent the watcher the current revision."""
         while time.monotonic() < deadline and not all(
                 stream.reached.get(watcher, 0) >= self.pair.revision for stream in self.streams):
             time.sleep(0.002)

@@ -49,14 +49,14 @@ def ask(server, path, body=None, method="POST", headers=None, timeout=10):
 
 
 def call(server, path, body=None, **options):
-    """The parsed answer to a request that must succeed."""
+    """The parsed response to a request that must succeed."""
     status, text, _ = ask(server, path, {} if body is None else body, **options)
     assert status == 200, text
     return json.loads(text)
 
 
 class Stream:
-    """The lines of a streaming answer."""
+    """The lines of a streaming response."""
 
     def __init__(self, server, path, body, headers=None, timeout=5):
         self.connection = connect(server, timeout)
@@ -96,7 +96,7 @@ REVISIONS = "revision create_revision mod_revision compact_revision hash_revisio
 
 
 def exchanges():
-    """(name, options, method, path, body, answers, is_open, revisions) of each recorded exchange."""
+    """(name, options, method, path, body, responses, is_open, revisions) of each recorded exchange."""
     for block in re.split(r"\n\n+", RECORDINGS.read_text().split("\n\n", 1)[1].strip()):
         name, *lines = block.split("\n")
         options, answers, is_open, revisions = {}, [], False, []
@@ -128,7 +128,7 @@ def normal(text):
 
 
 def replay(server, exchange, tokens):
-    """Makes a recorded request. Returns the answers, whether the stream is still open, and the revisions."""
+    """Makes a recorded request. Returns the responses, whether the stream is still open, and the revisions."""
     name, options, method, path, body, answers, is_open, _ = exchange
     headers = {}
     if "as" in options:

@@ -1,6 +1,6 @@
 """A minimal HTTP/2 client on a plain socket, for what a well-behaved gRPC library refuses to send.
 
-Headers go out as HPACK literals without indexing. Replies need a full HPACK decoder, so this one implements the
+Headers go out as HPACK literals without indexing. Responses need a full HPACK decoder, so this one implements the
 static and the dynamic table and Huffman codes.
 """
 

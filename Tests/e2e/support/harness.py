@@ -80,7 +80,7 @@ def free_port():
 
 
 def send_signal(process, number):
-    """After SIGSTOP, waits until the whole process has stopped. Until then its threads can still answer requests."""
+    """After SIGSTOP, waits until the whole process has stopped. Until then its threads can still respond to requests."""
     os.kill(process.pid, number)
     if number == signal.SIGSTOP:
         os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -141,7 +141,7 @@ class Server:
         return self.wait_ready(timeout)
 
     def wait_ready(self, timeout=20):
-        """Waits for the first answered linearizable read."""
+        """Waits for the first successful linearizable read."""
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:
             if self.process.poll() is not None:
@@ -357,7 +357,7 @@ class Client:
         return [status.ID for status in self.call("Lease.LeaseLeases").leases]
 
     def keep_alive(self, *ids, timeout=TIMEOUT):
-        """One stream that renews each id in turn; the replies in order."""
+        """One stream that renews each id in turn; the responses in order."""
         requests = [M.LeaseKeepAliveRequest(ID=i) for i in ids]
         return list(self._call("Lease.LeaseKeepAlive")(iter(requests), timeout=timeout, metadata=self.metadata))
 
@@ -436,7 +436,7 @@ def exists(key):
 
 
 class WatchStream:
-    """One Watch stream. Replies are read by a thread into a queue, or only on demand when `lazy`."""
+    """One Watch stream. Responses are read by a thread into a queue, or only on demand when `lazy`."""
 
     def __init__(self, client, metadata=(), lazy=False, timeout=120):
         self._requests = queue.Queue()
@@ -478,7 +478,7 @@ class WatchStream:
         self._requests.put(M.WatchRequest(progress_request=M.WatchProgressRequest()))
 
     def next(self, timeout=5):
-        """The next reply; fails when none comes in time or the stream ended."""
+        """The next response; fails when none comes in time or the stream ended."""
         try:
             reply = self._replies.get(timeout=timeout)
         except queue.Empty:
@@ -489,14 +489,14 @@ class WatchStream:
         return reply
 
     def open(self, key, range_end=b"", **fields):
-        """Creates a watcher and returns the reply to it."""
+        """Creates a watcher and returns the response to it."""
         self.create(key, range_end, **fields)
         reply = self.next()
         assert reply.created, reply
         return reply
 
     def events(self, count, timeout=10):
-        """Reads replies until `count` events arrived; returns the events."""
+        """Reads responses until `count` events arrived; returns the events."""
         events, deadline = [], time.monotonic() + timeout
         while len(events) < count:
             events.extend(self.next(max(0.01, deadline - time.monotonic())).events)

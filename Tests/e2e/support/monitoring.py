@@ -100,7 +100,7 @@ class Prometheus:
 
 
 def exposition(text):
-    """({name: type}, {series with labels: value}) of what `/metrics` answers."""
+    """({name: type}, {series with labels: value}) of what `/metrics` returns."""
     types, series = {}, {}
     for line in text.splitlines():
         if line.startswith("# TYPE "):

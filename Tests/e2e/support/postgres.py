@@ -75,7 +75,7 @@ class Node:
         self.log.close()
 
     def api(self, path, body=None):
-        """The parsed answer of Patroni's own API, or None while it does not answer."""
+        """The parsed response of Patroni's own API, or None while it does not respond."""
         request = urllib.request.Request("http://127.0.0.1:%d%s" % (self.api_port, path),
                                          json.dumps(body).encode() if body else None)
         try:

@@ -1,4 +1,4 @@
-"""Other systems that receive lines: a webhook and syslog servers, with the mistakes that real ones make."""
+"""Other systems that receive lines: a webhook and syslog servers, with the faults that real ones make."""
 
 import json
 import socket
@@ -16,7 +16,7 @@ class Webhook:
     def __init__(self, certificate=None, authority=None):
         self.events, self.requests = [], []
         self.answer = lambda request: 204
-        #: Keeps `close` from cutting off the answer to accepted events. They would be sent again.
+        #: Keeps `close` from cutting off the response to accepted events. They would be sent again.
         self.answering = threading.Lock()
         # Not a port that the system chooses: it could give that to another program while the webhook is closed.
         self.port, self.certificate, self.authority = free_port(), certificate, authority

@@ -1,4 +1,4 @@
-"""Ways to take rights away from a user, and a user who notices on which members they still work."""
+"""Ways to take permissions away from a user, and a user who notices on which members they still work."""
 
 import contextlib
 import itertools
@@ -39,7 +39,7 @@ def delete_user(root, user):
 
 
 def replace_user(root, user):
-    """Another user of the same name with the same rights."""
+    """Another user of the same name with the same permissions."""
     root.call("Auth.UserDelete", name=user.name)
     root.call("Auth.UserAdd", name=user.name, password="another")
     root.call("Auth.UserGrantRole", user=user.name, role=user.name)
@@ -71,7 +71,7 @@ class User:
             client.range(self.key, self.end, serializable=True)
 
     def ask(self, member, timeout=10):
-        """Sends every kind of request at once; returns a function that tells which were not rejected."""
+        """Sends every kind of request at once; returns a function that reports which were not rejected."""
         client, key = self.clients[member], self.key + b"a"
         kinds = {
             "read": ("KV.Range", {"key": key}),

@@ -20,7 +20,7 @@ _IMPORTS = {
 
 
 class Method:
-    """One RPC: its gRPC path, its request and reply classes and which sides stream."""
+    """One RPC: its gRPC path, its request and response classes and which sides stream."""
 
     def __init__(self, path, request, response, client_streams, server_streams):
         self.path, self.request, self.response = path, request, response

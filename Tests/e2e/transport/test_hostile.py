@@ -114,7 +114,7 @@ def test_integers_at_their_limits(client, prefix):
 
 @pytest.mark.moonraft
 def test_garbled_requests(client):
-    """Requests in which bytes were changed at random are answered, each by itself."""
+    """Requests in which bytes were changed at random get responses, each by itself."""
     generator = Generator(1, SimpleNamespace(revision=20, compacted=0, leases_tie=False))
     answered = set()
     for _ in range(1500):
@@ -180,7 +180,7 @@ def ended(connection):
 
 
 @pytest.mark.moonraft
-def test_calls_cancelled_before_their_answer(strict):
+def test_calls_cancelled_before_their_response(strict):
     """Twenty at once are allowed, and one more each second."""
     def cancel(count):
         connection = h2raw.Connection(strict.address)
@@ -287,7 +287,7 @@ def test_garbage_on_the_port(server, bytes_):
 
 @pytest.mark.moonraft
 def test_closed_windows_hold_bounded_memory(strict):
-    """Thirty replies of 1 MB wait for a client that reads nothing. Its connection may hold 1 MiB, and one reply more."""
+    """Thirty responses of 1 MB wait for a client that reads nothing. Its connection may hold 1 MiB, and one response more."""
     with strict.client() as client:
         client.put(b"large", b"x" * 1_000_000)
         before = strict.anonymous_bytes()
@@ -350,7 +350,7 @@ def test_many_concurrent_streams(server, prefix):
 
 
 def test_readers_that_come_and_go_while_others_write(server, prefix):
-    """Connections dropped in the middle of replies and requests, under load."""
+    """Connections dropped in the middle of responses and requests, under load."""
     stop = threading.Event()
     errors = []
 

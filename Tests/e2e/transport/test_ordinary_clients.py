@@ -40,7 +40,7 @@ def strict(tmp_path_factory):
 
 
 def renew_once(client, lease):
-    """KeepAliveOnce of the Go client: one renewal on a stream that is cancelled after the answer."""
+    """KeepAliveOnce of the Go client: one renewal on a stream that is cancelled after the response."""
     requests = queue.SimpleQueue()
     requests.put(M.LeaseKeepAliveRequest(ID=lease))
     call = client._call("Lease.LeaseKeepAlive")(iter(requests.get, None), timeout=10)
@@ -61,7 +61,7 @@ def refused_connections(server, reason):
     return int(float(re.search(r'connections_refused_total{reason="%s"} (\S+)' % reason, text)[1]))
 
 
-def test_calls_cancelled_after_their_answer(strict, prefix):
+def test_calls_cancelled_after_their_response(strict, prefix):
     with strict.client() as client, client.watch() as watch:
         watch.open(prefix)
         lease = client.grant(60).ID
@@ -90,7 +90,7 @@ def test_deadlines_that_pass_while_the_process_stands_still(server, prefix):
 
 
 def test_two_thousand_listings_at_once(server, prefix):
-    """A resolver restarts: each listing is answered, and another client hardly notices."""
+    """A resolver restarts: each listing gets a response, and another client hardly notices."""
     with server.client() as client, server.client() as other:
         fill(client, prefix, 2500, 40)
         request = M.RangeRequest(key=prefix, range_end=prefix_end(prefix)).SerializeToString()
@@ -106,7 +106,7 @@ def test_two_thousand_listings_at_once(server, prefix):
 
 @pytest.mark.parametrize("method", ["Range", "RangeStream"])
 def test_large_values_for_a_client_that_reads_slowly(server, prefix, method):
-    """100 MB in 100 replies are taken by a client that reads them one after another."""
+    """100 MB in 100 responses are taken by a client that reads them one after another."""
     with server.client() as client:
         client.put(prefix, b"x" * 1_000_000)
     request = h2raw.message(M.RangeRequest(key=prefix).SerializeToString())

@@ -69,7 +69,7 @@ class Member(Server):
 
 
 class Load(threading.Thread):
-    """Writes one key after the other, with the next member whenever one does not answer."""
+    """Writes one key after the other, with the next member whenever one does not respond."""
 
     def __init__(self, members):
         super().__init__(daemon=True)

@@ -1,4 +1,4 @@
-"""An emptied file is a broken file: it neither lets strangers in nor keeps clients out.
+"""An emptied file is a broken file: it neither lets untrusted clients in nor keeps clients out.
 
 Files are emptied before they are written anew, by `>` in a shell for example, or when the disk is full. Method: each
 file of a server that demands certificates is emptied in turn, and one good and one revoked client connect.

@@ -20,7 +20,7 @@ def test_unknown_service_and_method(client):
 
 
 def test_malformed_method_names(client):
-    # The grpc-go of 3.5.1 answers the first two with ResourceExhausted.
+    # The grpc-go of 3.5.1 responds to the first two with ResourceExhausted.
     accepted = ("UNIMPLEMENTED", "RESOURCE_EXHAUSTED") if IS_ETCD else ("UNIMPLEMENTED",)
     for path in ("/KV", "/", "//", "/etcdserverpb.KV/", "/etcdserverpb.kv/Range"):
         assert failure(client.raw, path)[0] in accepted, path
@@ -176,7 +176,7 @@ def test_many_connections(server, prefix):
 
 
 def test_ping_every_ten_seconds_or_with_streams_is_welcome_and_ten_at_once_are_not(server):
-    """A few pings are answered; ten within a second on an idle connection bring GOAWAY too_many_pings."""
+    """A few pings get responses; ten within a second on an idle connection bring GOAWAY too_many_pings."""
     with h2raw.Connection(server.address) as connection:
         connection.ping(b"12345678")
         assert connection.wait_ping() == b"12345678"
@@ -198,7 +198,7 @@ def test_client_keepalive_of_grpc_core(server, prefix):
 
 
 def test_flow_control_of_a_large_response(server, client, prefix):
-    """A reader that opens its window byte by byte gets the whole reply; the server waits for each opening."""
+    """A reader that opens its window byte by byte gets the whole response; the server waits for each opening."""
     client.put(prefix, b"x" * 300_000)
     request = M.RangeRequest(key=prefix).SerializeToString()
     with h2raw.Connection(server.address, initial_window=1000) as connection:
@@ -214,7 +214,7 @@ def test_flow_control_of_a_large_response(server, client, prefix):
                                           and not METHODS[n].client_streams and not METHODS[n].server_streams
                                           and n not in ("Maintenance.Defragment", "Maintenance.Downgrade")))
 def test_every_unary_method_takes_an_empty_message(client, method):
-    """An empty request gets a reply or a proper error, within its deadline."""
+    """An empty request gets a response or a proper error, within its deadline."""
     try:
         client.call(method, timeout=5)
     except grpc.RpcError as error:

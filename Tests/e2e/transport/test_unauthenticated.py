@@ -63,7 +63,7 @@ def test_only_clients_with_a_login_open_thousands_of_empty_streams(server, root)
             assert bool(ended(connection)) == is_limited
 
 
-def test_a_request_in_many_turns_is_answered_after_the_client_has_closed_its_side(server, root):
+def test_a_request_in_many_turns_gets_a_response_after_the_client_has_closed_its_side(server, root):
     body = json.dumps({"key": gateway.b64("k"), "value": gateway.b64(LARGE[:200_000])}).encode()
     with socket.create_connection(("127.0.0.1", server.client_port), 30) as connection:
         connection.sendall(b"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))

@@ -21,7 +21,7 @@ test("a token may stand in the configuration as a secret", function(t)
   t.equal(p:authn({ token = "0123456789abcdef" }).user, "ci")
 end)
 
-test("a token is refused from its expiry on", function(t)
+test("a token is rejected from its expiry on", function(t)
   local p = auth(t, {
     tokens = { { user = "ci", secret = "0123456789abcdef", expires = "2023-11-14T22:13:30Z" } },
   })

@@ -84,7 +84,7 @@ test("syslog gets the same data after its header", function(t)
   t.equal(json.decode(message:match("{.*")).key, "/config/a")
 end)
 
-test("missing changes are told, other events are not", function(t)
+test("missing changes are reported, other events are not", function(t)
   local p = feed(t)
   p:on_event{
     { type = "gap", id = "3.0", revision = 3, fields = { from = 3, to = 9, reason = "compacted" }, source = "c1/a1" },
@@ -103,7 +103,7 @@ test("a batch that cannot be queued comes again", function(t)
   t.contains(d.error, "too many lines")
 end)
 
-test("mistakes in the configuration are found at the start", function(t)
+test("errors in the configuration are found at the start", function(t)
   t.contains(t.load_error{ config = {} }, "set url, syslog or both")
   t.contains(t.load_error{ config = { url = "ftp://x" } }, "http://")
   t.contains(t.load_error{ config = { url = "http://user:pass@x/" } }, "Authorization")

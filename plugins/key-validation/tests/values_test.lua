@@ -76,7 +76,7 @@ test("the empty path is the document itself", function(t)
   t.denied(p:admit_validate(put("{}")), "invalid_argument", "the document must be array")
 end)
 
-test("a put that keeps its value is not judged by it", function(t)
+test("a put that keeps its value is not evaluated by it", function(t)
   local p = bind(t, { fields = SERVICE })
   t.allowed(p:admit_validate({ rpc = "put", ops = { { kind = "put", key = "/svc/web", ignore_value = true, lease = 7 } } }))
 end)

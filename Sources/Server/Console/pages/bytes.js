@@ -10,7 +10,7 @@ export function fromBase64(text) {
 
 export function toBase64(bytes) {
   let text = "";
-  // In pieces, because a call takes only so many arguments.
+  // In chunks, because a call takes only so many arguments.
   for (let start = 0; start < bytes.length; start += 8192) {
     text += String.fromCharCode(...bytes.subarray(start, start + 8192));
   }

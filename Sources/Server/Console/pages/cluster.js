@@ -1,4 +1,4 @@
-// What all views share: the members, and the latest figures of this member.
+// What all views share: the members, and the latest statistics of this member.
 
 import { call } from "./gateway.js";
 import { hex } from "./format.js";
@@ -12,11 +12,11 @@ export const cluster = {
   /** Called with the error if they could not be read. */
   onProblem: () => {},
 
-  /** What the figures say about members, except numbers that change all the time. */
+  /** What the statistics say about members, except numbers that change all the time. */
   signature: "",
   age: 0,
 
-  /** Takes new figures, and reads the members again if something about them seems to have changed. */
+  /** Takes new statistics, and reads the members again if something about them seems to have changed. */
   take(figures) {
     this.figures = figures;
     const peers = (figures.peers ?? []).map((peer) => `${peer.ID} ${peer.connected}`);
@@ -30,7 +30,7 @@ export const cluster = {
 
   async read() {
     this.age = 0;
-    // A member without a leader tells what it knows.
+    // A member without a leader reports what it knows.
     const answer = await call("cluster/member/list", { linearizable: false });
     this.members = answer.members ?? [];
     this.onMembers();

@@ -62,7 +62,7 @@ export function badge(text, kind = "") {
   return element("span", { class: `badge ${kind}`.trim() }, text);
 }
 
-/** Sets a command. Its words stay in one piece where they fit, because lines would break after their hyphens. */
+/** Sets a command. Its words stay unbroken where they fit, because lines would break after their hyphens. */
 export function setCommand(target, text) {
   if (target.textContent === text) return;
   const words = text.split(" ").flatMap((word, index) => [index ? " " : "", element("span", { class: "word" }, word)]);

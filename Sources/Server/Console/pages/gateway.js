@@ -11,7 +11,7 @@ const unauthenticated = [
 ];
 
 export class CallError extends Error {
-  /** @param {number} code the code of gRPC; 0 if the server did not answer. */
+  /** @param {number} code the code of gRPC; 0 if the server did not respond. */
   constructor(message, code) {
     super(message);
     this.code = code;
@@ -48,7 +48,7 @@ function failed(error) {
   return error;
 }
 
-/** Makes a call and returns the answer. Numbers of 64 bits are texts in it, and fields that are zero are missing. */
+/** Makes a call and returns the response. Numbers of 64 bits are texts in it, and fields that are zero are missing. */
 export async function call(path, message = {}) {
   const headers = { "Content-Type": "application/json" };
   if (session.token) headers.Authorization = session.token;
@@ -65,7 +65,7 @@ export async function call(path, message = {}) {
   throw path === "auth/authenticate" ? error : failed(error);
 }
 
-/** Why the server refuses a WebSocket, which browsers do not tell. Nothing if it does not refuse. */
+/** Why the server rejects a WebSocket, which browsers do not report. Nothing if it accepts it. */
 async function refusal(path) {
   const asking = new AbortController();
   try {
@@ -77,7 +77,7 @@ async function refusal(path) {
   } catch {
     return undefined;
   } finally {
-    // An answer without an error is a stream that would go on.
+    // A response without an error is a stream that would go on.
     asking.abort();
   }
 }

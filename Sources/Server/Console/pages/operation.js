@@ -22,7 +22,7 @@ export class Operation {
    *   title, text: what it is for; action: the button's text; inputs: elements of the form;
    *   command(): the command for the present input; problem(): why it cannot begin now, or nothing;
    *   choice(): what exactly is asked for, because the form can change while the question is open;
-   *   warning(choice): what to know before it begins; run(choice): does just that and returns what to tell
+   *   warning(choice): what to know before it begins; run(choice): does just that and returns the message to show
    */
   constructor(parts) {
     Object.assign(this, parts);

@@ -6,7 +6,7 @@ import { show, fromBase64 } from "./bytes.js";
 import { badge, byID, element, fill, setText } from "./dom.js";
 import { count, hex, microseconds, plural, rate, seconds, size } from "./format.js";
 
-/** A figure with its name, value, and a line of detail below. */
+/** A statistic with its name, value, and a line of detail below. */
 class Figure {
   constructor(name, extra) {
     this.value = element("dd", { class: "value" }, "–");
@@ -126,7 +126,7 @@ function condition(member, peer) {
   return lag > 5000 ? badge(`${plural(lag, "entry").replace("entrys", "entries")} behind`, "warn") : badge("Healthy", "good");
 }
 
-/** The same console on other members. A member without a console answers with status 404. */
+/** The same console on other members. A member without a console responds with status 404. */
 function addresses(member) {
   const urls = member.clientURLs ?? [];
   if (urls.length === 0) return "–";
