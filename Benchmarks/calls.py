@@ -117,7 +117,7 @@ class Connection:
     def handle(self, kind, flags, stream, payload):
         if kind == HEADERS and flags & END_STREAM:
             if stream not in self.answered:
-                raise ConnectionError("the server has refused a call")
+                raise ConnectionError("the server has rejected a call")
             self.answered.remove(stream)
             self.open -= 1
         elif kind == WINDOW_UPDATE and stream == 0:

@@ -1,4 +1,4 @@
-// What the console is told: statistics of the member, and the activity of its clients and plugins.
+// What the console receives: statistics of the member, and the activity of its clients and plugins.
 
 import Foundation
 import MoonraftNode

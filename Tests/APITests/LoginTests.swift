@@ -42,7 +42,7 @@ import Testing
         return response.kvs.first?.value.asText
     }
 
-    @Test func onlyTheCorrectPasswordOfAUserWithOneGivesAToken() throws {
+    @Test func onlyTheCorrectPasswordGivesAToken() throws {
         try withNode(options: { $0.passwordCost = 5 }) { served in
             #expect(served.call(.authenticate, Encoded.names("root", "x")) == RPCStatus(ApplyError.authNotEnabled))
             let without = Etcdserverpb_AuthUserAddRequest.with {

@@ -35,7 +35,7 @@ func withUsers(
         Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (id, 600) }.encoded
     }
 
-    @Test func aUserWithoutPermissionsToAKeyMayMakeOnlyTheCallsOfEverybody() throws {
+    @Test func aUserWithoutKeyPermissionsMayMakeOnlyTheCallsOpenToAll() throws {
         try withUsers { served, _, _ throws in
             func allowed(_ name: String) throws -> Set<MoonraftAPI.Method> {
                 let user = try #require(SignedInUser(AuthName(name), served.node.auth))
@@ -167,7 +167,7 @@ func withUsers(
         }
     }
 
-    @Test func theLogSaysWhoWasRejectedWhatAndWhy() throws {
+    @Test func theLogSaysWhoWasDeniedWhatAndWhy() throws {
         try withUsers { served, _, guest throws in
             let keys = "no role of the user allows this on all these keys"
             let cases: [(MoonraftAPI.Method, [UInt8], CallHeaders, String)] = [
@@ -190,7 +190,7 @@ func withUsers(
         }
     }
 
-    @Test func callsThatWaitEndWithPermissionToTheirKeys() throws {
+    @Test func waitingCallsEndWhenTheyLosePermissionForTheirKeys() throws {
         try withUsers { served, root, guest in
             #expect(served.call(.leader, Encoded.name("q"), metadata: guest) == .permissionDenied)
             #expect(try served.outcome(.observe, Encoded.name("q"), as: guest) == .permissionDenied)

@@ -1,4 +1,4 @@
-// What clients are told: codes that they act on, and responses that must not mix up what several clients asked for.
+// What clients receive: codes that they act on, and responses that must not mix up what several clients asked for.
 
 import Foundation
 import MoonraftKVCodec

@@ -74,7 +74,7 @@ import Testing
         }
     }
 
-    @Test func withOnlyAPluginAClientIsAnUnauthenticatedClientUntilPolicyHasLetItWrite() throws {
+    @Test func withOnlyAPluginAClientIsUnauthenticatedUntilPolicyHasLetItWrite() throws {
         let lua = """
             return {
               authn = function(cred) if cred.token:equals("good") then return { user = "ann" } end end,

@@ -63,7 +63,7 @@ struct TopTests {
         """
     }
 
-    @Test func statisticsAreThoseBetweenTwoLooks() throws {
+    @Test func statisticsCoverTheTimeBetweenTwoSamples() throws {
         var down = MemberHistory()
         down.add(.failure(ProbeFailure(reason: "Connection refused")))
         let overview = ClusterOverview([

@@ -1,4 +1,4 @@
-// Writing events to the log: the number of lines is limited, no log event is dropped without being counted, and no key
+// Writing events to the log: the number of lines is limited, no event is dropped without being counted, and no key
 // can break a line.
 
 import MoonraftReplica

@@ -75,7 +75,7 @@ import Testing
         #expect(found == [false, false, true, true])
     }
 
-    @Test func whatAnUnauthenticatedClientSaysCannotBreakOrFillTheLog() {
+    @Test func anUnknownPeerCannotBreakOrFillTheLog() {
         #expect(printable("\u{1F} ~\u{7F}\u{9F}\u{A0}é\n") == "? ~??\u{A0}é?")
         #expect(printable(String(repeating: "x", count: 201)).count == 200)
         var stranger = identity(0x1F)

@@ -56,7 +56,7 @@ private func frames(_ bytes: [UInt8], maxBytes: Int = 1 << 20) throws -> [(Frame
         }
     }
 
-    @Test func hellosComeBackAndHostileOnesDoNot() throws {
+    @Test func validHellosRoundTripAndHostileOnesAreRejected() throws {
         let member = Member(
             id: 5, name: "five", peerURLs: ["http://a:1", "http://b:2"], clientURLs: ["http://c:3"],
             isLearner: true)

@@ -137,7 +137,7 @@ import Testing
         #expect(silent[1].readFrame()?.kind == .welcome)
     }
 
-    @Test func linesAboutUnauthenticatedClientsAreBounded() throws {
+    @Test func linesAboutUnknownPeersAreBounded() throws {
         var configuration = quickConfiguration()
         configuration.maxUnknownPeerNotesPerMinute = 5
         let two = try victim(configuration)

@@ -53,7 +53,7 @@ import Testing
         #expect(eventually { one.transport.counters.isEmpty })
     }
 
-    @Test func whoKnowsNoLaterMembershipIsAnUnauthenticatedClient() throws {
+    @Test func aPeerThatKnowsNoLaterMembershipIsUnknown() throws {
         let (one, four) = (try peer(1, knows: 5), try peer(4, knows: 5))
         defer { one.close(); four.close() }
         four.transport.setMembers([one.member], removed: [])

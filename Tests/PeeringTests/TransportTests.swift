@@ -299,7 +299,7 @@ import Testing
         #expect(eventually { one.inbox.hasNote("no response to the handshake") })
     }
 
-    @Test func anUnauthenticatedClientsWordDoesNotRemoveAnybody() throws {
+    @Test func anUnknownPeerCannotRemoveAMember() throws {
         // A member of another cluster, behind the URL of member 2.
         let stranger = try SilentPeer(id: 2, cluster: 99, rejection: Rejection(code: .removed, message: "go away"))
         let one = try TestPeer(1)
@@ -309,7 +309,7 @@ import Testing
         #expect(one.inbox.now.removal.isEmpty)
     }
 
-    @Test func anUnauthenticatedClientBehindAURLIsNotTalkedTo() throws {
+    @Test func anUnknownPeerBehindAURLGetsNoMessages() throws {
         let stranger = try SilentPeer(id: 7)
         let one = try TestPeer(1)
         defer { one.close(); stranger.close() }

@@ -178,7 +178,7 @@ import Testing
         try scenario.play("quietly\ncompact 1\nheal\ntick 1")
         try scenario.play("ready 1\ndeliver 3\nready 3\ndeliver 1\nready 1\ndeliver 3\nready 3\ndeliver 1\nready 1")
         guard case .snapshot(let pending) = scenario[1].core.progress[2].state else {
-            Issue.record("no snapshot under way")
+            Issue.record("no snapshot in progress")
             return
         }
         // The transfer takes long, and the log grows.

@@ -105,7 +105,7 @@ import Testing
         #expect(try cluster.replica(1).machine.clusterVersion == "3.7.0")
     }
 
-    @Test func aReplicaThatStopsRejects() throws {
+    @Test func aStoppingReplicaRejectsRequests() throws {
         let cluster = Cluster(1)
         try cluster.startAll()
         try cluster.elect(1)

@@ -214,7 +214,7 @@ import Testing
         #expect(try cluster.ticks { cluster.sent.count { $0 == report } == 2 } == 50)
     }
 
-    @Test func theHashOfAnUnauthenticatedClientRaisesNoAlarm() throws {
+    @Test func theHashOfANonMemberRaisesNoAlarm() throws {
         let cluster = try Cluster.led(1)
         try cluster.give(.compactionHashed(compactRevision: 5, hash: 7), to: 1)
         try cluster.give(.received(.report(CompactionReport(from: 9, to: 1, compactRevision: 5, hash: 8))), to: 1)

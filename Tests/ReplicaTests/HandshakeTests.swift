@@ -258,7 +258,7 @@ extension [HandshakeEffect] {
 
     /// The votes of members that leave count until the joint configuration has been left, so the others must still tell
     /// their data directories apart.
-    @Test func aLeavingMemberStaysOnTheIncarnationTable() throws {
+    @Test func aLeavingMemberStaysInTheIncarnationTable() throws {
         let meeting = try Meeting(wait: 1)
         let cluster = meeting.cluster
         try meeting.sendHelloToAll()

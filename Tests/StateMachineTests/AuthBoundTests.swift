@@ -63,7 +63,7 @@ import Testing
             ])
     }
 
-    @Test func permissionToALeaseEndsWithPermissionToItsKeys() {
+    @Test func accessToALeaseEndsWithAccessToItsKeys() {
         machine.enableAuth()
         machine.add(user: "u", AuthPermission(.write, "a"), AuthPermission(.read, "a", "b"))
         machine.apply(Command.leaseGrant(id: 1, ttlSeconds: 60, caller: machine.root))

@@ -1,4 +1,4 @@
-// The single steps of a migration from etcd: what each one checks, replaces and responses.
+// The single steps of a migration from etcd: what each one checks, replaces and returns.
 import MoonraftKVCodec
 import MoonraftMVCC
 import Testing

@@ -153,7 +153,7 @@ private func member(
         #expect(machine.state.member(3)?.peerURLs == ["http://y", "http://x"])
     }
 
-    @Test func anUnauthenticatedClientCannotPublishItself() {
+    @Test func aNonMemberCannotPublishItself() {
         let machine = cluster()
         #expect(machine.apply(Command.memberUpdate(member(9, "http://z"))).error == .memberNotFound)
         #expect(machine.state.members.map(\.id) == [1, 2])

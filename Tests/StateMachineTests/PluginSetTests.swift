@@ -113,7 +113,7 @@ import Testing
 
     // MARK: Writes
 
-    @Test func aWriteNeedsEvaluationByThePluginsActiveAtItsPlace() {
+    @Test func aWriteMustBeEvaluatedByThePluginsActiveAtItsLogPosition() {
         let machine = cluster()
         #expect(put(machine, under: 0) == nil)
         machine.activate(.set(1))

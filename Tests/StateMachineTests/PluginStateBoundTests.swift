@@ -175,7 +175,7 @@ import Testing
         #expect(restarted.state.plugins.history.isEmpty)
     }
 
-    @Test func requestsAboutKeysAndLeasesMustBeEvaluatedByThePluginsInForce() {
+    @Test func requestsAboutKeysAndLeasesMustBeEvaluatedByTheActivePlugins() {
         push()
         activate(.head)
         let rejected = Command.Kind.allCases.filter {

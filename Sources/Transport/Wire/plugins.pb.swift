@@ -86,7 +86,7 @@ package nonisolated struct Moonraftpb_PluginActivation: Sendable {
 
   package var reason: String = String()
 
-  /// The set judges all changes after this revision; 0 while the activation is under way or if it failed.
+  /// The set evaluates all changes after this revision; 0 while the activation is in progress or if it failed.
   package var revision: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -105,7 +105,7 @@ package nonisolated struct Moonraftpb_PluginPutPieceRequest: Sendable {
 
   package var count: UInt32 = 0
 
-  /// A sequence of PluginFile fields with number 1. All pieces together are one PluginFiles.
+  /// A sequence of PluginFile fields with number 1. All chunks together are one PluginFiles.
   package var data: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -227,7 +227,7 @@ package nonisolated struct Moonraftpb_PluginActivateRequest: Sendable {
     /// The set with this number, or the head if the number is 0.
     case set // = 0
 
-    /// The set that was in force before the present one.
+    /// The set that was active before the current one.
     case previous // = 1
 
     /// No plugins.
@@ -334,7 +334,7 @@ package nonisolated struct Moonraftpb_PluginListResponse: @unchecked Sendable {
     set {_uniqueStorage()._head = newValue}
   }
 
-  /// The set in force, and the id of its activation; 0 for none.
+  /// The active set, and the id of its activation; 0 for none.
   package var active: UInt64 {
     get {_storage._active}
     set {_uniqueStorage()._active = newValue}

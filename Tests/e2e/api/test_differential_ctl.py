@@ -287,7 +287,7 @@ def test_watch(start, pair, alike, form):
         commands.finish(signal.SIGINT)
 
 
-def test_watch_interactive_and_rejected(start, pair, alike):
+def test_watch_interactive_and_rejections(start, pair, alike):
     eventually(lambda: watchers(pair) == [0, 0], 10)
     interactive = start("watch", "-i")
     interactive.type("watch i\nwatch j --prefix --prev-kv\n")

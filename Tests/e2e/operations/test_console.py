@@ -224,7 +224,7 @@ def test_ten_consoles_cost_less_than_a_hundredth_of_a_core(server):
 # -- Keys
 
 
-def test_directories_keys_and_history(client, console):
+def test_folders_keys_and_history(client, console):
     for number in range(120):
         client.put(b"tree/many/%03d" % number, b"")
     client.put(b"tree/colour", b"red")
@@ -264,7 +264,7 @@ def test_every_key_can_be_typed_as_it_is_shown(console):
     assert wrong is None
 
 
-def test_large_directories_come_page_by_page(client, console):
+def test_large_folders_come_page_by_page(client, console):
     for number in range(130):
         client.put(b"pages/%03d" % number, b"")
     console.run("location.hash = '#keys/in/%s'" % b64("pages/"))

@@ -54,7 +54,7 @@ def queries():
             yield "variable " + variable["name"], "count by (%s) (%s)" % (found[2], found[1])
 
 
-def test_single_statistics_are_those_of_now():
+def test_single_statistics_are_current():
     """With the last value of each series in the time range, "Leader" would name former leaders too."""
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
         if panel["type"] == "stat":
