@@ -1,4 +1,5 @@
-// Every request ends once, whatever happens to it: one response, one duration, one line for a slow request, one audit record.
+// Every request ends once, whatever happens to it: one response, one duration, one line for a slow request, one audit
+// record.
 
 import MoonraftKVCodec
 import MoonraftRPC

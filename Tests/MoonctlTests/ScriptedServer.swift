@@ -6,8 +6,8 @@ import SwiftProtobuf
 import Synchronization
 import Testing
 
-/// A server that notes every request and responses as a test has scripted it. Messages are written in protobuf's text format,
-/// with single quotes.
+/// A server that notes every request and responses as a test has scripted it. Messages are written in protobuf's text
+/// format, with single quotes.
 final class ScriptedServer {
     struct Response: Sendable, ExpressibleByStringInterpolation {
         var texts: [String] = []

@@ -1,5 +1,5 @@
-// Property: a client that gets the response to a change of users and roles, or its event, finds them changed; also after a
-// restart and after another member's snapshot. Method: a running node, looked at from its responses.
+// Property: a client that gets the response to a change of users and roles, or its event, finds them changed; also
+// after a restart and after another member's snapshot. Method: a running node, looked at from its responses.
 
 import Foundation
 import MoonraftRaftCore

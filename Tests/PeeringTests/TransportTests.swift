@@ -269,7 +269,8 @@ import Testing
         try #require(eventually { one.inbox.now.removal.count == 1 })
         #expect(
             one.inbox.now.removal[0].contains(
-                "member 1 (n1) at http://127.0.0.1:1 was removed from the cluster cdf818194e3a8c32; reported by member 2 (n2)"
+                "member 1 (n1) at http://127.0.0.1:1 was removed from the cluster cdf818194e3a8c32; "
+                    + "reported by member 2 (n2)"
             ))
         usleepMilliseconds(100)
         #expect(one.inbox.now.removal.count == 1)

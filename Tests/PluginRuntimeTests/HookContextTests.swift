@@ -1,5 +1,5 @@
-// Property: hooks get the context that a policy needs. json.set changes one field and keeps every other byte; time.date knows
-// time zones. Method: scripts in a hook, whose assertions name the line.
+// Property: hooks get the context that a policy needs. json.set changes one field and keeps every other byte; time.date
+// knows time zones. Method: scripts in a hook, whose assertions name the line.
 
 import MoonraftMVCC
 import MoonraftRPC

@@ -1,5 +1,5 @@
-// Property: `plugin check` accepts the idioms of portable Lua libraries, and still finds errors beside them. Method: one
-// idiom or error at a time, in the entry file or in a module.
+// Property: `plugin check` accepts the idioms of portable Lua libraries, and still finds errors beside them. Method:
+// one idiom or error at a time, in the entry file or in a module.
 
 import Testing
 

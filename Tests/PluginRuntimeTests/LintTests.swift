@@ -1,5 +1,5 @@
-// Property: errors in the code of a plugin are found before it runs, with file, line and a suggestion, and correct code has
-// none. Method: one error at a time, and all bundled plugins.
+// Property: errors in the code of a plugin are found before it runs, with file, line and a suggestion, and correct code
+// has none. Method: one error at a time, and all bundled plugins.
 
 import Foundation
 import Testing

@@ -1,5 +1,5 @@
-// Property: what members compare and what a trial reports has each value in its own place. Method: one change at a time,
-// and a different number of each kind of finding.
+// Property: what members compare and what a trial reports has each value in its own place. Method: one change at a
+// time, and a different number of each kind of finding.
 
 import MoonraftText
 import Testing

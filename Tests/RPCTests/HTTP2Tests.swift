@@ -30,8 +30,8 @@ import Testing
         peer.request(stream, TestMethod.big.path, grpcMessage(Array("\(count - 5)".utf8)))
     }
 
-    /// The frames that the server sends as a response to everything so far. It responds to SETTINGS before the calls of the
-    /// same read, so this asks twice.
+    /// The frames that the server sends as a response to everything so far. It responds to SETTINGS before the calls of
+    /// the same read, so this asks twice.
     private func frames(_ peer: RawPeer) -> [RawFrame] {
         var frames: [RawFrame] = []
         for _ in 0..<2 {

@@ -5,8 +5,8 @@ import Testing
 @testable import MoonraftRPC
 
 @Suite struct ProtocolSnifferTests {
-    /// If the first response cannot be written, NIO reads the rest of the input before that write returns. The sniffer once
-    /// built a second pipeline then, which stopped the process.
+    /// If the first response cannot be written, NIO reads the rest of the input before that write returns. The sniffer
+    /// once built a second pipeline then, which stopped the process.
     @Test func bytesThatArriveDuringTheFirstResponseDoNotBuildASecondPipeline() throws {
         let channel = EmbeddedChannel()
         let loop = ServerLoop(eventLoop: channel.eventLoop, index: 0, configuration: RPCServerConfiguration())

@@ -207,7 +207,8 @@ import Testing
         let waits = "this member is new: it neither votes nor stands for election until it has heard from member 3 (m3)"
         let limited = [
             10: waits + ", or until 3000 ms have passed (cluster.founding-wait)",
-            30: "this member continues without member 3 (m3), which did not respond for 3000 ms (cluster.founding-wait)",
+            30: "this member continues without member 3 (m3), which did not respond for 3000 ms "
+                + "(cluster.founding-wait)",
         ]
         #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait)"] : limited))
         #expect(try cluster.replica(1).peerInfo.isWaiting == (limit == 0))

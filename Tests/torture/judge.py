@@ -249,7 +249,8 @@ class Judge:
                 due = max(due, end + lease.ttl + self.run.LEASE_GRACE)
         at, revision = gone.get(lease.key, (None, None))
         if at is not None:
-            # The watchers may be far behind after many writes. Any response with this revision shows that the key is gone.
+            # The watchers may be far behind after many writes. Any response with this revision shows that the key is
+            # gone.
             at = min(at, self.history.known_at(revision))
         if at is None and due < self.run.finished or at is not None and at > due:
             self.fail("lease %x with TTL %d, last renewed at %.3f s, should have ended by %.3f and did %s" % (

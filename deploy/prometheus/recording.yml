@@ -1,5 +1,5 @@
-# Statistics of whole clusters that are worth keeping for months, for Prometheus' `rule_files`. Each job is one cluster. The
-# last row of the dashboard shows them; the alerts do not need them.
+# Statistics of whole clusters that are worth keeping for months, for Prometheus' `rule_files`. Each job is one cluster.
+# The last row of the dashboard shows them; the alerts do not need them.
 #
 # Reads and writes are what clients wait for, so other calls do not count here. A call fails when the cluster is to blame, not
 # when the client is.

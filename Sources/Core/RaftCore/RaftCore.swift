@@ -98,9 +98,9 @@ package struct RaftCore: Sendable {
 
     /// Starts a member from its durable state.
     ///
-    /// New cluster: every initial member starts with `HardState.bootstrap`, `RaftLog.bootstrap`, applied index 1 and the
-    /// same membership. Joining member: it starts with `HardState()`, `RaftLog()`, applied index 0 and no membership,
-    /// and receives a snapshot first.
+    /// New cluster: every initial member starts with `HardState.bootstrap`, `RaftLog.bootstrap`, applied index 1 and
+    /// the same membership. Joining member: it starts with `HardState()`, `RaftLog()`, applied index 0 and no
+    /// membership, and receives a snapshot first.
     ///
     /// - Parameters:
     ///   - hardState: as last written. If its term is below that of the log's last entry, a crash interrupted the

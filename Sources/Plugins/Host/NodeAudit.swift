@@ -20,7 +20,7 @@ package final class NodeAudit: Sendable {
     private let node: Node
     private let startID: String
     private let number = Atomic<UInt64>(0)
-    private let strangers = Mutex(UnauthenticatedTally())
+    private let tally = Mutex(UnauthenticatedTally())
     /// The latest activations that clients of this member asked for. The replicated state does not name the client.
     private let requested = Mutex<[(activation: UInt64, by: PluginIdentity)]>([])
     /// The plugin thread may be several activations behind.
@@ -52,17 +52,17 @@ package final class NodeAudit: Sendable {
     // MARK: Summaries
 
     /// Whether an unauthenticated request gets its own records.
-    package func admitsUnauthenticated() -> Bool { strangers.withLock { $0.admit(now: Self.now) } }
+    package func admitsUnauthenticated() -> Bool { tally.withLock { $0.admit(now: Self.now) } }
 
     /// Counts a request that gets no records.
-    package func sum(_ record: AuditRecord) { strangers.withLock { $0.add(record, now: Self.now) } }
+    package func sum(_ record: AuditRecord) { tally.withLock { $0.add(record, now: Self.now) } }
 
     /// The summaries that are due.
     ///
     /// - Parameter dropped: all records so far for which the queue had no room.
     func summaries(dropped: UInt64, isLast: Bool) -> [AuditRecord] {
         var records: [AuditRecord] = []
-        if let details = strangers.withLock({ $0.takeSummary(now: Self.now, isLast: isLast) }) {
+        if let details = tally.withLock({ $0.takeSummary(now: Self.now, isLast: isLast) }) {
             var summary = record(.summary, "callers without a login", details)
             summary.isAllowed = (JSONValue.object(details)["rejected"]?.number ?? 0) == 0
             records.append(summary)

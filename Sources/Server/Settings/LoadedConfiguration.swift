@@ -304,9 +304,9 @@ package struct LoadedConfiguration: Sendable {
     private mutating func checkUnknown(
         _ environment: [String: String], known: Set<String>
     ) throws(ConfigurationError) {
-        let strangers = environment.filter { !$0.value.isEmpty && !known.contains($0.key) }
+        let unknownVariables = environment.filter { !$0.value.isEmpty && !known.contains($0.key) }
             .filter { $0.key.hasPrefix("ETCD_") || $0.key.hasPrefix("MOONRAFT_") }
-        for (name, text) in strangers.sorted(by: { $0.key < $1.key }) {
+        for (name, text) in unknownVariables.sorted(by: { $0.key < $1.key }) {
             if let flag = EtcdFlags.flag(ofVariable: name) {
                 remark(try EtcdFlags.remarks(on: flag, text, givenAs: name))
             } else {

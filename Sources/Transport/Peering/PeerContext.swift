@@ -23,7 +23,7 @@ final class PeerContext: @unchecked Sendable {
     private var unknownPeerWindowStart = NIODeadline.now()
     private var unknownPeerNotes = 0
     /// What has been logged in this window. A peer that tries again and again is logged once.
-    private var knownUnauthenticatedClients: Set<String> = []
+    private var loggedUnknownPeers: Set<String> = []
 
     init(
         loop: any EventLoop, identity: PeerIdentity, configuration: PeerConfiguration,
@@ -90,15 +90,15 @@ final class PeerContext: @unchecked Sendable {
         let now = NIODeadline.now()
         var suffix = ""
         if unknownPeerWindowStart + .minutes(1) <= now {
-            let hidden = unknownPeerNotes - knownUnauthenticatedClients.count
+            let hidden = unknownPeerNotes - loggedUnknownPeers.count
             if hidden > 0 { suffix = " (and \(hidden) such lines before)" }
             unknownPeerWindowStart = now
             unknownPeerNotes = 0
-            knownUnauthenticatedClients = []
+            loggedUnknownPeers = []
         }
         unknownPeerNotes += 1
-        guard knownUnauthenticatedClients.count < configuration.maxUnknownPeerNotesPerMinute,
-            knownUnauthenticatedClients.insert("\(connection?.remoteHost ?? "") \(reason)").inserted
+        guard loggedUnknownPeers.count < configuration.maxUnknownPeerNotesPerMinute,
+            loggedUnknownPeers.insert("\(connection?.remoteHost ?? "") \(reason)").inserted
         else { return }
         note(level, "\(event) a connection from \(connection?.remote ?? "?"): \(reason)\(suffix)")
     }

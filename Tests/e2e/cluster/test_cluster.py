@@ -305,7 +305,8 @@ def test_a_returning_follower_does_not_depose_the_leader(cluster):
     assert (leader.status().raftTerm, cluster.wait_leader()) == (term, leader)
 
 
-# ------------------------------------------------------------------------------------------------- restarts and unknown peers
+# ------------------------------------------------------------------------------------------------- restarts and unknown
+# peers
 
 
 def test_kill_all_and_nothing_is_lost(cluster, prefix):

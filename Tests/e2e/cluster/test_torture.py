@@ -96,7 +96,8 @@ def test_writes_are_accepted_soon_after_the_leader_was_killed(tmp_path, binary):
     assert times[2] <= 2 and times[-1] <= 5, times
 
 
-# ------------------------------------------------------------------------------------------------- the checker is checked
+# ------------------------------------------------------------------------------------------------- the checker is
+# checked
 
 
 @pytest.mark.timeout(180)

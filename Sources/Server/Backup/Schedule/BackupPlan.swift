@@ -30,7 +30,7 @@ package struct BackupPlan: Sendable {
     /// The backups of this data that count for this member.
     private let names: [BackupName]
     /// Backups under the same cluster id that hold other data.
-    private let strangers: [BackupName]
+    private let foreignBackups: [BackupName]
     private let view: BackupView
     private let options: BackupOptions
 
@@ -47,7 +47,7 @@ package struct BackupPlan: Sendable {
         self.histories = histories
         self.current = current
         names = all.filter { current.contains($0.history) && (!options.everyMember || $0.writer == view.writer) }
-        strangers = all.filter { !current.contains($0.history) }
+        foreignBackups = all.filter { !current.contains($0.history) }
         place = options.everyMember ? 0 : view.place
         self.view = view
         self.options = options
@@ -106,7 +106,7 @@ package struct BackupPlan: Sendable {
 
     /// Backups of other data, which rotation leaves alone. `revision` is that of the cluster's data after this scan.
     package func otherData(at revision: Int64) -> [BackupName] {
-        strangers + (hasGoneBack(to: revision) ? names : [])
+        foreignBackups + (hasGoneBack(to: revision) ? names : [])
     }
 
     /// How far the clocks of members that share a directory may differ, in seconds.

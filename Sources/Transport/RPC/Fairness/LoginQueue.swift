@@ -5,7 +5,7 @@ import Synchronization
 package final class LoginQueue<Job: Sendable>: Sendable {
     private struct Entry {
         let job: Job
-        let stranger: ClientShare?
+        let share: ClientShare?
         let drop: @Sendable () -> Void
     }
 
@@ -21,7 +21,7 @@ package final class LoginQueue<Job: Sendable>: Sendable {
         // Local processes share an address, so each local connection counts as a separate client.
         let client = call.peer
         let sender = client.isLocal ? "\(client)" : client.socketAddress?.ipAddress ?? ""
-        let entry = Entry(job: job, stranger: call.unauthenticatedShare, drop: drop)
+        let entry = Entry(job: job, share: call.unauthenticatedShare, drop: drop)
         switch entries.withLock({ $0.add(entry, from: sender) }) {
         case .added: return true
         case .replaced(let other): other.drop()
@@ -32,7 +32,7 @@ package final class LoginQueue<Job: Sendable>: Sendable {
 
     package func next() -> Job? {
         while let entry = entries.withLock({ $0.next() }) {
-            if entry.stranger?.isClosed != true { return entry.job }
+            if entry.share?.isClosed != true { return entry.job }
             entry.drop()
         }
         return nil
