@@ -32,7 +32,7 @@ tests:
           - exp_labels: {job: "moonraft", severity: "critical"}
             exp_annotations:
               runbook_url: docs/operating/runbook.md#no-leader
-              summary: "No majority of the members answers, so nothing can be written."
+              summary: "No majority of the members responds, so nothing can be written."
       - eval_time: 10m
         alertname: MoonraftNoLeader
         exp_alerts:

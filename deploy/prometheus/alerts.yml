@@ -21,7 +21,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No majority of the members answers, so nothing can be written."
+          summary: "No majority of the members responds, so nothing can be written."
           runbook_url: docs/operating/runbook.md#no-leader
 
       - alert: MoonraftNoLeader

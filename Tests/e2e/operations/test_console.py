@@ -441,7 +441,7 @@ def test_users_see_what_they_may(tmp_path, binary, page):
         page.wait_text("a/key", "#decisions")
         # This one is rejected when the write is applied, and not by a hook.
         ask(server, "/v3/kv/put", {"key": b64("full/key"), "value": ""}, headers={"Authorization": token})
-        page.wait("[...document.querySelectorAll('#decisions tr')].some(row => /refused\\s+quota/.test(row.innerText))")
+        page.wait("[...document.querySelectorAll('#decisions tr')].some(row => /rejected\\s+quota/.test(row.innerText))")
         page.wait_text("rejected", "#audit")
         ask(server, "/v3/kv/range", {"key": b64("hid\0den")}, headers={"Authorization": token})
         page.wait_text("hid\\x00den", "#audit")

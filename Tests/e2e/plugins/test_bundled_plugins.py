@@ -367,7 +367,7 @@ def test_rejections_are_in_the_log(server, robot):
         """Asked again until it is there: the rejections of a second share a bounded number of lines."""
         with pytest.raises(grpc.RpcError):
             request()
-        return next((line for line in server.log_text().splitlines() if " refused" in line and words in line), None)
+        return next((line for line in server.log_text().splitlines() if " rejected" in line and words in line), None)
 
     for request, key, plugin, reason in (
             (lambda: robot.put(b"/alice/logged", b"a-value-not-logged"),
