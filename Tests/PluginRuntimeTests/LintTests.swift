@@ -1,5 +1,5 @@
-// Property: mistakes in the code of a plugin are found before it runs, with file, line and a suggestion, and correct code has
-// none. Method: one mistake at a time, and all bundled plugins.
+// Property: errors in the code of a plugin are found before it runs, with file, line and a suggestion, and correct code
+// has none. Method: one error at a time, and all bundled plugins.
 
 import Foundation
 import Testing
@@ -25,7 +25,7 @@ import Testing
 
         """
 
-    /// The mistakes in a hook's line, which is line 5 of the file.
+    /// The errors in a hook's line, which is line 5 of the file.
     private func errors(_ line: String, hook: String = "admit_validate(req, id)") throws -> [String] {
         let fixture = try PluginFixture()
         let lua = """
@@ -197,7 +197,7 @@ import Testing
     @Test func aSetLogsErrorsAndLoads() throws {
         let fixture = try PluginFixture()
         _ = try fixture.loop(hook: "admit_validate", body: "if a.key == '/x' then kv.gett() end")
-        let line = fixture.log.all.first { $0.message == "mistake in a plugin" }
+        let line = fixture.log.all.first { $0.message == "error in plugin code" }
         #expect(line?.fields.first?.value.hasSuffix("p/init.lua:3") == true)
     }
 }

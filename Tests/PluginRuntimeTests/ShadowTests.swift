@@ -1,4 +1,4 @@
-// Property: a shadow judges the requests of the plugin that it follows and changes nothing, and each difference is
+// Property: a shadow evaluates the requests of the plugin that it follows and changes nothing, and each difference is
 // counted and logged once. Method: two versions of a small plugin on one loop.
 
 import MoonraftRPC
@@ -40,7 +40,7 @@ import Testing
         #expect(differences(chain) == 0)
         #expect(chain.validate(put("/abc"), alice) == .allow)
         #expect(differences(chain) == 1)
-        #expect(reasons(fixture) == ["live agrees, next refuses (too long)"])
+        #expect(reasons(fixture) == ["live agrees, next rejects (too long)"])
         // Both reject. The wording does not count.
         #expect(chain.validate(put("/abcdef"), alice) == .deny(code: .invalidArgument, text: "plugin live: long"))
         #expect(differences(chain) == 1)

@@ -183,7 +183,7 @@ import Testing
             replica.handle(.backendCommitted(commit), now: cluster.now)
             if let release = replica.takeEffects(now: cluster.now).release { releases.append(release) }
         }
-        // The founding members stand at index 1.
+        // The initial members stand at index 1.
         #expect(releases.map(\.applied) == [11, 21, 31].map { WALSnapshot(index: $0, term: replica.term) })
         #expect(releases.map(\.keepFrom) == [1, 6, 16])
         #expect(releases.map(\.commit) == [11, 21, 31])
@@ -214,7 +214,7 @@ import Testing
         #expect(try cluster.ticks { cluster.sent.count { $0 == report } == 2 } == 50)
     }
 
-    @Test func theHashOfAnUnauthenticatedClientRaisesNoAlarm() throws {
+    @Test func theHashOfANonMemberRaisesNoAlarm() throws {
         let cluster = try Cluster.led(1)
         try cluster.give(.compactionHashed(compactRevision: 5, hash: 7), to: 1)
         try cluster.give(.received(.report(CompactionReport(from: 9, to: 1, compactRevision: 5, hash: 8))), to: 1)

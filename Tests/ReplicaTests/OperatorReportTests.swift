@@ -11,7 +11,7 @@ import Testing
 
     // MARK: Leaders
 
-    /// The facts of member 1, whose election timeout is 1000.
+    /// The log events of member 1, whose election timeout is 1000.
     private func logEvents(
         _ leadership: inout Leadership, leader: NodeID?, term: Term, at now: UInt64, heard: UInt64? = nil,
         isMember: Bool = true
@@ -122,7 +122,7 @@ import Testing
 
     // MARK: Members and users
 
-    @Test func changedAddressesAreToldButNotTheFirstPublication() throws {
+    @Test func changedAddressesAreReportedButNotTheFirstPublication() throws {
         let cluster = try Cluster.led()
         try cluster.change(.newLearner(9))
         cluster.logEvents = [:]
@@ -160,7 +160,7 @@ import Testing
         #expect(try cluster.replica(3).machine.member(2) == expected)
     }
 
-    @Test func aPromotedLearnerIsToldAndVotes() throws {
+    @Test func aPromotedLearnerIsReportedAndVotes() throws {
         let cluster = Cluster(3)
         cluster.configure = { options in
             guard case .found(let initialMembers) = options.beginning else { return }
@@ -207,7 +207,8 @@ import Testing
         let waits = "this member is new: it neither votes nor stands for election until it has heard from member 3 (m3)"
         let limited = [
             10: waits + ", or until 3000 ms have passed (cluster.founding-wait)",
-            30: "this member continues without member 3 (m3), which did not answer for 3000 ms (cluster.founding-wait)",
+            30: "this member continues without member 3 (m3), which did not respond for 3000 ms "
+                + "(cluster.founding-wait)",
         ]
         #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait)"] : limited))
         #expect(try cluster.replica(1).peerInfo.isWaiting == (limit == 0))

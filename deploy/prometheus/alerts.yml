@@ -11,7 +11,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} does not respond."
           runbook_url: docs/operating/runbook.md#a-member-is-down
 
       - alert: MoonraftNoQuorum
@@ -21,7 +21,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No majority of the members answers, so nothing can be written."
+          summary: "No majority of the members responds, so nothing can be written."
           runbook_url: docs/operating/runbook.md#no-leader
 
       - alert: MoonraftNoLeader

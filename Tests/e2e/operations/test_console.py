@@ -224,7 +224,7 @@ def test_ten_consoles_cost_less_than_a_hundredth_of_a_core(server):
 # -- Keys
 
 
-def test_directories_keys_and_history(client, console):
+def test_folders_keys_and_history(client, console):
     for number in range(120):
         client.put(b"tree/many/%03d" % number, b"")
     client.put(b"tree/colour", b"red")
@@ -264,7 +264,7 @@ def test_every_key_can_be_typed_as_it_is_shown(console):
     assert wrong is None
 
 
-def test_large_directories_come_page_by_page(client, console):
+def test_large_folders_come_page_by_page(client, console):
     for number in range(130):
         client.put(b"pages/%03d" % number, b"")
     console.run("location.hash = '#keys/in/%s'" % b64("pages/"))
@@ -374,7 +374,7 @@ def test_a_member_is_lost_and_the_leader_moves(tmp_path, binary, page):
         page.type("[name=name]", "new")
         page.type("[name=url]", "http://127.0.0.1:1")
         page.wait_text("moonctl member replace %x new --peer-urls=http://127.0.0.1:1 --yes" % lost_id, form)
-        # Somebody else does the step while the question is open. The answer to it must not begin the next step.
+        # Somebody else does the step while the question is open. Confirming it must not begin the next step.
         page.click(form + " form .row button")
         eventually(lambda: adds_learner(leader, "http://127.0.0.1:1"), 20)
         page.click("#confirm-yes")
@@ -437,12 +437,12 @@ def test_users_see_what_they_may(tmp_path, binary, page):
         token = call(server, "/v3/auth/authenticate", {"name": "root", "password": password("root")})["token"]
         for value in ("short", "much longer than allowed"):
             ask(server, "/v3/kv/put", {"key": b64("a/key"), "value": b64(value)}, headers={"Authorization": token})
-        page.wait_text("refused", "#decisions")
+        page.wait_text("rejected", "#decisions")
         page.wait_text("a/key", "#decisions")
         # This one is rejected when the write is applied, and not by a hook.
         ask(server, "/v3/kv/put", {"key": b64("full/key"), "value": ""}, headers={"Authorization": token})
-        page.wait("[...document.querySelectorAll('#decisions tr')].some(row => /refused\\s+quota/.test(row.innerText))")
-        page.wait_text("refused", "#audit")
+        page.wait("[...document.querySelectorAll('#decisions tr')].some(row => /rejected\\s+quota/.test(row.innerText))")
+        page.wait_text("rejected", "#audit")
         ask(server, "/v3/kv/range", {"key": b64("hid\0den")}, headers={"Authorization": token})
         page.wait_text("hid\\x00den", "#audit")
         page.click("#only-refused")

@@ -2,7 +2,7 @@
 runbook, and every panel of the dashboard has data.
 
 Method: promtool runs the tests of the rules. A real Prometheus scrapes three members that have a plugin and certificates, and
-answers every query of the dashboard as Grafana would ask it.
+responds to every query of the dashboard as Grafana would ask it.
 """
 
 import json
@@ -54,7 +54,7 @@ def queries():
             yield "variable " + variable["name"], "count by (%s) (%s)" % (found[2], found[1])
 
 
-def test_single_statistics_are_those_of_now():
+def test_single_statistics_are_current():
     """With the last value of each series in the time range, "Leader" would name former leaders too."""
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
         if panel["type"] == "stat":

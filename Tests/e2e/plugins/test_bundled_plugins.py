@@ -367,7 +367,7 @@ def test_rejections_are_in_the_log(server, robot):
         """Asked again until it is there: the rejections of a second share a bounded number of lines."""
         with pytest.raises(grpc.RpcError):
             request()
-        return next((line for line in server.log_text().splitlines() if " refused" in line and words in line), None)
+        return next((line for line in server.log_text().splitlines() if " rejected" in line and words in line), None)
 
     for request, key, plugin, reason in (
             (lambda: robot.put(b"/alice/logged", b"a-value-not-logged"),
@@ -472,7 +472,7 @@ def audit_file(server):
 
 def records(server):
     path = audit_file(server)
-    # A write that is under way can be seen in part, so a line counts only with its end.
+    # A write that is in progress can be seen in part, so a line counts only with its end.
     return [json.loads(line) for line in path.read_bytes().split(b"\n")[:-1]] if path else []
 
 
