@@ -86,7 +86,7 @@ final class ServedNode {
         guard node.waitUntilReady(seconds: 10), node.waitUntilPublished(seconds: 10),
             let port = try server.rpc.bind(host: "127.0.0.1", port: 0)?.port
         else { throw RPCStatus(.unavailable, "the node did not start") }
-        client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+        client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
     }
 
     func stop() throws {

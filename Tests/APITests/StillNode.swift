@@ -37,7 +37,7 @@ final class StillNode: Serving {
         guard let port = try server.rpc.bind(host: "127.0.0.1", port: 0)?.port else {
             throw RPCStatus(.unavailable, "the server has no port")
         }
-        client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+        client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
     }
 
     /// Makes the member believe that it leads a cluster of one, or that there is no leader.

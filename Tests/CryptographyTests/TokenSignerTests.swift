@@ -51,7 +51,6 @@ import Testing
 
         let reader = try signer("jwt,pub-key=public.pem,\(method)", files)
         #expect(try reader.verify(token, now: Self.now) == claims)
-        #expect(!reader.canSign && both.canSign)
         #expect(
             rejection { () throws(JWTError) in _ = try reader.sign(user: "ann", revision: 7, now: 0) }.contains(
                 "priv-key"))
@@ -109,7 +108,7 @@ import Testing
         #expect(try TokenOptions(authToken: "simple") == nil)
         let options = try #require(try TokenOptions(authToken: "jwt,priv-key=a,pub-key=,sign-method=PS384,kid=1"))
         #expect(options.algorithm == .ps384 && options.privateKeyFile == "a" && options.publicKeyFile == nil)
-        #expect(options.lifetime == .seconds(300) && options.unknownNames == ["kid"])
+        #expect(options.lifetime == .seconds(300))
         for (value, problem) in [
             ("", "expected \"simple\""), ("JWT", "expected \"simple\""), ("jwt", "sign-method is \"\""),
             ("jwt,sign-method=none", "sign-method is \"none\", but must be one of RS256"),

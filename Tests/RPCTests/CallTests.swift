@@ -108,7 +108,7 @@ import Testing
     /// A stopped server takes neither the rest of a message nor the reset of its stream.
     @Test func clientDeadlineEndsACallThatIsNotEvenRead() throws {
         let server = try SilentServer()
-        let client = try RPCClient.connectAndWait(host: "127.0.0.1", port: server.port)
+        let client = try RPCClient.connect(host: "127.0.0.1", port: server.port).wait()
         defer { client.close() }
         // The server's windows are open, so the message is stuck in the socket.
         #expect(server.hasPreface())

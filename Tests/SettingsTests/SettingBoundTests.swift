@@ -192,7 +192,7 @@ import Testing
 
     @Test func aLineIsCutOnlyAboveItsLimitAndQuotesWhatCouldMislead() {
         func line(_ value: String, limit: Int = 100) -> String {
-            var line = LogLine.console
+            var line = LogLine(isJSON: false)
             line.field("k", value)
             return String(decoding: line.finish(limit: limit), as: UTF8.self)
         }

@@ -154,15 +154,9 @@ extension BackendReader {
             }
             #expect(pairs == 300)
         }
-        try backend.update { transaction throws(BackendError) in
-            try transaction.clear(.cluster)
-            var left = 0
-            try transaction.scan(.cluster) { _, _ in
-                left += 1
-                return true
-            }
-            #expect(left == 0)
-        }
+        try backend.update { transaction throws(BackendError) in try transaction.clear(.cluster) }
+        try reader.renew()
+        #expect(try reader.keys(.cluster).isEmpty)
     }
 
     @Test func revisionsAppendInOrder() throws {

@@ -33,10 +33,9 @@ import Testing
         let pair = try SessionPair(
             authority.clientOptions(authority.client), authority.serverOptions(clientsNeedCertificate: true))
         try #require(pair.handshake().isComplete)
-        let names = pair.client.certificate.hostNames
         let hasHosts = [pair.client.certificate.hasHosts, pair.server.certificate.hasHosts]
         let isValid = ["127.0.0.1", "other.test"].map { pair.client.certificate.isValid(for: $0) }
-        #expect(names == ["node.test", "*.wild.test"] && hasHosts == [true, false] && isValid == [true, false])
+        #expect(hasHosts == [true, false] && isValid == [true, false])
     }
 
     @Test func theFileWithTheErrorIsNamedAndAnEmptyOneIsAnError() throws {

@@ -92,7 +92,7 @@ private final class ServedMember {
         node.start(sinks: server.sinks)
         try check(node.waitUntilReady(seconds: 60) && node.waitUntilPublished(seconds: 60))
         port = try accepted(try server.rpc.bind(host: "127.0.0.1", port: 0)?.port)
-        client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+        client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
     }
 
     /// Waits only briefly for a response, because locks and watches may have none.
@@ -105,7 +105,7 @@ private final class ServedMember {
         // The server closes a connection that cancels too many calls.
         if case .closed(let status, _) = response, status.code == .unavailable {
             client.close()
-            client = try RPCClient.connectAndWait(host: "127.0.0.1", port: port)
+            client = try RPCClient.connect(host: "127.0.0.1", port: port).wait()
         }
     }
 }

@@ -8,18 +8,6 @@ package struct KeyMetadata: Equatable, Sendable {
     /// The size of the encoded record in bytes.
     package var recordSize: Int
 
-    package init(
-        createRevision: Int64, modRevision: Int64, modSub: Int64, version: Int64, lease: Int64,
-        recordSize: Int
-    ) {
-        self.createRevision = createRevision
-        self.modRevision = modRevision
-        self.modSub = modSub
-        self.version = version
-        self.lease = lease
-        self.recordSize = recordSize
-    }
-
     /// The revision of this version's record.
     package var revision: Revision { Revision(main: modRevision, sub: modSub) }
 }

@@ -31,11 +31,6 @@ package struct PersistBatch: Sendable, Equatable {
 package struct ReadState: Sendable, Equatable {
     package var context: UInt64
     package var index: LogIndex
-
-    package init(context: UInt64, index: LogIndex) {
-        self.context = context
-        self.index = index
-    }
 }
 
 /// Everything that the host must do after one call of `RaftCore.takeReady()`. Each thing is handed out once.

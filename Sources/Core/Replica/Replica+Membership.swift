@@ -22,20 +22,7 @@ extension Replica {
         guard case .local(let waiter) = requester else {
             return respond(requester, .rejected(.leaderChanged))
         }
-        guard pendingRequests < configuration.maxPendingProposals else {
-            return respond(waiter, .rejected(.tooManyRequests))
-        }
-        guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
-            waiting.parked.append(.changes(changes, waiter, since: since))
-            return
-        }
-        waiting.add(requestNumber, .changes(changes, waiter), term: raft.term, since: since)
-        effects.messages.append(
-            .request(
-                PeerRequest(
-                    from: raft.id, to: leader, term: raft.term, run: run, number: requestNumber,
-                    body: .changeMembership(encoded))))
-        requestNumber += 1
+        forward(.changeMembership(encoded), as: .changes(changes, waiter), since: since)
     }
 
     /// Proposes queued changes until one of them has to wait.

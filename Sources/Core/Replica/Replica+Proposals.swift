@@ -141,6 +141,19 @@ extension Replica {
         send()
     }
 
+    /// Sends a question or a membership change to the leader, or parks it until there is a reachable one.
+    func forward(_ body: PeerRequest.Body, as kind: PendingRequests.Tagged.Kind, since: UInt64) {
+        guard pendingRequests < configuration.maxPendingProposals else { return reject(kind, .tooManyRequests) }
+        guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
+            return waiting.park(kind, since: since)
+        }
+        waiting.add(requestNumber, kind, term: raft.term, since: since)
+        let request = PeerRequest(
+            from: raft.id, to: leader, term: raft.term, run: run, number: requestNumber, body: body)
+        effects.messages.append(.request(request))
+        requestNumber += 1
+    }
+
     /// Handles the response of the leader to forwarded requests.
     func take(_ response: PeerResponse, now: UInt64) {
         guard response.run == run, response.number < requestNumber,
@@ -158,29 +171,12 @@ extension Replica {
                 waiting.rejection = (term: raft.term, until: nextTick)
             }
             switch (tagged.kind, response.body) {
-            case (.proposal(let queued), .rejected(let error)):
-                // It was not appended and never will be, so it can go to the next leader.
-                if error == .leaderChanged {
-                    waiting.parked.append(.proposal(queued))
-                } else {
-                    reject([queued], error)
-                }
-            case (.question(let question, let waiter), .rejected(let error)):
-                if error == .leaderChanged {
-                    waiting.parked.append(.question(question, waiter, since: tagged.since))
-                } else {
-                    respond(waiter, .rejected(error))
-                }
+            case (_, .rejected(.leaderChanged)): waiting.park(tagged.kind, since: tagged.since)
+            case (_, .rejected(let error)): reject(tagged.kind, error)
             case (.question(.renew, let waiter), .leaseRenewed(let seconds)):
                 respond(waiter, .leaseRenewed(timeToLiveSeconds: seconds))
             case (.question(.timeToLive, let waiter), .leaseTimeToLive(let status)):
                 respond(waiter, .leaseTimeToLive(status))
-            case (.changes(let changes, let waiter), .rejected(let error)):
-                if error == .leaderChanged {
-                    waiting.parked.append(.changes(changes, waiter, since: tagged.since))
-                } else {
-                    respond(waiter, .rejected(error))
-                }
             default:
                 // The response does not match the request. No correct leader sends this. Keep waiting.
                 waiting.tagged[number] = tagged
@@ -213,14 +209,8 @@ extension Replica {
     /// request names the current term.
     private func takeBackQuestions() {
         waiting.questionsTerm = raft.term
-        let asked = waiting.takeTagged(before: raft.term) { kind in
-            if case .question = kind { return true }
-            return false
-        }
-        for tagged in asked {
-            if case .question(let question, let waiter) = tagged.kind {
-                waiting.parked.append(.question(question, waiter, since: tagged.since))
-            }
+        for tagged in waiting.takeTagged(before: raft.term, where: \.isQuestion) {
+            waiting.park(tagged.kind, since: tagged.since)
         }
     }
 
@@ -246,10 +236,7 @@ extension Replica {
                 waiting.entries.append(index: slot.index, term: slot.term, slot.proposal)
             }
         }
-        let lost = waiting.takeTagged(before: term) { kind in
-            if case .question = kind { return false }
-            return true
-        }
+        let lost = waiting.takeTagged(before: term) { !$0.isQuestion }
         for tagged in lost {
             switch tagged.kind {
             case .proposal(let queued): proposeAgain(queued)

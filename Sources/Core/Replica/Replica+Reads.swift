@@ -66,12 +66,7 @@ extension Replica {
 
     private func reject(_ batch: [ConfirmableRequest], _ error: NodeError) {
         statistics.failedReads &+= 1
-        for item in batch {
-            switch item.kind {
-            case .read(let waiter): respond(waiter, .rejected(error))
-            case .question(_, let requester): respond(requester, .rejected(error))
-            }
-        }
+        for item in batch { reject(item, error) }
     }
 
     /// Serves the confirmed reads whose index has been applied.
@@ -103,25 +98,12 @@ extension Replica {
         guard case .local(let waiter) = requester else {
             return respond(requester, .rejected(.leaderChanged))
         }
-        guard pendingRequests < configuration.maxPendingProposals else {
-            return respond(waiter, .rejected(.tooManyRequests))
-        }
-        guard let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) else {
-            waiting.parked.append(.question(question, waiter, since: since))
-            return
-        }
         let body: PeerRequest.Body =
             switch question {
             case .renew(let id): .renewLease(id)
             case .timeToLive(let id, let withKeys): .leaseTimeToLive(id, withKeys: withKeys)
             }
-        waiting.add(requestNumber, .question(question, waiter), term: raft.term, since: since)
-        effects.messages.append(
-            .request(
-                PeerRequest(
-                    from: raft.id, to: leader, term: raft.term, run: run, number: requestNumber,
-                    body: body)))
-        requestNumber += 1
+        forward(body, as: .question(question, waiter), since: since)
     }
 
     private func confirmed(

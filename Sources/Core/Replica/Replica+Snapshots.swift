@@ -125,13 +125,7 @@ extension Replica {
         waiting.entries.removeAll { unseen.append($0.proposal) }
         unseen += waiting.uncertain.map(\.proposal)
         waiting.uncertain.removeAll()
-        for tagged in waiting.takeTagged(
-            before: .max,
-            where: { kind in
-                if case .question = kind { return false }
-                return true
-            })
-        {
+        for tagged in waiting.takeTagged(before: .max, where: { !$0.isQuestion }) {
             switch tagged.kind {
             case .proposal(let queued): unseen.append(queued)
             // Proposing it again would fail, for example because the member exists already.

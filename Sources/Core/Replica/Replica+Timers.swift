@@ -65,21 +65,22 @@ extension Replica {
         let allowed = configuration.requestTimeoutMilliseconds &* 1_000_000
         guard now > allowed else { return }
         let deadline = now &- allowed
+        let error: NodeError = waiting.leaderLostAt > deadline ? .timedOutByLeaderFailure : .timedOut
         var expired: [QueuedProposal] = []
         waiting.entries.expire(before: deadline) { expired.append($0) }
-        reject(expired, timeout(before: deadline))
+        reject(expired, error)
         if waiting.uncertain.contains(where: { $0.proposal.since < deadline }) {
             let uncertain = waiting.uncertain
             waiting.uncertain = uncertain.filter { $0.proposal.since >= deadline }
             for slot in uncertain where slot.proposal.since < deadline {
-                reject([slot.proposal], timeout(before: deadline))
+                reject([slot.proposal], error)
             }
         }
         while let number = waiting.taggedOrder.first {
             if let tagged = waiting.tagged[number] {
                 if tagged.since >= deadline { break }
                 _ = waiting.take(number)
-                respondWithTimeout(tagged.kind, deadline)
+                reject(tagged.kind, error)
             }
             waiting.taggedOrder.removeFirst()
         }
@@ -88,54 +89,48 @@ extension Replica {
         {
             _ = waiting.takeConfirming(context)
             statistics.slowReads &+= 1
-            for item in batch { respondWithTimeout(item, deadline) }
+            for item in batch { reject(item, error) }
         }
         if let oldest = readBatch.first, oldest.since < deadline {
             let batch = readBatch
             readBatch = batch.filter { $0.since >= deadline }
-            for item in batch where item.since < deadline { respondWithTimeout(item, deadline) }
+            for item in batch where item.since < deadline { reject(item, error) }
         }
         if waiting.parked.contains(where: { $0.since < deadline }) {
             let parked = waiting.parked
             waiting.parked = parked.filter { $0.since >= deadline }
             // Without a leader, all reads that would have shared a round expire together and count once.
             if parked.contains(where: { $0.isRead && $0.since < deadline }) { statistics.slowReads &+= 1 }
-            for item in parked where item.since < deadline { respondWithTimeout(item, deadline) }
+            for item in parked where item.since < deadline { reject(item, error) }
         }
         while let first = changes.first, first.since < deadline {
             changes.removeFirst()
-            respond(first.requester, .rejected(timeout(before: deadline)))
+            respond(first.requester, .rejected(error))
         }
     }
 
-    /// As in etcd, the error depends on whether a leader was lost while the request waited
-    /// (server/etcdserver/v3_server.go, parseProposeCtxErr).
-    private func timeout(before deadline: UInt64) -> NodeError {
-        waiting.leaderLostAt > deadline ? .timedOutByLeaderFailure : .timedOut
-    }
-
-    private func respondWithTimeout(_ kind: PendingRequests.Tagged.Kind, _ deadline: UInt64) {
+    func reject(_ kind: PendingRequests.Tagged.Kind, _ error: NodeError) {
         switch kind {
-        case .proposal(let queued): reject([queued], timeout(before: deadline))
+        case .proposal(let queued): reject([queued], error)
         case .question(_, let waiter), .changes(_, let waiter):
-            respond(waiter, .rejected(timeout(before: deadline)))
+            respond(waiter, .rejected(error))
         }
     }
 
-    private func respondWithTimeout(_ item: ConfirmableRequest, _ deadline: UInt64) {
+    func reject(_ item: ConfirmableRequest, _ error: NodeError) {
         switch item.kind {
-        case .read(let waiter): respond(waiter, .rejected(timeout(before: deadline)))
+        case .read(let waiter): respond(waiter, .rejected(error))
         case .question(_, let requester):
-            respond(requester, .rejected(timeout(before: deadline)))
+            respond(requester, .rejected(error))
         }
     }
 
-    private func respondWithTimeout(_ item: ParkedRequest, _ deadline: UInt64) {
+    private func reject(_ item: ParkedRequest, _ error: NodeError) {
         switch item {
-        case .proposal(let queued): reject([queued], timeout(before: deadline))
-        case .read(let read): respondWithTimeout(read, deadline)
+        case .proposal(let queued): reject([queued], error)
+        case .read(let read): reject(read, error)
         case .question(_, let waiter, _), .changes(_, let waiter, _):
-            respond(waiter, .rejected(timeout(before: deadline)))
+            respond(waiter, .rejected(error))
         }
     }
 
@@ -210,30 +205,13 @@ extension Replica {
         reject(waiting.uncertain.map(\.proposal), error)
         waiting.uncertain.removeAll()
         for number in waiting.tagged.keys.sorted() {
-            guard let tagged = waiting.take(number) else { continue }
-            switch tagged.kind {
-            case .proposal(let queued): reject([queued], error)
-            case .question(_, let waiter), .changes(_, let waiter): respond(waiter, .rejected(error))
-            }
+            if let tagged = waiting.take(number) { reject(tagged.kind, error) }
         }
         let confirming = waiting.confirming.flatMap(\.batch) + readBatch
         waiting.confirming.removeAll()
         readBatch.removeAll()
-        for item in confirming {
-            switch item.kind {
-            case .read(let waiter): respond(waiter, .rejected(error))
-            case .question(_, let requester): respond(requester, .rejected(error))
-            }
-        }
-        for item in waiting.parked {
-            switch item {
-            case .proposal(let queued): reject([queued], error)
-            case .read(let read):
-                if case .read(let waiter) = read.kind { respond(waiter, .rejected(error)) }
-            case .question(_, let waiter, _), .changes(_, let waiter, _):
-                respond(waiter, .rejected(error))
-            }
-        }
+        for item in confirming { reject(item, error) }
+        for item in waiting.parked { reject(item, error) }
         waiting.parked.removeAll()
         for queued in changes.removeAll() { respond(queued.requester, .rejected(error)) }
         for waiter in defragmentation.waiting + (defragmentation.underWay ?? []) {

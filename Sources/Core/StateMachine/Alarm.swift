@@ -36,8 +36,7 @@ package struct Alarm: Hashable, Comparable, Sendable {
     }
 
     package static func < (left: Alarm, right: Alarm) -> Bool {
-        left.member != right.member
-            ? left.member < right.member : left.type.rawValue < right.type.rawValue
+        (left.member, left.type.rawValue) < (right.member, right.type.rawValue)
     }
 
     /// etcdserverpb.AlarmMember {1 memberID, 2 alarm}; also the key in bucket `alarm`.
@@ -61,8 +60,8 @@ package struct Alarm: Hashable, Comparable, Sendable {
 struct AlarmSet {
     private(set) var all: [Alarm] = []
     /// Cached, because every write checks them.
-    private(set) var noSpace = false
-    private(set) var corrupt = false
+    var noSpace: Bool { all.contains { $0.type == .noSpace } }
+    var corrupt: Bool { all.contains { $0.type == .corrupt } }
 
     func contains(_ alarm: Alarm) -> Bool { all.contains(alarm) }
 
@@ -71,7 +70,6 @@ struct AlarmSet {
         if all.contains(alarm) { return false }
         all.append(alarm)
         all.sort()
-        refresh()
         return true
     }
 
@@ -79,12 +77,6 @@ struct AlarmSet {
     mutating func remove(_ alarm: Alarm) -> Bool {
         guard let index = all.firstIndex(of: alarm) else { return false }
         all.remove(at: index)
-        refresh()
         return true
-    }
-
-    private mutating func refresh() {
-        noSpace = all.contains { $0.type == .noSpace }
-        corrupt = all.contains { $0.type == .corrupt }
     }
 }

@@ -57,19 +57,10 @@ extension StateMachine {
         -> ApplyResult
     {
         var checkpoints: [NumberFields] = []
-        do throws(DecodeError) {
-            var reader = ProtoReader(body)
-            while let tag = try reader.next() {
-                if tag.field == 1 {
-                    let slice = try reader.slice(tag)
-                    guard let fields = try? NumberFields(slice) else { throw .truncated }
-                    checkpoints.append(fields)
-                } else {
-                    try reader.skip(tag)
-                }
-            }
-        } catch {
-            throw .malformed
+        try readFields(body) { (reader, tag) throws(DecodeError) in
+            guard tag.field == 1 else { return try reader.skip(tag) }
+            guard let fields = try? NumberFields(try reader.slice(tag)) else { throw .truncated }
+            checkpoints.append(fields)
         }
         var count = 0
         for checkpoint in checkpoints {

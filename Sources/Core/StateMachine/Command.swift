@@ -155,17 +155,6 @@ package enum Command {
         /// Encoded requirements; empty when there are none.
         package var requirements: UnsafeRawBufferPointer
         package var body: UnsafeRawBufferPointer
-
-        init(
-            _ kind: Kind, _ origin: Origin, caller: UnsafeRawBufferPointer, requirements: UnsafeRawBufferPointer,
-            body: UnsafeRawBufferPointer
-        ) {
-            self.kind = kind
-            self.origin = origin
-            self.caller = caller
-            self.requirements = requirements
-            self.body = body
-        }
     }
 
     /// Splits an entry into its parts.
@@ -180,7 +169,7 @@ package enum Command {
         if flags == 0 {
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
             return Parts(
-                kind, origin, caller: nothing, requirements: nothing,
+                kind: kind, origin: origin, caller: nothing, requirements: nothing,
                 body: UnsafeRawBufferPointer(rebasing: entry[headerSize...]))
         }
         let afterTag = flags & tagFlag == 0 ? headerSize : headerSize + tagSize
@@ -196,7 +185,7 @@ package enum Command {
             flags & requirementsFlag == 0 ? UnsafeRawBufferPointer(rebasing: last[..<0]) : try block(in: last)
         let end = flags & requirementsFlag == 0 ? 0 : varintSize(UInt64(requirements.count)) + requirements.count
         var parts = Parts(
-            kind, origin, caller: caller, requirements: requirements,
+            kind: kind, origin: origin, caller: caller, requirements: requirements,
             body: UnsafeRawBufferPointer(rebasing: last[end...]))
         if start > afterTag {
             parts.activation = UInt64(littleEndian: entry.loadUnaligned(fromByteOffset: afterTag, as: UInt64.self))

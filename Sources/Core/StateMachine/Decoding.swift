@@ -38,3 +38,12 @@ extension ProtoReader {
         return text
     }
 }
+
+extension ByteWriter {
+    /// The message that `write` produces.
+    static func encode(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
+        var writer = ByteWriter()
+        write(&writer)
+        return writer.bytes
+    }
+}

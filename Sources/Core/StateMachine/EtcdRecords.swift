@@ -28,20 +28,14 @@ package enum EtcdRecords {
     package static func user(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
         guard var user = try? AuthUser(record) else { return nil }
         user.roles = Set(user.roles).sorted()
-        return encoded { user.encode(into: &$0) }
+        return ByteWriter.encode(user.encode)
     }
 
     /// A role of etcd with its permissions in our form.
     package static func role(_ record: UnsafeRawBufferPointer) -> [UInt8]? {
         guard var role = try? AuthRole(record) else { return nil }
         role.adaptFromEtcd()
-        return encoded { role.encode(into: &$0) }
-    }
-
-    private static func encoded(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
-        var writer = ByteWriter(capacity: 128)
-        write(&writer)
-        return writer.bytes
+        return ByteWriter.encode(role.encode)
     }
 }
 

@@ -7,7 +7,6 @@
 // whatever the clocks did.
 
 import HeapModule
-import MoonraftKVCodec
 
 /// All leases of a member.
 final class Lessor {

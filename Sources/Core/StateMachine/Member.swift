@@ -23,20 +23,15 @@ package struct Member: Hashable, Sendable {
     /// - Throws: `malformed` also for id 0 and for text that is not UTF-8.
     package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
         self.init(id: 0, name: "", peerURLs: [], clientURLs: [])
-        do throws(DecodeError) {
-            var reader = ProtoReader(bytes)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: id = try reader.uint64(tag)
-                case 2: name = try reader.text(tag)
-                case 3: peerURLs.append(try reader.text(tag))
-                case 4: clientURLs.append(try reader.text(tag))
-                case 5: isLearner = try reader.bool(tag)
-                default: try reader.skip(tag)
-                }
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: id = try reader.uint64(tag)
+            case 2: name = try reader.text(tag)
+            case 3: peerURLs.append(try reader.text(tag))
+            case 4: clientURLs.append(try reader.text(tag))
+            case 5: isLearner = try reader.bool(tag)
+            default: try reader.skip(tag)
             }
-        } catch {
-            throw .malformed
         }
         if id == 0 { throw .malformed }
     }

@@ -6,18 +6,13 @@ struct NumberFields {
 
     /// - Throws: `malformed`.
     init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
-        do throws(DecodeError) {
-            var reader = ProtoReader(bytes)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: values.0 = try reader.int64(tag)
-                case 2: values.1 = try reader.int64(tag)
-                case 3: values.2 = try reader.int64(tag)
-                default: try reader.skip(tag)
-                }
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: values.0 = try reader.int64(tag)
+            case 2: values.1 = try reader.int64(tag)
+            case 3: values.2 = try reader.int64(tag)
+            default: try reader.skip(tag)
             }
-        } catch {
-            throw .malformed
         }
     }
 

@@ -56,11 +56,8 @@ extension StateMachine {
         var changes: [BucketChange] = []
         changes.reserveCapacity(lessor.changed.count)
         for alarm in persistence.alarms.sorted() {
-            var key = ByteWriter(capacity: 16)
-            alarm.encode(into: &key)
-            changes.append(
-                BucketChange(
-                    bucket: .alarm, key: key.bytes, value: alarmSet.contains(alarm) ? [] : nil))
+            let key = ByteWriter.encode(alarm.encode)
+            changes.append(BucketChange(bucket: .alarm, key: key, value: alarmSet.contains(alarm) ? [] : nil))
         }
         changes.append(contentsOf: auth.changes(since: persistence.frozenAuth))
         if persistence.clusterVersion {
@@ -76,19 +73,10 @@ extension StateMachine {
                     value: lessor.lease(Int64(bitPattern: id))?.record))
         }
         for id in persistence.members.sorted() {
-            changes.append(
-                BucketChange(
-                    bucket: .members, key: StateBytes.hex(id),
-                    value: memberByID[id].map { member in
-                        var writer = ByteWriter(capacity: 64)
-                        member.encode(into: &writer)
-                        return writer.bytes
-                    }))
+            changes.append(memberByID[id].map(StoredState.member) ?? StoredState.noMember(id))
         }
         for id in persistence.members.sorted() where removedIDs.contains(id) {
-            changes.append(
-                BucketChange(
-                    bucket: .membersRemoved, key: StateBytes.hex(id), value: [UInt8]("removed".utf8)))
+            changes.append(StoredState.removedMember(id, isRemoved: true))
         }
         changes.append(contentsOf: plugins.changes(since: persistence.frozenPlugins))
         return changes

@@ -74,12 +74,6 @@ package struct BucketChange: Equatable, Sendable {
     package var bucket: StateBucket
     package var key: [UInt8]
     package var value: [UInt8]?
-
-    package init(bucket: StateBucket, key: [UInt8], value: [UInt8]?) {
-        self.bucket = bucket
-        self.key = key
-        self.value = value
-    }
 }
 
 /// Fixed-width encodings of numbers in keys and values.

@@ -1,6 +1,5 @@
 // Loads the state machine from the backend, at a start or from the snapshot of another member.
 
-import MoonraftKVCodec
 import MoonraftMVCC
 
 /// Why the state cannot be restored: the backend holds something that this version does not write.
@@ -60,37 +59,9 @@ extension StateMachine {
             if let failure { throw failure }
         }
 
-        var currentRevision: Int64 = 1
-        var scheduledCompactRevision: Int64 = -1
-        var finishedCompactRevision: Int64 = -1
+        var meta = StoredMeta()
         try read(.meta) { key, value in
             switch String(decoding: key, as: UTF8.self) {
-            case StateKey.appliedIndex:
-                guard let number = StateBytes.number(value) else { return false }
-                appliedIndex = number
-            case StateKey.appliedTerm:
-                guard let number = StateBytes.number(value) else { return false }
-                appliedTerm = number
-            case StateKey.confState:
-                confState = [UInt8](value)
-            case StateKey.forcedMembershipIndex:
-                guard let number = StateBytes.number(value) else { return false }
-                forcedMembershipIndex = number
-            case StateKey.currentRevision:
-                guard let number = StateBytes.number(value), number <= UInt64(Int64.max) else {
-                    return false
-                }
-                currentRevision = Int64(number)
-            case StateKey.scheduledCompactRevision:
-                guard let revision = StateBytes.revision(from: value), revision >= 0 else {
-                    return false
-                }
-                scheduledCompactRevision = revision
-            case StateKey.finishedCompactRevision:
-                guard let revision = StateBytes.revision(from: value), revision >= 0 else {
-                    return false
-                }
-                finishedCompactRevision = revision
             case StateKey.leaseClock:
                 guard let clock = StateBytes.number(value).flatMap({ Int64(exactly: $0) }) else { return false }
                 lessor = Lessor(configuration: configuration, clock: clock)
@@ -103,10 +74,14 @@ extension StateMachine {
             case StateKey.importedFrom:
                 guard let number = StateBytes.number(value) else { return false }
                 importedFrom = number
-            default: break
+            default: return meta.read(key, value)
             }
             return true
         }
+        appliedIndex = meta.appliedIndex
+        appliedTerm = meta.appliedTerm
+        confState = meta.confState
+        forcedMembershipIndex = meta.forcedMembershipIndex
         try read(.lease) { _, value in
             guard let record = try? LeaseRecord(value) else { return false }
             lessor.restore(record)
@@ -161,8 +136,8 @@ extension StateMachine {
                 records = try StoreContents(of: reader, configuration: store.configuration)
             }
             store.restore(
-                records, lastRevision: currentRevision, compactRevision: finishedCompactRevision,
-                scheduledCompactRevision: scheduledCompactRevision, activate: activate,
+                records, lastRevision: meta.currentRevision, compactRevision: meta.finishedCompactRevision,
+                scheduledCompactRevision: meta.scheduledCompactRevision, activate: activate,
                 lease: { key, lease in lessor.attach(key, to: lease) })
         } catch {
             guard case .corruptRecord(let revision) = error else { throw .badRevisions }

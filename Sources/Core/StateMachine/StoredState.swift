@@ -88,9 +88,7 @@ extension StateKey {
 package enum StoredState {
     /// The change that adds or updates a member.
     package static func member(_ member: Member) -> BucketChange {
-        var writer = ByteWriter(capacity: 64)
-        member.encode(into: &writer)
-        return BucketChange(bucket: .members, key: StateBytes.hex(member.id), value: writer.bytes)
+        BucketChange(bucket: .members, key: StateBytes.hex(member.id), value: ByteWriter.encode(member.encode))
     }
 
     /// The change that deletes a member.

@@ -132,19 +132,16 @@ package enum TxnReader {
         var found = false
         while true {
             chunk.bytes.removeAll(keepingCapacity: true)
-            var more = false
-            var failure: ApplyError?
-            next.withUnsafeBytes { key in
-                var query = RangeQuery(key: key, rangeEnd: compare.rangeEnd)
+            let more = try next.withUnsafeBufferPointer { key throws(ApplyError) in
+                var query = RangeQuery(key: UnsafeRawBufferPointer(key), rangeEnd: compare.rangeEnd)
                 query.revision = revision
                 query.limit = compareChunkKeys
                 do throws(MVCCError) {
-                    more = try reading(query, &chunk).more
+                    return try reading(query, &chunk).more
                 } catch {
-                    failure = ApplyError(error)
+                    throw ApplyError(error)
                 }
             }
-            if let failure { throw failure }
             guard let (holds, last) = evaluate(compare, chunk.bytes) else { throw .corrupt }
             if !holds { return false }
             if let last {

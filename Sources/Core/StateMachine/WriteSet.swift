@@ -69,39 +69,12 @@ struct WriteSet {
     /// How often an interval was added or removed. Each time takes a logarithmic number of steps.
     private(set) var updates = 0
 
-    /// A branch with at most this many operations and no nested transaction is checked pair by pair.
-    private static let pairwiseLimit = 16
-
     /// Checks one branch of the outermost transaction.
     ///
     /// - Throws: `duplicateKey`.
     static func checkTop(_ operations: [RequestOpView]) throws(ApplyError) {
         if operations.count < 2, !operations.contains(where: \.isTxn) { return }
-        if operations.count <= pairwiseLimit, !operations.contains(where: \.isTxn) {
-            return try checkPairs(operations)
-        }
         _ = try WriteSet(operations)
-    }
-
-    private static func checkPairs(_ operations: [RequestOpView]) throws(ApplyError) {
-        for (index, operation) in operations.enumerated() {
-            guard case .put(let put) = operation else { continue }
-            for (other, candidate) in operations.enumerated() {
-                switch candidate {
-                case .put(let second):
-                    if other < index, KeySlice(second.key) == KeySlice(put.key) {
-                        throw .duplicateKey
-                    }
-                case .deleteRange(let delete):
-                    if !KeyRange.isOpenEnd(delete.rangeEnd),
-                        KeyRange.contains(put.key, from: delete.key, rangeEnd: delete.rangeEnd)
-                    {
-                        throw .duplicateKey
-                    }
-                case .range, .txn, .none: break
-                }
-            }
-        }
     }
 
     /// Checks a branch.

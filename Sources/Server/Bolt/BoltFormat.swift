@@ -4,7 +4,7 @@
 //   page      0 page number u64 · 8 flags u16 (1 branch, 2 leaf, 4 meta, 16 free list) · 10 count u16 ·
 //             12 overflow u32: how many pages more belong to this one · 16 elements, then keys and values
 //   meta      pages 0 and 1, behind the page header: 0 magic u32 · 4 version u32 · 8 page size u32 · 12 flags u32 ·
-//             16 root bucket · 32 page of the free list u64, or noFreeList · 40 number of pages u64 ·
+//             16 root bucket · 32 page of the free list u64, or all ones · 40 number of pages u64 ·
 //             48 transaction u64 · 56 FNV-1a of the bytes before, u64. The valid one with the higher transaction is
 //             current.
 //   leaf      16 bytes for each element: 0 flags u32 (1: the value is a bucket) · 4 position of the key, counted
@@ -21,7 +21,6 @@ enum BoltFormat {
     static let elementBytes = 16
     static let bucketBytes = 16
     static let metaBytes = 64
-    static let noFreeList = UInt64.max
 
     static let branch: UInt16 = 1
     static let leaf: UInt16 = 2

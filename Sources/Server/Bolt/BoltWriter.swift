@@ -140,12 +140,13 @@ package struct BoltWriter {
 /// A page that is being filled.
 private struct Node {
     private let kind: UInt16
-    private(set) var count = 0
     /// The fixed parts of the elements. The positions of the keys are only known when the page is complete.
     private var heads: [(flags: UInt32, keyBytes: UInt32, valueBytes: UInt32, page: UInt64)] = []
     private var data: [UInt8] = []
 
     init(_ kind: UInt16) { self.kind = kind }
+
+    var count: Int { heads.count }
 
     var lastPage: UInt64 { heads.last?.page ?? 0 }
     var firstKey: [UInt8] { [UInt8](data.prefix(Int(heads.first?.keyBytes ?? 0))) }
@@ -161,19 +162,16 @@ private struct Node {
         heads.append((flags, UInt32(key.count), UInt32(value.count), 0))
         data.append(contentsOf: key)
         data.append(contentsOf: value)
-        count += 1
     }
 
     mutating func add(_ key: [UInt8], page: UInt64) {
         heads.append((0, UInt32(key.count), 0, page))
         data += key
-        count += 1
     }
 
     mutating func clear() {
         heads.removeAll(keepingCapacity: true)
         data.removeAll(keepingCapacity: true)
-        count = 0
     }
 
     /// The complete page with this number, and the pages that follow it if the content is longer.

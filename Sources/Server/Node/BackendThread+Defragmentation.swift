@@ -104,10 +104,7 @@ extension BackendThread {
 
     /// Brings the new file up to the last commit and puts it in place. Runs on the backend thread.
     private func finish(_ rebuild: BackendRebuild, _ failure: DefragmentationOutcome?) -> DefragmentationOutcome {
-        let notes = rebuildNotes.withLock { notes in
-            defer { notes = nil }
-            return notes ?? RebuildState(isInterrupted: true)
-        }
+        let notes = rebuildNotes.withLock { $0.take() } ?? RebuildState(isInterrupted: true)
         if let failure = failure ?? (notes.isInterrupted ? .interrupted : nil) {
             rebuild.abandon()
             return failure

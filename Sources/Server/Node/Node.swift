@@ -159,12 +159,7 @@ package final class Node: Sendable {
         pluginsChanged: @escaping PluginsHandler = { _ in },
         evicted: @escaping @Sendable (String) -> Void = { _ in }
     ) {
-        guard
-            let opened = opened.withLock({ opened in
-                defer { opened = nil }
-                return opened
-            })
-        else {
+        guard let opened = opened.withLock({ $0.take() }) else {
             preconditionFailure("a node was started twice")
         }
         if !opened.knownPeers.isEmpty {

@@ -42,12 +42,7 @@ package struct NodeOptions: Sendable {
 package struct NodeStartError: Error, CustomStringConvertible {
     package let description: String
     /// Whether the data directory is one of etcd. The program then explains how to import it.
-    package let foundEtcdData: Bool
-
-    package init(description: String, foundEtcdData: Bool = false) {
-        self.description = description
-        self.foundEtcdData = foundEtcdData
-    }
+    package var foundEtcdData = false
 }
 
 extension NodeOptions {

@@ -53,11 +53,7 @@ package final class OwnedThread: Sendable {
 
     /// Lets the thread end without a join.
     package func detach() {
-        let thread = handle.withLock { handle -> pthread_t? in
-            defer { handle = nil }
-            return handle
-        }
-        if let thread { pthread_detach(thread) }
+        if let thread = handle.withLock({ $0.take() }) { pthread_detach(thread) }
     }
 
     /// Waits for a thread that may hang in a system call. Returns false, and detaches it, once `givesUp` returns true.
@@ -76,10 +72,6 @@ package final class OwnedThread: Sendable {
 
     /// Waits for the thread to end; later calls return at once.
     package func join() {
-        let thread = handle.withLock { handle -> pthread_t? in
-            defer { handle = nil }
-            return handle
-        }
-        if let thread { pthread_join(thread, nil) }
+        if let thread = handle.withLock({ $0.take() }) { pthread_join(thread, nil) }
     }
 }

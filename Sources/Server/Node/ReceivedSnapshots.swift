@@ -4,7 +4,6 @@
 // (Storage/Backend/BackendReplacement.swift). The next start removes files that a crash left behind, after recovery
 // has used them.
 
-import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

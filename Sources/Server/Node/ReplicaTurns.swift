@@ -42,9 +42,6 @@ final class ReplicaTurns: Sendable {
 
     // MARK: Input
 
-    /// Adds an input that must not be lost, and wakes the replica's thread.
-    func post(_ input: ReplicaInput) { mailbox.post(input) }
-
     /// Adds an input that only the replica's own thread may handle, because it takes long or stops the replica.
     func postReserved(_ input: ReplicaInput) {
         isReserved.store(true, ordering: .sequentiallyConsistent)

@@ -12,10 +12,7 @@ struct LogLine {
     /// The maximum nesting depth of fields. Deeper values are written as strings.
     private static let maximumDepth = 4
 
-    static var json: LogLine { LogLine(isJSON: true) }
-    static var console: LogLine { LogLine(isJSON: false) }
-
-    private init(isJSON: Bool) {
+    init(isJSON: Bool) {
         self.isJSON = isJSON
         if isJSON { out.add("{") }
     }
@@ -39,7 +36,7 @@ struct LogLine {
         var kept = out.copy[..<(limit * 3 / 8)]
         while let last = kept.last, last & 0x80 != 0 { kept = kept.dropLast() }
         let dropped = out.count - kept.count
-        var line = isJSON ? LogLine.json : LogLine.console
+        var line = LogLine(isJSON: isJSON)
         line.field("level", "warn")
         line.field("msg", "record too long, \(dropped) bytes left out")
         line.field("start", String(decoding: kept, as: UTF8.self))

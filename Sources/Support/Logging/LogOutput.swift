@@ -1,9 +1,7 @@
+import Glibc
 import Logging
+import MoonraftText
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// The destination of log records: one or more file descriptors. Each record is written with one system call.
 ///
@@ -115,11 +113,7 @@ package struct StructuredLogHandler: LogHandler {
         if let provided = metadataProvider?.get() { fields.merge(provided) { $1 } }
         if let given = event.metadata { fields.merge(given) { $1 } }
         if let error = event.error { fields["error"] = .string("\(error)") }
-        var line: LogLine
-        switch format {
-        case .json: line = .json
-        case .console: line = .console
-        }
+        var line = LogLine(isJSON: format == .json)
         line.field("level", event.level.etcdName)
         line.field("ts", Self.text(now()))
         line.field("logger", label)
@@ -138,16 +132,7 @@ package struct StructuredLogHandler: LogHandler {
     }
 
     private static func text(_ time: timespec) -> String {
-        var seconds = time.tv_sec
-        var parts = tm()
-        gmtime_r(&seconds, &parts)
-        func pad(_ number: some BinaryInteger, _ width: Int) -> String {
-            let digits = String(number)
-            return String(repeating: "0", count: max(0, width - digits.count)) + digits
-        }
-        let date = "\(pad(parts.tm_year + 1900, 4))-\(pad(parts.tm_mon + 1, 2))-\(pad(parts.tm_mday, 2))"
-        let clock = "\(pad(parts.tm_hour, 2)):\(pad(parts.tm_min, 2)):\(pad(parts.tm_sec, 2))"
-        return "\(date)T\(clock).\(pad(time.tv_nsec / 1000, 6))Z"
+        Timestamp.rfc3339(microseconds: Int64(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)) ?? ""
     }
 }
 

@@ -14,7 +14,7 @@ package struct Exposition: Sendable {
 
     /// Starts a metric family.
     package mutating func family(_ name: String, _ type: MetricType, _ help: String) {
-        append("# HELP \(name) \(Self.escapeHelp(help))\n# TYPE \(name) \(type.rawValue)\n")
+        append("# HELP \(name) \(Self.escape(help, quotes: false))\n# TYPE \(name) \(type.rawValue)\n")
     }
 
     /// Writes a sample of the current family.
@@ -26,7 +26,7 @@ package struct Exposition: Sendable {
             append(index == 0 ? "{" : ",")
             append(label.0)
             append("=\"")
-            append(Self.escapeLabel(label.1))
+            append(Self.escape(label.1, quotes: true))
             append("\"")
         }
         append(labels.isEmpty ? " " : "} ")
@@ -78,31 +78,14 @@ package struct Exposition: Sendable {
         return "\(value)"
     }
 
-    private static func hasSpecialBytes(_ value: String) -> Bool {
-        var value = value
-        return value.withUTF8 { $0.contains { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A } }
-    }
-
-    static func escapeLabel(_ value: String) -> String {
-        guard hasSpecialBytes(value) else { return value }
+    /// Label values escape quotes too; help texts do not.
+    private static func escape(_ value: String, quotes: Bool) -> String {
+        guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else { return value }
         var out = ""
         for character in value.unicodeScalars {
             switch character {
             case "\\": out += "\\\\"
-            case "\"": out += "\\\""
-            case "\n": out += "\\n"
-            default: out.unicodeScalars.append(character)
-            }
-        }
-        return out
-    }
-
-    static func escapeHelp(_ value: String) -> String {
-        guard hasSpecialBytes(value) else { return value }
-        var out = ""
-        for character in value.unicodeScalars {
-            switch character {
-            case "\\": out += "\\\\"
+            case "\"" where quotes: out += "\\\""
             case "\n": out += "\\n"
             default: out.unicodeScalars.append(character)
             }

@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// The text forms of durations, sizes, numbers and Booleans: how settings are written and printed.
 package enum SettingText {

@@ -91,16 +91,3 @@ int ctls_peer_is_valid_for(const ctls_session *session, const char *host) {
     X509 *leaf = SSL_get0_peer_certificate(session->ssl);
     return leaf ? ctls_host_matches(leaf, host) : 0;
 }
-
-void ctls_peer_dns_names(
-    const ctls_session *session, void *user, void (*found)(void *user, const char *name, size_t length)) {
-    X509 *leaf = SSL_get0_peer_certificate(session->ssl);
-    GENERAL_NAMES *names = leaf ? X509_get_ext_d2i(leaf, NID_subject_alt_name, NULL, NULL) : NULL;
-    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
-        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
-        if (name->type != GEN_DNS) continue;
-        const ASN1_IA5STRING *text = name->d.dNSName;
-        found(user, (const char *)ASN1_STRING_get0_data(text), (size_t)ASN1_STRING_length(text));
-    }
-    GENERAL_NAMES_free(names);
-}

@@ -128,16 +128,9 @@ struct Hello: Equatable {
         return writer.bytes
     }
 
-    init(
-        purpose: PeerPurpose, sender: PeerIdentity, targetID: NodeID, members: [Member] = [],
-        rejection: Rejection? = nil
-    ) {
-        self.purpose = purpose
-        self.sender = sender
-        self.targetID = targetID
-        self.members = members
-        self.rejection = rejection
-    }
+}
+
+extension Hello {
 
     /// - Parameter isRejection: whether the frame is a rejection.
     init(decoding bytes: UnsafeRawBufferPointer, isRejection: Bool) throws(HelloError) {

@@ -88,24 +88,9 @@ final class PeerHub: @unchecked Sendable {
         for connection in accepted.values { connection.membershipChanged(context.directory, at: now) }
     }
 
-    func setPlugins(_ plugins: [String], digest: String) {
-        context.identity.plugins = plugins
-        context.identity.pluginDigest = digest
-        for link in links.values { link.resendHello() }
-    }
-
-    func setFeeds(_ feeds: [String]) {
-        context.identity.feeds = feeds
-        for link in links.values { link.resendHello() }
-    }
-
-    func setRates(_ rates: [String]) {
-        context.identity.rates = rates
-        for link in links.values { link.resendHello() }
-    }
-
-    func setBackups(_ backups: [String]) {
-        context.identity.backups = backups
+    /// Changes what this member tells the others about itself, and tells them.
+    func updateIdentity(_ change: (inout PeerIdentity) -> Void) {
+        change(&context.identity)
         for link in links.values { link.resendHello() }
     }
 

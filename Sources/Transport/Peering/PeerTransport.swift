@@ -95,22 +95,22 @@ package final class PeerTransport: Sendable {
 
     /// Reports to the other members which plugins this member now runs (`PeerIdentity`).
     package func setPlugins(_ plugins: [String], digest: String) {
-        loop.execute { [hub] in hub.setPlugins(plugins, digest: digest) }
+        loop.execute { [hub] in hub.updateIdentity { ($0.plugins, $0.pluginDigest) = (plugins, digest) } }
     }
 
     /// Reports to the other members how far this one has delivered events (`PeerIdentity`).
     package func setFeeds(_ feeds: [String]) {
-        loop.execute { [hub] in hub.setFeeds(feeds) }
+        loop.execute { [hub] in hub.updateIdentity { $0.feeds = feeds } }
     }
 
     /// Reports to the other members how many requests this member's plugins have allowed (`PeerIdentity`).
     package func setRates(_ rates: [String]) {
-        loop.execute { [hub] in hub.setRates(rates) }
+        loop.execute { [hub] in hub.updateIdentity { $0.rates = rates } }
     }
 
     /// Reports this member's newest known backup to the other members (`PeerIdentity`).
     package func setBackups(_ backups: [String]) {
-        loop.execute { [hub] in hub.setBackups(backups) }
+        loop.execute { [hub] in hub.updateIdentity { $0.backups = backups } }
     }
 
     /// Sends messages in order, or drops them (`PeerConfiguration.maxQueuedMessages`). On the event loop, outside

@@ -25,12 +25,7 @@ package enum SnapshotFileName {
     static func isLeftover(_ name: String) -> Bool { name.hasSuffix(partial) }
 
     private static func name(_ metadata: SnapshotMetadata) -> String {
-        "\(padded(metadata.term))-\(padded(metadata.index))"
-    }
-
-    private static func padded(_ number: UInt64) -> String {
-        let digits = hex(number)
-        return String(repeating: "0", count: 16 - digits.count) + digits
+        "\(SortableNumber.text(metadata.term))-\(SortableNumber.text(metadata.index))"
     }
 }
 

@@ -1,8 +1,5 @@
 import CMoonraftNGHTTP2
-
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// Whether two byte ranges of equal length hold the same bytes.
 @inline(__always)

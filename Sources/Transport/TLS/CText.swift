@@ -1,10 +1,7 @@
 // Converts strings and bytes to and from C.
 
 import CMoonraftTLS
-
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 extension [UInt8] {
     func withBytes<Result>(_ body: (ctls_bytes) throws -> Result) rethrows -> Result {

@@ -1,10 +1,7 @@
 import CMoonraftSupport
+import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Threads that compute handshakes, so that no event loop does.
 ///

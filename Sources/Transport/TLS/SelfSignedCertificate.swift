@@ -1,8 +1,5 @@
 import CMoonraftTLS
-
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// A certificate that the node generates for itself, for `auto-tls`. Both parts are in PEM.
 package struct SelfSignedCertificate: Sendable {

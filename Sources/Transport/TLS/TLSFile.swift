@@ -1,9 +1,6 @@
 import CMoonraftSupport
 import CMoonraftTLS
-
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// The files of a context. An empty path means that there is none.
 package struct TLSFiles: Sendable, Equatable {

@@ -128,17 +128,4 @@ package struct TLSPeerCertificate: ~Copyable {
     package var hasHosts: Bool { ctls_peer_has_hosts(handle) != 0 }
 
     package func isValid(for host: String) -> Bool { ctls_peer_is_valid_for(handle, host) != 0 }
-
-    /// The host names in it, wildcards included.
-    package var hostNames: [String] {
-        var names: [String] = []
-        withUnsafeMutablePointer(to: &names) { names in
-            ctls_peer_dns_names(handle, names) { user, name, length in
-                guard let user else { return }
-                let bytes = UnsafeRawBufferPointer(start: name, count: length)
-                user.assumingMemoryBound(to: [String].self).pointee.append(String(decoding: bytes, as: UTF8.self))
-            }
-        }
-        return names
-    }
 }

@@ -133,7 +133,7 @@ final class TestServer {
     }
 
     func client(_ configuration: RPCClientConfiguration = .init()) throws -> RPCClient {
-        try RPCClient.connectAndWait(host: "127.0.0.1", port: port, configuration: configuration)
+        try RPCClient.connect(host: "127.0.0.1", port: port, configuration: configuration).wait()
     }
 
     /// Runs `body` while the first loop stands still. The server then finds all that `body` has sent at once, so none

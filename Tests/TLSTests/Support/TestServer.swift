@@ -53,7 +53,7 @@ final class TestServer {
 
     /// Connects with TLS, or without if there are no options.
     func client(_ options: TLSContext.Options?, host: String = "node.test") throws -> RPCClient {
-        guard let options else { return try RPCClient.connectAndWait(host: "127.0.0.1", port: port) }
+        guard let options else { return try RPCClient.connect(host: "127.0.0.1", port: port).wait() }
         let context = try TLSContext(options)
         var transport = TLSTransport(.client, on: HandshakeThreads(count: 1)) { context }
         transport.host = host

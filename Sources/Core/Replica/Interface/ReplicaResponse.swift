@@ -47,9 +47,4 @@ package enum ReplicaResponse: Sendable {
 package struct PendingResponse: Sendable {
     package let waiter: any ResponseWaiter
     package let response: ReplicaResponse
-
-    package init(waiter: any ResponseWaiter, response: ReplicaResponse) {
-        self.waiter = waiter
-        self.response = response
-    }
 }

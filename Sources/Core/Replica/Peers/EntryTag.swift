@@ -22,15 +22,9 @@ package struct EntryTag: Sendable, Hashable {
     package init?(_ bytes: some Collection<UInt8>) {
         guard bytes.count >= Self.size else { return nil }
         var words: (UInt64, UInt64) = (0, 0)
-        for (position, byte) in bytes.prefix(Self.size).enumerated() {
-            if position < 8 {
-                words.0 |= UInt64(byte) << UInt64(8 * position)
-            } else {
-                words.1 |= UInt64(byte) << UInt64(8 * (position - 8))
-            }
-        }
-        run = words.0
-        number = words.1
+        withUnsafeMutableBytes(of: &words) { $0.copyBytes(from: bytes.prefix(Self.size)) }
+        run = UInt64(littleEndian: words.0)
+        number = UInt64(littleEndian: words.1)
     }
 
     package var bytes: [UInt8] {

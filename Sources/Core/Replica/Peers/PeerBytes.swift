@@ -100,7 +100,6 @@ struct PeerReader {
             result |= UInt64(byte & 0x7F) &<< shift
             if byte < 0x80 { return result }
             shift &+= 7
-            if shift > 63 { throw .numberTooLarge }
         }
         throw .truncated
     }

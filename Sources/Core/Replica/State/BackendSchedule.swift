@@ -25,8 +25,6 @@ struct BackendSchedule {
     /// Waiters whose deletions or state are in the commit in progress.
     var committingWaiters: [PendingResponse] = []
 
-    init(releasedIndex: LogIndex) { self.releasedIndex = releasedIndex }
-
     var pendingBytes: Int { unfrozenBytes + frozenBytes }
 
     mutating func applied(bytes: Int) {

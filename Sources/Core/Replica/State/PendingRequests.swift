@@ -86,6 +86,8 @@ struct PendingRequests {
             case proposal(QueuedProposal)
             case question(LeaderQuery, any ResponseWaiter)
             case changes([MembershipChange], any ResponseWaiter)
+
+            var isQuestion: Bool { if case .question = self { true } else { false } }
         }
 
         var kind: Kind
@@ -97,6 +99,14 @@ struct PendingRequests {
     mutating func add(_ number: UInt64, _ kind: Tagged.Kind, term: Term, since: UInt64) {
         tagged[number] = Tagged(kind: kind, term: term, since: since)
         taggedOrder.append(number)
+    }
+
+    mutating func park(_ kind: Tagged.Kind, since: UInt64) {
+        switch kind {
+        case .proposal(let queued): parked.append(.proposal(queued))
+        case .question(let question, let waiter): parked.append(.question(question, waiter, since: since))
+        case .changes(let changes, let waiter): parked.append(.changes(changes, waiter, since: since))
+        }
     }
 
     /// Removes and returns the requests that were sent to leaders of terms before `term` and satisfy `condition`,

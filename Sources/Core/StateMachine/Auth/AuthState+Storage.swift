@@ -6,11 +6,6 @@ extension AuthState {
     /// The changes of the backend that lead from `old` to this state, in order.
     func changes(since old: AuthState) -> [BucketChange] {
         if old == self { return [] }
-        func value(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
-            var writer = ByteWriter(capacity: 128)
-            write(&writer)
-            return writer.bytes
-        }
         var changes = [
             BucketChange(bucket: .auth, key: [UInt8](StateKey.authEnabled.utf8), value: [isEnabled ? 1 : 0]),
             BucketChange(
@@ -18,12 +13,12 @@ extension AuthState {
         ]
         let roleNames = Set(old.roles.keys).union(roles.keys).filter { old.roles[$0] != roles[$0] }
         for name in roleNames.sorted() {
-            let role = roles[name].map { role in value { role.encode(into: &$0) } }
+            let role = roles[name].map { ByteWriter.encode($0.encode) }
             changes.append(BucketChange(bucket: .authRoles, key: [UInt8](name.text.utf8), value: role))
         }
         let userNames = Set(old.users.keys).union(users.keys).filter { old.users[$0] != users[$0] }
         for name in userNames.sorted() {
-            let user = users[name].map { user in value { user.encode(into: &$0) } }
+            let user = users[name].map { ByteWriter.encode($0.encode) }
             changes.append(BucketChange(bucket: .authUsers, key: [UInt8](name.text.utf8), value: user))
         }
         return changes

@@ -1,8 +1,6 @@
 // Users and roles. The rules and their errors are etcd's (server/auth/store.go). The state only changes when commands
 // are applied, so all members have the same.
 
-import MoonraftKVCodec
-
 /// All users and roles, and whether requests are checked against them. An immutable copy can be read on any thread.
 package struct AuthState: Sendable, Equatable {
     /// The name of the user and the role that administrate the cluster.

@@ -1,4 +1,3 @@
-import MoonraftKVCodec
 import MoonraftMVCC
 
 /// A migration from etcd that is in progress. While there is one, the cluster serves no clients.

@@ -17,11 +17,7 @@ extension PluginState {
         if old.changes == changes { return [] }
         var written: [BucketChange] = []
         func add(_ key: String, _ write: ((inout ByteWriter) -> Void)?) {
-            let value = write.map { write in
-                var writer = ByteWriter(capacity: 128)
-                write(&writer)
-                return writer.bytes
-            }
+            let value = write.map { ByteWriter.encode($0) }
             written.append(BucketChange(bucket: .plugins, key: [UInt8](key.utf8), value: value))
         }
         add(Self.numbersKey, encodeNumbers)

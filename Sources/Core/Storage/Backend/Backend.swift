@@ -58,15 +58,7 @@ package final class Backend: Sendable {
         _ path: String, _ configuration: BackendConfiguration
     ) throws(BackendError) -> BackendEnvironment {
         let environment = try BackendEnvironment(path: path, configuration: configuration)
-        let transaction = try environment.begin(writing: true)
-        do throws(BackendError) {
-            try environment.openBuckets(transaction)
-            try checkFormat(environment, transaction)
-        } catch {
-            mdb_txn_abort(transaction)
-            throw error
-        }
-        try environment.check(mdb_txn_commit(transaction), "commit to")
+        try environment.openBuckets { transaction throws(BackendError) in try checkFormat(environment, transaction) }
         return environment
     }
 
@@ -208,20 +200,12 @@ package final class Backend: Sendable {
     }
 
     /// Writes a consistent copy to a new file with mode 0600. A directory that contains this file as `data.mdb` can
-    /// be opened as a backend.
-    ///
-    /// - Parameter durable: syncs the file; the caller syncs the directory. A copy that is only sent and then
-    ///   removed does not need this, and syncing it would delay the log.
-    package func copy(
-        toFile path: String, compacting: Bool, durable: Bool = true
-    ) throws(BackendError) {
+    /// be opened as a backend. The file is not synced.
+    package func copy(toFile path: String, compacting: Bool) throws(BackendError) {
         let disk = PosixDisk()
         let file = try onBackendDisk { () throws(DiskError) in try disk.open(path, .createNew) }
         do throws(BackendError) {
             try copy(toDescriptor: file.descriptor, compacting: compacting)
-            if durable {
-                try onBackendDisk { () throws(DiskError) in try disk.synchronize(file) }
-            }
         } catch {
             try? disk.close(file)
             try? disk.remove(path)

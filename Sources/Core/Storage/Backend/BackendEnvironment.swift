@@ -64,15 +64,25 @@ final class BackendEnvironment: @unchecked Sendable {
     }
 
     /// Opens or creates all buckets. Called once, before the environment is used.
-    func openBuckets(_ transaction: OpaquePointer) throws(BackendError) {
+    ///
+    /// - Parameter prepare: runs afterwards, in the same transaction.
+    func openBuckets(prepare: (OpaquePointer) throws(BackendError) -> Void = { _ in }) throws(BackendError) {
         precondition(handles.isEmpty, "buckets are opened once")
-        for bucket in BackendBucket.allCases {
-            var handle: MDB_dbi = 0
-            try check(
-                mdb_dbi_open(transaction, bucket.name, UInt32(MDB_CREATE), &handle),
-                "open bucket \(bucket.name) of")
-            handles.append(handle)
+        let transaction = try begin(writing: true)
+        do throws(BackendError) {
+            for bucket in BackendBucket.allCases {
+                var handle: MDB_dbi = 0
+                try check(
+                    mdb_dbi_open(transaction, bucket.name, UInt32(MDB_CREATE), &handle),
+                    "open bucket \(bucket.name) of")
+                handles.append(handle)
+            }
+            try prepare(transaction)
+        } catch {
+            mdb_txn_abort(transaction)
+            throw error
         }
+        try check(mdb_txn_commit(transaction), "commit to")
     }
 }
 
@@ -95,9 +105,12 @@ extension BackendEnvironment {
     }
 
     func scan(
-        _ cursor: OpaquePointer, _ bucket: BackendBucket, from start: UnsafeRawBufferPointer?,
+        _ transaction: OpaquePointer, _ bucket: BackendBucket, from start: UnsafeRawBufferPointer?,
         _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) {
+        var cursor: OpaquePointer?
+        try check(mdb_cursor_open(transaction, handles[bucket.rawValue], &cursor), "read bucket \(bucket.name) of")
+        defer { mdb_cursor_close(cursor) }
         var key = MDB_val()
         var value = MDB_val()
         var operation = MDB_FIRST

@@ -35,8 +35,8 @@ extension BackendFileWalker {
             }
             guard node.flags & Self.namedDatabase == 0 else { throw fault("holds a bucket") }
             if let last {
-                guard Self.precedes(page, last, node.key) else { throw fault("keys do not ascend") }
-            } else if let from, Self.compare(page, node.key, from) < 0 {
+                guard page[last].lexicographicallyPrecedes(page[node.key]) else { throw fault("keys do not ascend") }
+            } else if let from, page[node.key].lexicographicallyPrecedes(from) {
                 throw fault("a key lies outside of the page's range")
             }
             last = node.key
@@ -45,7 +45,7 @@ extension BackendFileWalker {
                 try checkLongValue(tree, first: Self.u64(page, node.key.upperBound), byteCount: node.dataBytes, fault)
             }
         }
-        if let last, let below, Self.compare(page, last, below) >= 0 {
+        if let last, let below, !page[last].lexicographicallyPrecedes(below) {
             throw fault("a key lies outside of the page's range")
         }
     }
@@ -72,11 +72,7 @@ extension BackendFileWalker {
         }
         for number in first..<(first + needed) { try visit(number, from: tree.name) }
         var head: (UInt64, UInt64) = (0, 0)
-        var caught: BackendFileError?
-        withUnsafeMutableBytes(of: &head) { head in
-            do throws(BackendFileError) { try file.read(first, into: head) } catch { caught = error }
-        }
-        if let caught { throw caught }
+        try withUnsafeMutableBytes(of: &head) { head throws(BackendFileError) in try file.read(first, into: head) }
         // The page number; then the flags in bytes 2 and 3 and the number of pages in bytes 4 to 7.
         guard head.0.littleEndian == first, head.1.littleEndian >> 16 & 0xFFFF == 4,
             head.1.littleEndian >> 32 == needed
@@ -96,26 +92,5 @@ extension BackendFileWalker {
 
     private static func u64(_ page: UnsafeRawBufferPointer, _ offset: Int) -> UInt64 {
         page.loadUnaligned(fromByteOffset: offset, as: UInt64.self).littleEndian
-    }
-
-    private static func precedes(_ page: UnsafeRawBufferPointer, _ first: Range<Int>, _ second: Range<Int>) -> Bool {
-        let shared = min(first.count, second.count)
-        for position in 0..<shared {
-            let (left, right) = (page[first.lowerBound + position], page[second.lowerBound + position])
-            if left != right { return left < right }
-        }
-        return first.count < second.count
-    }
-
-    /// Negative, zero or positive when the key on the page sorts before, equals or sorts after `other`.
-    private static func compare(
-        _ page: UnsafeRawBufferPointer, _ key: Range<Int>, _ other: ArraySlice<UInt8>
-    ) -> Int {
-        let shared = min(key.count, other.count)
-        for position in 0..<shared {
-            let (left, right) = (page[key.lowerBound + position], other[other.startIndex + position])
-            if left != right { return Int(left) - Int(right) }
-        }
-        return key.count - other.count
     }
 }

@@ -27,8 +27,6 @@ package final class BackendReader: @unchecked Sendable {
     private let phase: Atomic<UInt8>
     private var environment: BackendEnvironment?
     private var transaction: OpaquePointer?
-    /// Cursors that later scans reuse, by bucket.
-    private var cursors: [OpaquePointer?] = []
     /// True between `renew` and `reset`. Only the reader's thread uses it.
     package private(set) var isActive = false
 
@@ -56,16 +54,9 @@ package final class BackendReader: @unchecked Sendable {
         mdb_txn_reset(transaction)
         self.environment = environment
         self.transaction = transaction
-        cursors = Array(repeating: nil, count: BackendBucket.allCases.count)
     }
 
     private func close() {
-        for cursor in cursors {
-            if let cursor {
-                mdb_cursor_close(cursor)
-            }
-        }
-        cursors = []
         if let transaction { mdb_txn_abort(transaction) }
         transaction = nil
         environment = nil
@@ -146,24 +137,7 @@ package final class BackendReader: @unchecked Sendable {
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) {
         let (environment, transaction) = used
-        var cursor = cursors[bucket.rawValue]
-        // Take the cursor out while it is in use. A nested scan of the same bucket then gets its own.
-        cursors[bucket.rawValue] = nil
-        let code =
-            cursor == nil
-            ? mdb_cursor_open(transaction, environment.handles[bucket.rawValue], &cursor)
-            : mdb_cursor_renew(transaction, cursor)
-        guard code == 0, let cursor else {
-            mdb_cursor_close(cursor)
-            throw BackendError(code, "read bucket \(bucket.name) of", environment)
-        }
-        defer {
-            if let other = cursors[bucket.rawValue] {
-                mdb_cursor_close(other)
-            }
-            cursors[bucket.rawValue] = cursor
-        }
-        try environment.scan(cursor, bucket, from: start, body)
+        try environment.scan(transaction, bucket, from: start, body)
     }
 
     /// The number of keys in a bucket.

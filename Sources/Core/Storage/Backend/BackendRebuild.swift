@@ -7,8 +7,6 @@
 // Then a rename puts the new file in the old one's place, as with a received snapshot. It holds exactly the last
 // commit. After a crash before that, the next start removes the new file.
 
-import CMoonraftLMDB
-
 /// One rebuild. Used by one thread at a time; the writer's thread does the last steps.
 package final class BackendRebuild: @unchecked Sendable {
     // Unchecked: the copying thread hands it over to the writer's thread.
@@ -29,14 +27,7 @@ package final class BackendRebuild: @unchecked Sendable {
         let directory = directory
         try onBackendDisk { () throws(DiskError) in try PosixDisk().createDirectory(directory) }
         let environment = try BackendEnvironment(path: directory, configuration: backend.configuration)
-        let transaction = try environment.begin(writing: true)
-        do throws(BackendError) {
-            try environment.openBuckets(transaction)
-        } catch {
-            mdb_txn_abort(transaction)
-            throw error
-        }
-        try environment.check(mdb_txn_commit(transaction), "commit to")
+        try environment.openBuckets()
         self.environment = environment
     }
 

@@ -47,14 +47,10 @@ package final class BackendSnapshot: ByteSource {
         _ file: DiskFile, pageBytes: Int, of transactionID: UInt64
     ) throws(BackendError) -> [UInt8] {
         for page in 0..<2 {
-            var bytes = [UInt8](repeating: 0, count: pageBytes)
-            let count = try onBackendDisk { () throws(DiskError) in
-                try bytes.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
-                    try PosixDisk().read(
-                        file, at: UInt64(page * pageBytes), into: UnsafeMutableRawBufferPointer(buffer))
-                }
+            let bytes = try onBackendDisk { () throws(DiskError) in
+                try PosixDisk().read(file, at: UInt64(page * pageBytes), count: pageBytes)
             }
-            guard count == pageBytes,
+            guard bytes.count == pageBytes,
                 PageBytes(bytes: bytes).u64(transactionOffset) == transactionID
             else { continue }
             var both = bytes + bytes

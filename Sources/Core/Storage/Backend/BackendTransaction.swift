@@ -4,13 +4,10 @@ import CMoonraftLMDB
 package final class BackendTransaction {
     private let environment: BackendEnvironment
     private var transaction: OpaquePointer?
-    /// Cursors at the end of the buckets that are appended to, by bucket. They save the descent from the root.
-    private var appenders: [OpaquePointer?]
 
     init(_ environment: BackendEnvironment, _ transaction: OpaquePointer) {
         self.environment = environment
         self.transaction = transaction
-        appenders = Array(repeating: nil, count: BackendBucket.allCases.count)
     }
 
     /// Stores a value. With `append` the key must be greater than all keys of the bucket; this is cheaper and fills
@@ -25,15 +22,8 @@ package final class BackendTransaction {
         try check(key)
         var key = MDB_val(key)
         var value = MDB_val(value)
-        let code: Int32
-        if append {
-            code = mdb_cursor_put(try appender(bucket), &key, &value, UInt32(MDB_APPEND))
-            if code == MDB_KEYEXIST {
-                throw .outOfOrder(bucket: bucket)
-            }
-        } else {
-            code = mdb_put(pointer, handle(bucket), &key, &value, 0)
-        }
+        let code = mdb_put(pointer, handle(bucket), &key, &value, append ? UInt32(MDB_APPEND) : 0)
+        if code == MDB_KEYEXIST { throw .outOfOrder(bucket: bucket) }
         try environment.check(code, "write bucket \(bucket.name) of")
     }
 
@@ -54,10 +44,6 @@ package final class BackendTransaction {
 
     /// Removes all keys of a bucket.
     package func clear(_ bucket: BackendBucket) throws(BackendError) {
-        if let cursor = appenders[bucket.rawValue] {
-            mdb_cursor_close(cursor)
-            appenders[bucket.rawValue] = nil
-        }
         try environment.check(
             mdb_drop(pointer, handle(bucket), 0), "clear bucket \(bucket.name) of")
     }
@@ -67,22 +53,6 @@ package final class BackendTransaction {
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
         try environment.get(pointer, bucket, key)
-    }
-
-    /// Calls `body` with keys and values in key order, starting at `start`, until it returns false or the bucket
-    /// ends. The body must not change the bucket.
-    package func scan(
-        _ bucket: BackendBucket, from start: UnsafeRawBufferPointer? = nil,
-        _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
-    ) throws(BackendError) {
-        var cursor: OpaquePointer?
-        try environment.check(
-            mdb_cursor_open(pointer, handle(bucket), &cursor), "read bucket \(bucket.name) of")
-        guard let cursor else {
-            preconditionFailure("LMDB opened a cursor without giving it")
-        }
-        defer { mdb_cursor_close(cursor) }
-        try environment.scan(cursor, bucket, from: start, body)
     }
 
     // MARK: - End
@@ -97,12 +67,6 @@ package final class BackendTransaction {
     }
 
     private func end() -> OpaquePointer {
-        for cursor in appenders {
-            if let cursor {
-                mdb_cursor_close(cursor)
-            }
-        }
-        appenders = []
         let ended = pointer
         transaction = nil
         return ended
@@ -125,21 +89,5 @@ package final class BackendTransaction {
         guard key.count >= 1, key.count <= BackendBucket.maxKeyBytes else {
             throw .keySize(bytes: key.count)
         }
-    }
-
-    private func appender(_ bucket: BackendBucket) throws(BackendError) -> OpaquePointer {
-        let transaction = pointer
-        if let cursor = appenders[bucket.rawValue] {
-            return cursor
-        }
-        var cursor: OpaquePointer?
-        try environment.check(
-            mdb_cursor_open(transaction, handle(bucket), &cursor),
-            "write bucket \(bucket.name) of")
-        guard let cursor else {
-            preconditionFailure("LMDB opened a cursor without giving it")
-        }
-        appenders[bucket.rawValue] = cursor
-        return cursor
     }
 }

@@ -65,6 +65,16 @@ package protocol Disk: AnyObject {
 }
 
 extension Disk {
+    /// Reads `count` bytes, or fewer if the file ends first.
+    package func read(_ file: DiskFile, at offset: UInt64, count: Int) throws(DiskError) -> [UInt8] {
+        var bytes = [UInt8](repeating: 0, count: count)
+        let filled = try bytes.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
+            try read(file, at: offset, into: UnsafeMutableRawBufferPointer(buffer))
+        }
+        bytes.removeLast(count - filled)
+        return bytes
+    }
+
     /// Writes an array. Meant for headers and other small data.
     package func write(
         _ file: DiskFile, at offset: UInt64, _ bytes: [UInt8]

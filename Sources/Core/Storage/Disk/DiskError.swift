@@ -59,7 +59,7 @@ extension DiskError: CustomStringConvertible {
     package var description: String {
         switch reason {
         case .system(let code):
-            return "cannot \(operation.rawValue) \"\(path)\": \(Self.text(of: code)) (errno \(code))"
+            return "cannot \(operation.rawValue) \"\(path)\": \(String(cString: strerror(code))) (errno \(code))"
         case .held(let holder):
             let who = holder.map { "process \($0)" } ?? "another process"
             return "cannot lock \"\(path)\": \(who) is using this data directory"
@@ -84,16 +84,6 @@ extension DiskError: CustomStringConvertible {
         case .snapshotTooOld:
             return "cannot \(operation.rawValue) \"\(path)\": the database has grown too much since the snapshot "
                 + "was taken"
-        }
-    }
-
-    private static func text(of code: Int32) -> String {
-        var buffer = [CChar](repeating: 0, count: 256)
-        // Glibc's import provides the XSI form, which writes the text into the buffer.
-        _ = strerror_r(code, &buffer, buffer.count)
-        return buffer.withUnsafeBufferPointer { text in
-            let bytes = text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-            return String(decoding: bytes, as: UTF8.self)
         }
     }
 }

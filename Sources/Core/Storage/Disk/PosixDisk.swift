@@ -259,11 +259,8 @@ package final class PosixDisk: Disk, Sendable {
     }
 
     private func readHolder(_ file: DiskFile) -> Int32? {
-        var bytes = [UInt8](repeating: 0, count: 16)
-        let count = bytes.withUnsafeMutableBytes { buffer in
-            (try? read(file, at: 0, into: buffer)) ?? 0
-        }
-        return Int32(String(decoding: bytes.prefix(count).prefix { $0 != 10 }, as: UTF8.self))
+        let bytes = (try? read(file, at: 0, count: 16)) ?? []
+        return Int32(String(decoding: bytes.prefix { $0 != 10 }, as: UTF8.self))
     }
 
     private static func position(

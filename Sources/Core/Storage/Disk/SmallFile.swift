@@ -25,7 +25,7 @@ package struct SmallFile {
         let file = try disk.open(path, .read)
         let bytes: [UInt8]
         do throws(DiskError) {
-            bytes = try content(of: file)
+            bytes = try disk.read(file, at: 0, count: Int(clamping: disk.size(file)))
         } catch {
             try? disk.close(file)
             throw error
@@ -37,14 +37,6 @@ package struct SmallFile {
             throw DiskError(.read, path: path, .wrongChecksum)
         }
         return content
-    }
-
-    private func content(of file: DiskFile) throws(DiskError) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: Int(clamping: try disk.size(file)))
-        let count = try bytes.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
-            try disk.read(file, at: 0, into: UnsafeMutableRawBufferPointer(buffer))
-        }
-        return Array(bytes.prefix(count))
     }
 
     /// Replaces the content. Returns once the new content is durable.

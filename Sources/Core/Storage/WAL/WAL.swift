@@ -146,7 +146,6 @@ package final class WAL {
         }
         encoder.append(entry)
         needsSynchronization = true
-        statistics.entriesAppended &+= 1
         try boundBuffer()
     }
 
@@ -211,7 +210,6 @@ package final class WAL {
             }
         }
         if synchronizes {
-            statistics.synchronizations &+= 1
             needsSynchronization = false
             encoder.durable = UInt32(clamping: writer.offset)
         }
@@ -298,7 +296,6 @@ package final class WAL {
             unwritten = 0..<0
             written = cut.bufferOffset
             statistics.segmentsCut &+= 1
-            statistics.synchronizations &+= 1
         }
         try write(from: written, to: encoder.count)
         encoder.clear()

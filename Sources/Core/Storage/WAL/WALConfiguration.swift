@@ -2,14 +2,12 @@
 package struct WALConfiguration: Sendable {
     /// The size of a segment file in bytes: a multiple of 8 from 512 to 1 GiB. It limits the largest entry
     /// (`maxEntryBytes`), the unused space at the end of the log, and the work of one `truncate`.
-    package var segmentBytes: Int = 64 << 20
+    package var segmentBytes: Int
     /// The maximum number of encoded bytes held before `flush`. When an append reaches this limit, it writes them out
     /// but does not sync them.
-    package var bufferBytes: Int = 4 << 20
+    package var bufferBytes: Int
 
-    package init() {}
-
-    package init(segmentBytes: Int, bufferBytes: Int = 4 << 20) {
+    package init(segmentBytes: Int = 64 << 20, bufferBytes: Int = 4 << 20) {
         self.segmentBytes = segmentBytes
         self.bufferBytes = bufferBytes
     }

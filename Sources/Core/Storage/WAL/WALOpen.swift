@@ -38,7 +38,7 @@ extension WAL {
             let spare = try makeSpare(
                 disk: disk, directory: directory, bytes: configuration.segmentBytes)
             try name(spare, header, disk: disk, directory: directory)
-            try disk.synchronizeDirectory(parent(of: directory))
+            try disk.synchronizeDirectory(parentDirectory(of: directory))
             return spare
         }
         let tag = header.encoded().tag
@@ -82,7 +82,7 @@ extension WAL {
         try onDisk { () throws(DiskError) in
             do throws(DiskError) {
                 try disk.synchronizeDirectory(directory)
-                try disk.synchronizeDirectory(parent(of: directory))
+                try disk.synchronizeDirectory(parentDirectory(of: directory))
             } catch {
                 try? disk.close(tail.writer.file)
                 throw error
@@ -112,13 +112,6 @@ extension WAL {
         if try disk.list(directory).contains(WALFormat.spareName) {
             try disk.remove(directory + "/" + WALFormat.spareName)
         }
-    }
-
-    private static func parent(of path: String) -> String {
-        guard let slash = path.lastIndex(of: "/") else {
-            return "."
-        }
-        return slash == path.startIndex ? "/" : String(path[..<slash])
     }
 
     /// ENOENT. It has the same value on every Linux architecture.

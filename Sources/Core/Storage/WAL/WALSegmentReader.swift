@@ -1,5 +1,3 @@
-import CMoonraftSupport
-
 /// A valid record: tag, offset and bytes match its checksum.
 struct WALRecord {
     let type: WALRecordType

@@ -89,10 +89,7 @@ package struct WALPosition: Equatable, Sendable, CustomStringConvertible {
 
 /// Counters since the log was opened. The caller measures durations, because there is no clock here.
 package struct WALStatistics: Equatable, Sendable {
-    package var entriesAppended: UInt64 = 0
     package var bytesWritten: UInt64 = 0
-    /// Calls of fdatasync on segments.
-    package var synchronizations: UInt64 = 0
     package var segmentsCut: UInt64 = 0
     package var segmentsRecycled: UInt64 = 0
     package var segmentsRemoved: UInt64 = 0

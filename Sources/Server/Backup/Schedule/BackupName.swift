@@ -1,5 +1,3 @@
-import MoonraftRaftCore
-
 /// The name of a backup: `moonraft-CLUSTER-20260131T120000Z-r1234-HISTORY-WRITER.db`, with ids in hexadecimal.
 package struct BackupName: Hashable, Sendable {
     package var cluster: UInt64

@@ -1,7 +1,5 @@
 // Decides which member makes a scheduled backup, when, and which old backups are deleted. Pure.
 
-import MoonraftRaftCore
-
 /// The settings of scheduled backups.
 package struct BackupOptions: Equatable, Sendable {
     /// Empty: this member makes no backups.

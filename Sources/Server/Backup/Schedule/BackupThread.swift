@@ -209,7 +209,7 @@ package final class BackupThread: Sendable {
         try DiskSpace.check(options.directory, for: try backend.sizes().inUseBytes)
         let report: SnapshotReport
         do {
-            try backend.copy(toFile: part, compacting: true, durable: false)
+            try backend.copy(toFile: part, compacting: true)
             try appendDigest(part)
             let file = try BackupFile(part)
             try file.checkDigest()
@@ -252,16 +252,12 @@ package final class BackupThread: Sendable {
         defer { try? disk.close(file) }
         let size = try disk.size(file)
         let hash = RunningHash(.sha256)
-        var chunk = [UInt8](repeating: 0, count: Self.chunkBytes)
         var offset: UInt64 = 0
         while offset < size {
-            let count = try chunk.withUnsafeMutableBytes { bytes in
-                let count = try disk.read(file, at: offset, into: bytes)
-                hash.update(UnsafeRawBufferPointer(rebasing: bytes.prefix(count)))
-                return count
-            }
-            guard count > 0 else { throw DiskError(.read, path: path, .unexpectedEnd) }
-            offset += UInt64(count)
+            let chunk = try disk.read(file, at: offset, count: Self.chunkBytes)
+            guard !chunk.isEmpty else { throw DiskError(.read, path: path, .unexpectedEnd) }
+            hash.update(chunk)
+            offset += UInt64(chunk.count)
         }
         try disk.write(file, at: size, hash.digest.bytes)
         try disk.synchronize(file)

@@ -1,7 +1,6 @@
 // A copy of the backend for a client. The copy is a file without a name, so the system removes it even if this
 // process is killed.
 
-import CMoonraftSupport
 import Glibc
 import MoonraftCryptography
 import MoonraftNode
@@ -98,12 +97,10 @@ package final class BackendCopy {
     /// The next bytes, at most `limit`; empty at the end.
     package func next(_ limit: Int) throws(BackendCopyError) -> [UInt8] {
         let count = Int(min(UInt64(limit), byteCount - offset))
-        var bytes = [UInt8](repeating: 0, count: count)
+        let bytes: [UInt8]
         do throws(DiskError) {
-            let got = try bytes.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
-                try disk.read(file, at: offset, into: UnsafeMutableRawBufferPointer(buffer))
-            }
-            guard got == count else {
+            bytes = try disk.read(file, at: offset, count: count)
+            guard bytes.count == count else {
                 throw DiskError(.read, path: file.path, .unexpectedEnd)
             }
         } catch {

@@ -11,7 +11,6 @@ import CMoonraftSupport
 import Glibc
 import MoonraftBolt
 import MoonraftCryptography
-import MoonraftKVCodec
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -114,11 +113,8 @@ package final class BackupFile {
         }
         begin("Checking the digest")
         let hash = RunningHash(.sha256)
-        var stored: [UInt8] = []
         try forEachChunk { bytes throws(SnapshotError) in hash.update(bytes) }
-        try read(at: dataBytes, count: Int(Self.digestBytes)) { bytes throws(SnapshotError) in
-            stored = [UInt8](bytes)
-        }
+        let stored = try read(at: dataBytes, count: Int(Self.digestBytes))
         let found = hash.digest.bytes
         guard found == stored else {
             throw SnapshotError(
@@ -205,30 +201,22 @@ package final class BackupFile {
     private static let chunkBytes: UInt64 = 1 << 20
 
     private func forEachChunk(
-        _ body: (UnsafeRawBufferPointer) throws(SnapshotError) -> Void
+        _ body: ([UInt8]) throws(SnapshotError) -> Void
     ) throws(SnapshotError) {
         var offset: UInt64 = 0
         while offset < dataBytes {
             let count = min(Self.chunkBytes, dataBytes - offset)
-            try read(at: offset, count: Int(count), body)
+            try body(read(at: offset, count: Int(count)))
             offset += count
             advance(Int(count))
         }
     }
 
-    private func read(
-        at offset: UInt64, count: Int,
-        _ body: (UnsafeRawBufferPointer) throws(SnapshotError) -> Void
-    ) throws(SnapshotError) {
-        var bytes = [UInt8](repeating: 0, count: count)
+    private func read(at offset: UInt64, count: Int) throws(SnapshotError) -> [UInt8] {
         try onDisk { () throws(DiskError) in
-            let got = try bytes.withUnsafeMutableBufferPointer { buffer throws(DiskError) in
-                try disk.read(file, at: offset, into: UnsafeMutableRawBufferPointer(buffer))
-            }
-            guard got == count else { throw DiskError(.read, path: path, .unexpectedEnd) }
-        }
-        try bytes.withUnsafeBufferPointer { buffer throws(SnapshotError) in
-            try body(UnsafeRawBufferPointer(buffer))
+            let bytes = try disk.read(file, at: offset, count: count)
+            guard bytes.count == count else { throw DiskError(.read, path: path, .unexpectedEnd) }
+            return bytes
         }
     }
 }

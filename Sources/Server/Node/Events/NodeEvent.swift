@@ -57,12 +57,6 @@ package struct LeaseEvent: Sendable, Equatable {
     package var id: Int64
     /// Granted time to live in seconds; 0 for revoked and expired leases.
     package var timeToLiveSeconds: Int64
-
-    package init(kind: Kind, id: Int64, timeToLiveSeconds: Int64) {
-        self.kind = kind
-        self.id = id
-        self.timeToLiveSeconds = timeToLiveSeconds
-    }
 }
 
 /// An alarm was raised or cleared. `type` is `AlarmType` on the wire (1 NOSPACE, 2 CORRUPT).
@@ -70,12 +64,6 @@ package struct AlarmEvent: Sendable, Equatable {
     package var raised: Bool
     package var memberID: UInt64
     package var type: Int32
-
-    package init(raised: Bool, memberID: UInt64, type: Int32) {
-        self.raised = raised
-        self.memberID = memberID
-        self.type = type
-    }
 }
 
 /// A change of a member.
@@ -83,11 +71,6 @@ package struct MembershipEvent: Sendable, Equatable {
     package enum Kind: String, Sendable { case added, removed, updated, promoted }
     package var kind: Kind
     package var memberID: UInt64
-
-    package init(kind: Kind, memberID: UInt64) {
-        self.kind = kind
-        self.memberID = memberID
-    }
 }
 
 /// A plugin was loaded, replaced, or failed its checks.

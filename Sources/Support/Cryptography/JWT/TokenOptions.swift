@@ -9,8 +9,6 @@ package struct TokenOptions: Equatable, Sendable {
     package private(set) var privateKeyFile: String?
     /// How long a new token is valid.
     package private(set) var lifetime = Duration.seconds(300)
-    /// Names that etcd ignores with a warning.
-    package private(set) var unknownNames: [String] = []
 
     /// Nil if the value selects simple tokens.
     package init?(authToken value: String) throws(JWTError) {
@@ -48,6 +46,5 @@ package struct TokenOptions: Equatable, Sendable {
             }
             guard lifetime > .zero else { throw JWTError("ttl must be longer than 0") }
         }
-        unknownNames = values.keys.sorted()
     }
 }

@@ -55,9 +55,6 @@ package struct TokenSigner: Sendable {
             keys: [JWTKeySet.Key(id: nil, algorithm: algorithm, material: material)], algorithms: [algorithm])
     }
 
-    /// Whether this member can issue tokens. With only a public key it can just verify them.
-    package var canSign: Bool { signingKey != nil }
-
     /// A token for a user. `now` is in seconds since 1970.
     package func sign(user: String, revision: UInt64, now: Double) throws(JWTError) -> String {
         guard let signingKey else { throw JWTError("without priv-key, tokens can be verified but not signed") }

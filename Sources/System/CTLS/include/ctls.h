@@ -138,10 +138,6 @@ const char *_Nonnull ctls_session_cipher(const ctls_session *_Nonnull session);
 int ctls_peer_has_hosts(const ctls_session *_Nonnull session);
 // Whether it is valid for this host name or address.
 int ctls_peer_is_valid_for(const ctls_session *_Nonnull session, const char *_Nonnull host);
-// Calls `found` for each DNS name in it.
-void ctls_peer_dns_names(
-    const ctls_session *_Nonnull session, void *_Nullable user,
-    void (*_Nonnull found)(void *_Nullable user, const char *_Nonnull name, size_t length));
 
 // ---- certificate files ----
 

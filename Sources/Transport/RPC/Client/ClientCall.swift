@@ -3,11 +3,9 @@ import MoonraftText
 import NIOCore
 
 /// What a stream reports to its owner, on the connection's loop.
-package enum ClientStreamEvent: Sendable {
+enum ClientStreamEvent: Sendable {
     /// A complete response message.
     case message([UInt8])
-    /// The number of unsent bytes has fallen below half of the high-water mark.
-    case writable
     /// The end of the stream. Sent exactly once, with the status and the trailers (or the headers of a
     /// trailers-only response).
     case closed(RPCStatus, trailers: [(name: String, value: String)])
@@ -20,7 +18,6 @@ final class ClientCall {
     var output = OutputQueue()
     var isFinishing = false
     var isDeferred = false
-    var wasOverHighWater = false
     var deadlineTask: Scheduled<Void>?
     /// False when the owner queues messages and reports when it has taken them.
     let consumesAtOnce: Bool
@@ -133,10 +130,6 @@ final class ClientCall {
         let report = event
         event = nil
         report?(.closed(status, trailers: trailers))
-    }
-
-    func noteWritable() {
-        event?(.writable)
     }
 
     /// Ends the call when its stream is gone. `lost` is the status if the server sent none.

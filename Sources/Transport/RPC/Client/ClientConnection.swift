@@ -216,7 +216,6 @@ final class ClientConnection: ChannelInboundHandler, @unchecked Sendable {
     func send(_ call: ClientCall, _ message: [UInt8]) {
         guard call.connection != nil, !call.isFinishing else { return }
         call.output.append(message: message)
-        if call.output.count > configuration.writeBufferHighWaterBytes { call.wasOverHighWater = true }
         wake(call)
     }
 
@@ -338,12 +337,6 @@ final class ClientConnection: ChannelInboundHandler, @unchecked Sendable {
         guard length <= call.output.count else { return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue }
         out.writeBytes(UnsafeRawBufferPointer(start: head, count: 9))
         call.output.drain(length, into: &out)
-        if call.wasOverHighWater,
-            call.output.count <= configuration.writeBufferHighWaterBytes / 2
-        {
-            call.wasOverHighWater = false
-            eventLoop.assumeIsolated().execute { call.noteWritable() }
-        }
         return 0
     }
 

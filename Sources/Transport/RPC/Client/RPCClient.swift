@@ -1,3 +1,4 @@
+import MoonraftText
 import NIOCore
 import NIOPosix
 
@@ -30,7 +31,7 @@ package final class RPCClient: Sendable {
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
         transport: TransportHandlers? = nil
     ) -> EventLoopFuture<RPCClient> {
-        let name = authority ?? (host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)")
+        let name = authority ?? URLParts.authority(host: host, port: port)
         return make(name, configuration, group, transport) { bootstrap in
             bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .connect(host: host, port: port)
@@ -44,17 +45,6 @@ package final class RPCClient: Sendable {
         transport: TransportHandlers? = nil
     ) -> EventLoopFuture<RPCClient> {
         make("localhost", configuration, group, transport) { $0.connect(unixDomainSocketPath: unixPath) }
-    }
-
-    /// Connects over TCP and waits. If this fails, it throws Unavailable with the reason.
-    package static func connectAndWait(
-        host: String, port: Int, configuration: RPCClientConfiguration = .init()
-    ) throws(RPCStatus) -> RPCClient {
-        do {
-            return try connect(host: host, port: port, configuration: configuration).wait()
-        } catch {
-            throw RPCStatus(.unavailable, "connection error: \(error)")
-        }
     }
 
     private static func make(
@@ -103,7 +93,6 @@ package final class RPCClient: Sendable {
             var extra = false
             let call = ClientCall(consumesAtOnce: true) { event in
                 switch event {
-                case .writable: break
                 case .message(let bytes):
                     if response == nil { response = bytes } else { extra = true }
                 case .closed(let status, let trailers):
@@ -141,42 +130,17 @@ package final class RPCClient: Sendable {
 
     // MARK: Streams
 
-    /// Opens a stream. `event` runs on the client's event loop, possibly before the future completes, until
-    /// `.closed`.
-    package func openStream(
-        _ path: String, metadata: [(String, String)] = [], timeout: TimeAmount? = nil,
-        event: @escaping @Sendable (ClientStreamEvent) -> Void
-    ) -> EventLoopFuture<ClientStream> {
-        eventLoop.submit { [connection] in
-            Self.open(connection, path, metadata, timeout, consumesAtOnce: true, event)
-        }
-    }
-
     /// Opens a stream for blocking use and waits until its headers are queued.
     package func openStream(
         _ path: String, metadata: [(String, String)] = [], timeout: TimeAmount? = nil
     ) throws(RPCStatus) -> BlockingStream {
-        let blocking = BlockingStream()
         do {
-            let stream = try eventLoop.submit { [connection] in
-                Self.open(
-                    connection, path, metadata, timeout, consumesAtOnce: false, blocking.received)
+            return try eventLoop.submit { [connection] in
+                BlockingStream(connection, path: path, metadata: metadata, timeout: timeout)
             }.wait()
-            blocking.attach(stream)
         } catch {
             throw RPCStatus(.unavailable, "\(error)")
         }
-        return blocking
-    }
-
-    private static func open(
-        _ connection: ClientConnection, _ path: String, _ metadata: [(String, String)],
-        _ timeout: TimeAmount?, consumesAtOnce: Bool,
-        _ event: @escaping @Sendable (ClientStreamEvent) -> Void
-    ) -> ClientStream {
-        let call = ClientCall(consumesAtOnce: consumesAtOnce, event: event)
-        connection.open(call, path: path, metadata: metadata, timeout: timeout)
-        return ClientStream(connection, NIOLoopBound(call, eventLoop: connection.eventLoop))
     }
 
     // MARK: Lifetime

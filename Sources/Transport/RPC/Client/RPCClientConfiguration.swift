@@ -9,8 +9,6 @@ package struct RPCClientConfiguration: Sendable {
     package var streamWindowBytes = 4 << 20
     package var connectionWindowBytes = 16 << 20
     package var maxHeaderListBytes = 64 << 10
-    /// A blocking `send` waits while a stream has more unsent bytes than this.
-    package var writeBufferHighWaterBytes = 1 << 20
     /// The client pings after this time without input while it has open calls; nil disables pings. etcd rejects
     /// intervals below 5 s.
     package var keepaliveInterval: TimeAmount? = nil

@@ -6,6 +6,8 @@ import NIOCore
 /// With TLS, the TLS handler comes first, so these are decrypted bytes.
 final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, SweptConnection {
     typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+    typealias OutboundOut = ByteBuffer
 
     /// The HTTP/2 preface begins with a method that HTTP/1 does not have.
     private static let prefaceStart: [UInt8] = Array("PRI ".utf8)
@@ -109,9 +111,4 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     func beginDrain() { context?.close(promise: nil) }
 
     func closeNow() { context?.close(promise: nil) }
-}
-
-extension ProtocolSniffer {
-    typealias InboundOut = ByteBuffer
-    typealias OutboundOut = ByteBuffer
 }

@@ -1,10 +1,7 @@
+import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// The services of one event loop. They are built on that loop, so they may capture its state.
 package struct LoopServices {
@@ -148,9 +145,7 @@ package final class RPCServer: Sendable {
 
     /// The sum of the counters of all loops. Waits for each loop. Do not call it on a loop.
     package func statistics() throws -> ServerStatistics {
-        var sum = ServerStatistics(methodCount: 0)
-        for loop in loops { sum.add(try loop.eventLoop.submit { loop.statistics }.wait()) }
-        return sum
+        try statistics(on: group.next()).wait()
     }
 
     /// The same for callers on a loop.

@@ -159,13 +159,13 @@ package struct RPCServerConfiguration: Sendable {
         writeBufferHighWaterBytes = streamBufferBytes
         writeBufferLowWaterBytes = streamBufferBytes / 4
         maxBufferedBytesPerConnection = limits.unreadBytes
-        keepaliveMinInterval = TimeAmount(limit: keepalive.minimumTime)
+        keepaliveMinInterval = TimeAmount(keepalive.minimumTime)
         keepaliveInterval = Self.orNever(keepalive.interval)
         keepaliveTimeout = Self.orNever(keepalive.timeout)
-        handshakeTimeout = TimeAmount(limit: limits.handshakeTimeout)
-        requestReceiveTimeout = TimeAmount(limit: limits.requestTimeout)
+        handshakeTimeout = TimeAmount(limits.handshakeTimeout)
+        requestReceiveTimeout = TimeAmount(limits.requestTimeout)
         idleTimeout = Self.orNever(limits.idleTimeout)
-        drainTimeout = TimeAmount(limit: limits.drainTimeout)
+        drainTimeout = TimeAmount(limits.drainTimeout)
         maxResetBurst = limits.streamResetBurst
         resetsPerSecond = limits.streamResetsPerSecond
         maxControlFrameBurst = limits.controlFrameBurst
@@ -173,15 +173,6 @@ package struct RPCServerConfiguration: Sendable {
     }
 
     private static func orNever(_ duration: Duration) -> TimeAmount {
-        duration == .zero ? .hours(24 * 365) : TimeAmount(limit: duration)
-    }
-}
-
-extension TimeAmount {
-    /// Converts a duration, clamped to 292 years.
-    fileprivate init(limit duration: Duration) {
-        let (seconds, attoseconds) = duration.components
-        let (whole, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-        self = .nanoseconds(overflow ? .max : whole &+ attoseconds / 1_000_000_000)
+        duration == .zero ? .hours(24 * 365) : TimeAmount(duration)
     }
 }

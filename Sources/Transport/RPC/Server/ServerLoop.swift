@@ -242,10 +242,3 @@ protocol SweptConnection: AnyObject {
     func beginDrain()
     func closeNow()
 }
-
-extension Optional {
-    fileprivate mutating func take() -> Wrapped? {
-        defer { self = nil }
-        return self
-    }
-}
