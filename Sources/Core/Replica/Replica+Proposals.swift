@@ -171,7 +171,9 @@ extension Replica {
                 waiting.rejection = (term: raft.term, until: nextTick)
             }
             switch (tagged.kind, response.body) {
-            case (_, .rejected(.leaderChanged)): waiting.park(tagged.kind, since: tagged.since)
+            case (_, .rejected(.leaderChanged)):
+                // It was not appended and never will be, so it can go to the next leader.
+                waiting.park(tagged.kind, since: tagged.since)
             case (_, .rejected(let error)): reject(tagged.kind, error)
             case (.question(.renew, let waiter), .leaseRenewed(let seconds)):
                 respond(waiter, .leaseRenewed(timeToLiveSeconds: seconds))

@@ -65,6 +65,8 @@ extension Replica {
         let allowed = configuration.requestTimeoutMilliseconds &* 1_000_000
         guard now > allowed else { return }
         let deadline = now &- allowed
+        // As in etcd, the error depends on whether a leader was lost while the request waited
+        // (server/etcdserver/v3_server.go, parseProposeCtxErr).
         let error: NodeError = waiting.leaderLostAt > deadline ? .timedOutByLeaderFailure : .timedOut
         var expired: [QueuedProposal] = []
         waiting.entries.expire(before: deadline) { expired.append($0) }

@@ -20,7 +20,7 @@ package final class ApplyDurations: Sendable {
         }
     }
 
-    package subscript(kind: Command.Kind, succeeded: Bool) -> DurationHistogram {
+    package subscript(kind: Command.Kind, succeeded succeeded: Bool) -> DurationHistogram {
         histograms[Int(kind.rawValue) * 2 + (succeeded ? 1 : 0)]
     }
 }

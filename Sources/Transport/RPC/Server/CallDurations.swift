@@ -56,6 +56,12 @@ package struct CallDurations: Sendable {
         package var counts: [UInt64]
         package var sumSeconds: Double
 
+        package init(bounds: [Double], counts: [UInt64], sumSeconds: Double) {
+            self.bounds = bounds
+            self.counts = counts
+            self.sumSeconds = sumSeconds
+        }
+
         package var isEmpty: Bool { counts.allSatisfy { $0 == 0 } }
     }
 
