@@ -115,7 +115,7 @@ let package = Package(
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
-                "MoonraftBackup", "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics",
+                "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics",
                 "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
                 "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
             ],

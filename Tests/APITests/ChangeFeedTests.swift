@@ -85,7 +85,7 @@ import Testing
             for value in ["a", "b", "c"] { #expect(served.call(.put, Encoded.put("k", value, lease: 7)) == .ok) }
             #expect(served.call(.compact, Encoded.compaction(4)) == .ok)
             let source = FeedSource(node: served.node) { fatalError($0) }
-            source.begin(after: 5)
+            source.skip(through: 5)
             let lost = source.read(from: FeedPosition(revision: 2), limit: 9) { _ in true }
             #expect(lost.gap == 2...3 && lost.events.isEmpty && lost.next == FeedPosition(revision: 4))
             let event = try #require(source.read(from: lost.next, limit: 9) { _ in true }.events.first)

@@ -1,6 +1,7 @@
 // Property: the small values that decide about waits, batches and leases have the numbers of docs/plugins/reference.md.
 // Method: tables, with the values on both sides of each limit.
 
+import MoonraftKVCodec
 import MoonraftRPC
 import Testing
 
@@ -205,7 +206,7 @@ import Testing
     @Test func aPrefixEndsAtTheNextKeyOfItsLength() {
         let prefixes: [[UInt8]] = [[], [1], [1, 0xFE], [1, 0xFF], [0xFF, 0xFF]]
         let ends: [[UInt8]] = [[0], [2], [1, 0xFF], [2], [0]]
-        #expect(prefixes.map(KeyMatch.end(ofPrefix:)) == ends)
+        #expect(prefixes.map(KeyRange.prefixEnd) == ends)
     }
 
     @Test func whatAnotherMemberToldCountsForThreeSeconds() {

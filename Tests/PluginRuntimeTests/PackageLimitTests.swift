@@ -239,7 +239,6 @@ import Testing
             let bytes = Array(key.utf8)
             let none = UnsafeRawBufferPointer(start: nil, count: 0)
             #expect(set.selects(.put, key: bytes, rangeEnd: []).isEmpty == !isSelected, "\(key)")
-            #expect(bytes.withUnsafeBytes { set.selects(.put, key: $0) }.isEmpty == !isSelected, "\(key)")
             #expect(bytes.withUnsafeBytes { set.selectsAny(.put, key: $0, rangeEnd: none) } == isSelected, "\(key)")
         }
         #expect(try plugin("", #"match.prefixes = ["/a", ""]"#).matches([], alice))

@@ -96,3 +96,7 @@ func get(_ key: String, end: String = "") -> PluginRequest {
 }
 
 let alice = PluginIdentity(user: "alice", roles: ["writer"], peer: "127.0.0.1:5", source: .plugin)
+
+extension FeedOutcome {
+    var isTaken: Bool { if case .taken = self { true } else { false } }
+}

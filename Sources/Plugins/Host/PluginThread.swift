@@ -248,7 +248,7 @@ package final class PluginThread: Sendable {
                     taken += bytes
                     for record in records {
                         let receipt = plugins.audit(record, isSeen: true)
-                        if !receipt.isOptional { receipts.append(Receipt(receipt, record.stage)) }
+                        if !receipt.isOptional { receipts.append(Receipt(receipt: receipt, stage: record.stage)) }
                     }
                     continue
                 case .lines(let lines):
@@ -257,7 +257,8 @@ package final class PluginThread: Sendable {
                     continue
                 case .record(let record, let done):
                     taken += record.byteCount
-                    receipts.append(Receipt(plugins.audit(record, isSeen: true), record.stage, done))
+                    receipts.append(
+                        Receipt(receipt: plugins.audit(record, isSeen: true), stage: record.stage, waiting: done))
                     continue
                 default: if taken > 0 { finishAudit(plugins, &receipts) }
                 }
@@ -344,16 +345,8 @@ package final class PluginThread: Sendable {
         let receipt: EventHooks.AuditReceipt
         let stage: AuditRecord.Stage
         /// The callback of the waiting request.
-        let waiting: (@Sendable (String?) -> Void)?
+        var waiting: (@Sendable (String?) -> Void)?
 
-        init(
-            _ receipt: EventHooks.AuditReceipt, _ stage: AuditRecord.Stage,
-            _ waiting: (@Sendable (String?) -> Void)? = nil
-        ) {
-            self.receipt = receipt
-            self.stage = stage
-            self.waiting = waiting
-        }
     }
 
     /// Flushes the sinks once for all records since the last flush, then notifies the waiting requests.

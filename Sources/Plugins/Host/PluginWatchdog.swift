@@ -5,7 +5,6 @@
 
 import Logging
 import MoonraftNode
-import MoonraftSettings
 import Synchronization
 
 /// Knows whether the plugin thread can write audit records. No method waits for that thread or for a disk.

@@ -40,10 +40,7 @@ package final class RecentDecisions: Sendable {
     package var isCollecting: Bool { isWatched.load(ordering: .relaxed) }
 
     package func note(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
-        if isCollecting, !decisions.isEmpty { add(decisions, request, identity) }
-    }
-
-    private func add(_ decisions: [DecisionRecord], _ request: PluginRequest, _ identity: PluginIdentity) {
+        guard isCollecting, !decisions.isEmpty else { return }
         let time = Int64(clamping: wallClockNanoseconds() / 1_000_000)
         state.withLock { state in
             for decision in decisions {

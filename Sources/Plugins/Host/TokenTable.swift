@@ -17,19 +17,21 @@ package final class TokenTable: Sendable {
     /// The maximum number of tokens. When it is reached, those that expire soonest are dropped.
     private static let maxTokens = 65_536
 
-    /// Issues a token in etcd's format: 16 letters, a dot and the revision.
+    /// A simple token in etcd's format: 16 random letters, a dot and a number.
+    package static func newToken(_ number: some BinaryInteger) -> String {
+        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz")
+        return String((0..<16).compactMap { _ in letters.randomElement() }) + ".\(number)"
+    }
+
+    /// Issues a token that ends with the revision.
     package func issue(_ identity: PluginIdentity, revision: Int64) -> String {
-        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8)
-        var token: [UInt8] = []
-        var random = SystemRandomNumberGenerator()
-        for _ in 0..<16 { token.append(letters[Int.random(in: 0..<letters.count, using: &random)]) }
-        token += Array(".\(revision)".utf8)
+        let token = Self.newToken(revision)
         let now = monotonicNanoseconds()
         entries.withLock { entries in
             if entries.count >= Self.maxTokens { Self.shrink(&entries, now: now) }
-            entries[token] = Entry(identity: identity, expires: now &+ Self.lifetimeNanoseconds)
+            entries[Array(token.utf8)] = Entry(identity: identity, expires: now &+ Self.lifetimeNanoseconds)
         }
-        return String(decoding: token, as: UTF8.self)
+        return token
     }
 
     /// Returns the owner of a token and extends its lifetime.

@@ -46,7 +46,7 @@ package final class MemorySink: PluginSink {
     package func flush(now: Double) throws(SinkError) {
         defer { batch.removeAll() }
         if let failure = target.failure {
-            chain.restore(written)
+            chain = written
             throw SinkError(failure)
         }
         target.append(batch)

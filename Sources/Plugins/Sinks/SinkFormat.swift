@@ -1,9 +1,6 @@
+import Glibc
 import MoonraftCryptography
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Attributes of a line, set by the plugin or derived from the running hook.
 package struct LineAttributes {

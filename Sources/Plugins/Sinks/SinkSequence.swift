@@ -1,9 +1,6 @@
 import CMoonraftSupport
+import Glibc
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Numbers the audit records that one sink sends to another system, so its receiver can see a gap. A record keeps its
 /// number even if it is lost afterwards. Confined to the sink's thread.

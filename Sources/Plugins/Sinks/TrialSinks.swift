@@ -1,9 +1,6 @@
 import CMoonraftSupport
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Sinks that write nothing. They only check whether the sinks of a set could be opened together, while another set may
 /// still write to them.

@@ -1,4 +1,5 @@
 import MoonraftPluginRuntime
+import MoonraftText
 
 /// Writes Lua values as TOML and JSON, for the bindings and tokens of tests.
 enum LuaText {
@@ -13,7 +14,7 @@ enum LuaText {
             return "\(value)"
         case .string(let bytes):
             guard let text = String(validating: bytes, as: UTF8.self) else { return nil }
-            return quoted(text)
+            return text.quotedForJSON
         case .array(let items):
             var inner: ConfigSchema?
             if case .array(let schema)? = schema?.kind { inner = schema }
@@ -34,28 +35,10 @@ enum LuaText {
                 default: break
                 }
                 guard let part = toml(pair.value, inner) else { return nil }
-                parts.append("\(quoted(pair.key.described)) = \(part)")
+                parts.append("\(pair.key.described.quotedForJSON) = \(part)")
             }
             return "{ \(parts.joined(separator: ", ")) }"
         }
-    }
-
-    static func quoted(_ text: String) -> String {
-        var out = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": out += "\\\""
-            case "\\": out += "\\\\"
-            case "\n": out += "\\n"
-            case "\r": out += "\\r"
-            case "\t": out += "\\t"
-            case _ where scalar.value < 0x20 || scalar.value == 0x7F:
-                let hex = String(scalar.value, radix: 16)
-                out += "\\u" + String(repeating: "0", count: 4 - hex.count) + hex
-            default: out.unicodeScalars.append(scalar)
-            }
-        }
-        return out + "\""
     }
 
     static func json(_ value: LuaValue) -> String {
@@ -64,10 +47,10 @@ enum LuaText {
         case .boolean(let value): value ? "true" : "false"
         case .integer(let value): "\(value)"
         case .number(let value): value.isFinite ? "\(value)" : "null"
-        case .string(let bytes): quoted(String(decoding: bytes, as: UTF8.self))
+        case .string(let bytes): String(decoding: bytes, as: UTF8.self).quotedForJSON
         case .array(let items): "[\(items.map(json).joined(separator: ","))]"
         case .map(let pairs):
-            "{\(pairs.map { "\(quoted($0.key.described)):\(json($0.value))" }.joined(separator: ","))}"
+            "{\(pairs.map { "\($0.key.described.quotedForJSON):\(json($0.value))" }.joined(separator: ","))}"
         }
     }
 }

@@ -20,8 +20,8 @@ package enum PluginReports {
         let mode = needs.isEmpty ? "enforce" : "off"
         let toml = """
             [[plugin]]
-            name = \(LuaText.quoted(manifest.name))
-            path = \(LuaText.quoted(package.directory))
+            name = \(TOMLText.quoted(manifest.name))
+            path = \(TOMLText.quoted(package.directory))
             mode = "\(mode)"
             """
         var environment = PluginEnvironment(configurationDirectory: package.directory, sinkDirectory: package.directory)

@@ -78,7 +78,6 @@ extension Checker {
             fits == (result.error == nil) && fits == (result.events != nil),
             "put \(operation.number) of \(text(key)) with a limit of \(limit) keys is \(fits ? "refused" : "applied") "
                 + "after revision \(before)")
-        if !fits { requirementsFailed += 1 }
     }
 
     private func rejected(_ operation: Operation, _ error: ApplyError) {
@@ -199,7 +198,6 @@ extension Checker {
 
     /// Checks that a member publishes revisions without gaps. `last` is the previous one.
     func published(_ batch: EventBatch, after last: Int64, by member: NodeID) {
-        eventsChecked += 1
         require(
             batch.revision == last + 1,
             "member \(member) publishes revision \(batch.revision) after \(last)")

@@ -3,7 +3,6 @@
 //
 // This file checks consensus; Checker+Clients.swift checks the responses to clients.
 
-import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
@@ -36,8 +35,6 @@ final class Checker {
 
     /// The activation of plugins that is current after the last applied entry.
     private var activation: UInt64 = 0
-    /// Activations that took effect.
-    private(set) var activations = 0
 
     // Clients.
     var history = KeyHistory()
@@ -53,9 +50,6 @@ final class Checker {
     var writesAcknowledged = 0
     /// Commands that members rejected because of their users, once for each member.
     var writesDenied = 0
-    /// Puts with a limit that were correctly rejected.
-    var requirementsFailed = 0
-    var eventsChecked = 0
     var operationsAnswered = 0
 
     struct VoteKey: Hashable {
@@ -327,7 +321,6 @@ final class Checker {
                 id, expired: expired, proposed: firstSeen(index: entry.index, term: entry.term) ?? now)
         case .pluginsDecided(let decided) where decided.reason.isEmpty:
             activation = decided.id
-            activations += 1
         case .alarmChanged(let member, let type, let active):
             if active { fail("alarm \(type) is raised for member \(member)") }
         default: break

@@ -4,7 +4,6 @@
 // therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Run
 // (the two phases and the result).
 
-import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine

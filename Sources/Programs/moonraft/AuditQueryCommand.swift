@@ -1,12 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
+import Glibc
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftSettings
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 struct AuditQueryCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "query", abstract: "Find audit records.")

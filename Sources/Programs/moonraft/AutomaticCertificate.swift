@@ -1,10 +1,7 @@
 import FoundationEssentials
+import Glibc
 import MoonraftSettings
 import MoonraftTLS
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// The self-signed certificate of a node (`auto-tls`), in the files that etcd uses: `DATA/fixtures/client/cert.pem`.
 struct AutomaticCertificate {

@@ -1,11 +1,8 @@
 import FoundationEssentials
+import Glibc
 import MoonraftRPC
 import MoonraftSettings
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Opens the listeners of a setting.
 enum Listeners {

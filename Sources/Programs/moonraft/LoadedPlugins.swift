@@ -1,14 +1,11 @@
 // Loads and checks the plugins that a configuration binds.
 
 import FoundationEssentials
+import Glibc
 import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftSettings
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// A checked set of plugins, with its directory and environment.
 struct LoadedPlugins {

@@ -1,6 +1,5 @@
 import Logging
 import MoonraftNode
-import MoonraftReplica
 
 extension Logger {
     /// Writes the log line of an event.

@@ -1,16 +1,12 @@
 // `moonraft plugin replay|scan`: evaluates past requests, or the current keys, against a policy without a node.
 
 import ArgumentParser
-import MoonraftAPI
+import Glibc
 import MoonraftBackup
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginTools
 import MoonraftSettings
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 struct PolicyTrialOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Evaluate stored writes and keys as this user.", valueName: "name"))

@@ -1,6 +1,7 @@
 // Reloads plugins while the node runs.
 
 import FoundationEssentials
+import Glibc
 import Logging
 import MoonraftAPI
 import MoonraftNode
@@ -8,10 +9,6 @@ import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftSettings
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Reads the `[[plugin]]` tables of the configuration file again and replaces the set of plugins.
 final class Reloader: Sendable {

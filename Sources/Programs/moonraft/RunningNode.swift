@@ -2,6 +2,7 @@
 
 import CMoonraftSupport
 import FoundationEssentials
+import Glibc
 import Logging
 import MoonraftAPI
 import MoonraftBackup
@@ -12,10 +13,6 @@ import MoonraftRPC
 import MoonraftSettings
 import MoonraftStorage
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// A node and its API server.
 final class RunningNode {

@@ -3,17 +3,12 @@
 import ArgumentParser
 import CMoonraftSupport
 import FoundationEssentials
+import Glibc
 import Logging
-import MoonraftAPI
 import MoonraftLogging
 import MoonraftNode
-import MoonraftPluginRuntime
 import MoonraftSettings
 import MoonraftStorage
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 struct ServeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "serve", abstract: "Run a member.")

@@ -1,6 +1,7 @@
 // The output of `snapshot status`, in etcdutl's formats.
 
 import MoonraftBackup
+import MoonraftProgress
 
 /// A format of `--write-out`.
 enum SnapshotStatus: String, CaseIterable {
@@ -9,7 +10,7 @@ enum SnapshotStatus: String, CaseIterable {
     func text(_ report: SnapshotReport) -> String {
         let cells = [
             String(report.hash, radix: 16), "\(report.revision)", "\(report.totalKeys)",
-            Self.size(report.totalBytes), report.version,
+            ByteSize.text(report.totalBytes), report.version,
         ]
         switch self {
         case .simple: return cells.joined(separator: ", ") + "\n"
@@ -45,17 +46,4 @@ enum SnapshotStatus: String, CaseIterable {
 
     private static func spaces(_ count: Int) -> String { String(repeating: " ", count: count) }
 
-    /// A size in decimal units with at most one decimal, as go-humanize prints it: `29 kB`, `2.1 MB`.
-    static func size(_ bytes: UInt64) -> String {
-        if bytes < 1000 { return "\(bytes) B" }
-        var value = Double(bytes)
-        var unit = -1
-        while value >= 1000 {
-            value /= 1000
-            unit += 1
-        }
-        let rounded = (value * 10 + 0.5).rounded(.down) / 10
-        let number = rounded < 10 ? "\(rounded)" : "\(Int(rounded.rounded(.toNearestOrEven)))"
-        return number + " " + ["kB", "MB", "GB", "TB", "PB", "EB"][unit]
-    }
 }

@@ -1,8 +1,5 @@
+import Glibc
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// An address in URL form, `http://HOST:PORT` or `unix:///PATH`, as listeners and advertised addresses are written.
 ///

@@ -1,11 +1,8 @@
 // Defaults that depend on other settings, and rules between settings. Error messages follow etcd's
 // `server/embed/config.go` and `server/config/config.go` where etcd has the rule.
 
+import Glibc
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 extension LoadedConfiguration {
     /// Fills dependent defaults and checks rules between settings.

@@ -6,15 +6,12 @@
 // for it, only the leader delivers, and the others follow its positions (SharedFeeds.swift).
 
 import DequeModule
+import Glibc
 import Logging
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
 import MoonraftStateMachine
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Delivers events to the plugins that want them. Confined to the plugin thread.
 final class EventDeliveries {
@@ -80,7 +77,7 @@ final class EventDeliveries {
     /// after its activation if it belongs to the set of `cluster`.
     func begin(_ plugins: EventHooks, after revision: Int64, cluster: PluginState) {
         let activated = origins.start(plugins.set.shared?.activation ?? 0, of: cluster)
-        source.begin(after: revision)
+        source.skip(through: revision)
         // Lines that other systems have not received may be lost with the old sinks.
         for feed in feeds { parked[feed.statistics.id] = feed.durable }
         let known = feeds

@@ -49,13 +49,6 @@ final class FeedSource {
         source = "\(String(node.clusterID, radix: 16))/\(String(node.memberID, radix: 16))"
     }
 
-    /// Sets the revision after which the bus delivers.
-    func begin(after revision: Int64) {
-        recent.removeAll()
-        recentBytes = 0
-        published = max(published, revision)
-    }
-
     func take(_ batch: EventBatch) {
         recent.append(batch)
         recentBytes += batch.bytes.count
@@ -65,7 +58,7 @@ final class FeedSource {
         }
     }
 
-    /// Skips revisions that were applied but not published. Only history contains them.
+    /// Skips revisions that the bus does not deliver. Only history contains them.
     func skip(through revision: Int64) {
         recent.removeAll()
         recentBytes = 0
@@ -88,8 +81,9 @@ final class FeedSource {
         var batch = FeedBatch(next: position)
         if position.revision > published { return batch }
         if let first = recent.first, first.revision <= position.revision {
-            var index = recent.partitioningIndex { $0.revision >= position.revision }
-            while index < recent.count, add(recent[index], to: &batch, limit, wants) { index += 1 }
+            for changes in recent.drop(while: { $0.revision < position.revision }) {
+                guard add(changes, to: &batch, limit, wants) else { break }
+            }
             return batch
         }
         if reader == nil { reader = try? node.makeReader() }
@@ -117,13 +111,10 @@ final class FeedSource {
     ) -> Bool {
         let first = changes.revision == batch.next.revision ? batch.next.taken : 0
         for sub in changes.events.indices.dropFirst(first) where changes.with(changes.events[sub].key, wants) {
-            if batch.events.count >= limit || batch.bytes >= FeedPacer.mostBytes {
-                batch.next = FeedPosition(revision: changes.revision, taken: sub)
-                return false
-            }
             let event = changes.events[sub]
             // A large event does not join others. It gets a batch of its own.
-            if !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.mostBytes {
+            let isTooLarge = !batch.events.isEmpty && batch.bytes + event.record.count > FeedPacer.mostBytes
+            if batch.events.count >= limit || batch.bytes >= FeedPacer.mostBytes || isTooLarge {
                 batch.next = FeedPosition(revision: changes.revision, taken: sub)
                 return false
             }
@@ -171,17 +162,5 @@ final class FeedSource {
             type: "", id: "\(node.status.term.load(ordering: .relaxed)).\(number)", revision: 0, sub: 0,
             time: Double(wallClockNanoseconds()) / 1e9, source: source)
         return hook.describe(event) ? hook : nil
-    }
-}
-
-extension Deque {
-    /// The first index whose element satisfies the condition. All later elements must satisfy it, too.
-    fileprivate func partitioningIndex(where belongsInSecond: (Element) -> Bool) -> Int {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if belongsInSecond(self[middle]) { high = middle } else { low = middle + 1 }
-        }
-        return low
     }
 }

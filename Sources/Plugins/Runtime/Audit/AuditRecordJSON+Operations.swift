@@ -93,7 +93,7 @@ extension AuditRecordJSON {
         if op.target == .lease { lease(",\"lease\":", op.number) } else { integer(",\"number\":", op.number) }
     }
 
-    private func isHidden(_ key: [UInt8]) -> Bool { options.hashedPrefixes.contains { KeyMatch.hasPrefix(key, $0) } }
+    private func isHidden(_ key: [UInt8]) -> Bool { options.hashedPrefixes.contains { key.starts(with: $0) } }
 
     /// Whether the binding applies to every key of the operation. A transaction can have other operations too.
     private func isCovered(_ op: PluginOp) -> Bool {

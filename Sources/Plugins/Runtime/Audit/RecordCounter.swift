@@ -21,18 +21,11 @@ package struct RecordRule: Sendable {
     package let value: Value
     let labels: [Label]
     /// Index of the list of prefixes. The label is the longest one that contains all keys of the operation.
-    fileprivate(set) var list = 0
+    var list = 0
     let except: RPCSet
     /// Indexes of series by the code of their labels. At most the metric's `max_series`.
-    fileprivate var places: [UInt64: Int] = [:]
+    var places: [UInt64: Int] = [:]
 
-    init(metric: Int, update: MetricRegistry.Update, value: Value, labels: [Label], except: RPCSet) {
-        self.metric = metric
-        self.update = update
-        self.value = value
-        self.labels = labels
-        self.except = except
-    }
 }
 
 /// Counts records by the rules of one plugin. Each thread that counts has a copy of its own.
@@ -80,30 +73,19 @@ package struct RecordCounter: Sendable {
     ///
     /// - Returns: the work done, in comparisons and updates.
     package mutating func count(_ record: AuditRecord, into registry: MetricRegistry) -> Int {
-        let ops = record.request.ops.count
         timed.removeAll(keepingCapacity: true)
         var work = 0
-        for i in 0..<ops where !record.request.ops[i].isSkipped {
+        for (i, op) in record.request.ops.enumerated() where !op.isSkipped {
             for list in lists.indices {
-                found[list] = Self.place(record.request.ops, i, lists[list])
+                found[list] = lists[list].firstIndex { KeyMatch.within(op.key, op.rangeEnd, $0) } ?? lists[list].count
                 work += found[list] + 1
             }
             for rule in rules.indices where !rules[rule].except.contains(record.request.rpc) {
-                apply(rule, record, i, isOnly: ops == 1, registry)
+                apply(rule, record, i, isOnly: record.request.ops.count == 1, registry)
                 work += 1
             }
         }
         return work
-    }
-
-    private static func place(_ ops: [PluginOp], _ i: Int, _ prefixes: [[UInt8]]) -> Int {
-        ops.withUnsafeBufferPointer { ops in
-            var place = 0
-            while place < prefixes.count && !KeyMatch.within(ops[i].key, ops[i].rangeEnd, prefixes[place]) {
-                place += 1
-            }
-            return place
-        }
     }
 
     /// Applies one rule to one operation.

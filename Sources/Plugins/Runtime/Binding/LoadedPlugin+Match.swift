@@ -12,6 +12,19 @@ extension LoadedPlugin {
         return auditRPCs.contains(request.rpc) && matches(request.ops, identity)
     }
 
+    /// Whether the binding applies to an audit record.
+    func wants(_ record: AuditRecord) -> Bool {
+        // A summary replaces records that any binding may have wanted.
+        if record.request.rpc == .summary { return true }
+        guard match.stages?.contains(record.stage) ?? true || record.ignoresStages else { return false }
+        return auditRPCs.contains(record.request.rpc) && matches(record.request.ops, record.identity)
+    }
+
+    /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.
+    func uses(_ record: AuditRecord) -> Bool {
+        wants(record) && recordLevels?.contains { $0.choose(record).level != .none } ?? true
+    }
+
     /// Whether the binding applies to these keys and this caller. It does not check the call.
     ///
     /// - Parameter anyKey: the request may touch keys that no operation names.
@@ -25,37 +38,5 @@ extension LoadedPlugin {
         if let users = match.users, !identity.user.isEmpty, users.contains(identity.user) { return true }
         if let roles = match.roles, identity.roles.contains(where: roles.contains) { return true }
         return false
-    }
-}
-
-/// The audit records that a binding wants.
-struct AuditFilter: Sendable {
-    private let plugin: LoadedPlugin
-    private let decided: Bool
-    private let completed: Bool
-    private let rpcs: RPCSet
-    /// Whether the binding also depends on keys or callers.
-    private let looksAtRequests: Bool
-
-    init(_ plugin: LoadedPlugin) {
-        self.plugin = plugin
-        decided = plugin.match.stages?.contains(.decided) ?? true
-        completed = plugin.match.stages?.contains(.completed) ?? true
-        rpcs = plugin.auditRPCs
-        looksAtRequests = plugin.looksAtRequests
-    }
-
-    func wants(_ record: AuditRecord) -> Bool {
-        let rpc = record.request.rpc
-        // A summary replaces records that any binding may have wanted.
-        if rpc == .summary { return true }
-        guard (record.stage == .decided ? decided : completed) || record.ignoresStages, rpcs.contains(rpc)
-        else { return false }
-        return !looksAtRequests || plugin.matches(record.request.ops, record.identity)
-    }
-
-    /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.
-    func uses(_ record: AuditRecord) -> Bool {
-        wants(record) && plugin.recordLevels?.contains { $0.choose(record).level != .none } ?? true
     }
 }

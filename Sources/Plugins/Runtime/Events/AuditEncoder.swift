@@ -20,7 +20,6 @@ package final class AuditEncoder {
 
     private final class Auditor {
         let plugin: LoadedPlugin
-        let filter: AuditFilter
         let writers: [Writer]
         var counter: RecordCounter
         let calls = HookCounters()
@@ -28,7 +27,6 @@ package final class AuditEncoder {
 
         init(_ plugin: LoadedPlugin, _ plan: RecordPlan) {
             self.plugin = plugin
-            filter = AuditFilter(plugin)
             writers = plan.writers.map(Writer.init)
             counter = plan.counter
             plugin.shared.attach(calls)
@@ -41,44 +39,32 @@ package final class AuditEncoder {
     /// Records since the last ``finish()``, and the size of their lines.
     package private(set) var count = 0
     package private(set) var bytes = 0
-    /// The plugins that need the records themselves, and those of them that requests wait for.
-    private let others: [AuditFilter]
-    private let required: [AuditFilter]
+    /// The plugins that need the records themselves.
+    private let others: [LoadedPlugin]
 
     /// Creates an encoder without plugins.
     package init() {
         auditors = []
         others = []
-        required = []
     }
 
     package init(_ set: PluginSet) {
-        var auditors: [Auditor] = []
-        var others: [LoadedPlugin] = []
-        for index in set.chain(.audit) {
-            let plugin = set.plugins[index]
-            guard let plan = plugin.recordPlan else {
-                others.append(plugin)
-                continue
-            }
-            auditors.append(Auditor(plugin, plan))
-        }
-        self.auditors = auditors
-        self.others = others.map(AuditFilter.init)
-        required = others.filter(\.needsRecord).map(AuditFilter.init)
+        let plugins = set.chain(.audit).map { set.plugins[$0] }
+        auditors = plugins.compactMap { plugin in plugin.recordPlan.map { Auditor(plugin, $0) } }
+        others = plugins.filter { $0.recordPlan == nil }
     }
 
     /// Whether the plugin thread must get the record itself.
     package func othersUse(_ record: AuditRecord) -> Bool { others.contains { $0.uses(record) } }
 
     /// Whether a required plugin may write the record. Only then does its request depend on the plugin thread.
-    package func isRequired(_ record: AuditRecord) -> Bool { required.contains { $0.uses(record) } }
+    package func isRequired(_ record: AuditRecord) -> Bool { others.contains { $0.needsRecord && $0.uses(record) } }
 
     /// Counts a record, and encodes its lines.
     ///
     /// - Parameter isWritten: false for a record that only counts in metrics.
     package func take(_ record: AuditRecord, isWritten: Bool = true) {
-        for auditor in auditors where auditor.filter.wants(record) {
+        for auditor in auditors where auditor.plugin.wants(record) {
             auditor.records += 1
             if !auditor.counter.isEmpty { _ = auditor.counter.count(record, into: auditor.plugin.metrics) }
             for writer in auditor.writers where isWritten {

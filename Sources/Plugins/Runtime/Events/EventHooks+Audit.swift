@@ -44,7 +44,7 @@ extension EventHooks {
         var receipt = AuditReceipt()
         var isShown = false
         scope.record = record
-        for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].filter.wants(record) {
+        for a in auditors.indices where !(isSeen && auditors[a].isRelieved) && auditors[a].plugin.wants(record) {
             let attempts = auditors[a].vm.functions.sinks.attempts
             let problem: String?
             if auditors[a].vm.leavesRecords {
@@ -57,7 +57,7 @@ extension EventHooks {
                 }
                 problem = auditOne(auditors[a].plugin, auditors[a].vm)
             }
-            guard auditors[a].isRequired else { continue }
+            guard auditors[a].plugin.needsRecord else { continue }
             receipt.takers |= 1 << UInt64(a)
             if auditors[a].vm.functions.sinks.attempts != attempts { receipt.writers |= 1 << UInt64(a) }
             if let problem {
@@ -93,7 +93,7 @@ extension EventHooks {
                 try auditors[a].vm.functions.sinks.flush()
             } catch {
                 auditors[a].plugin.logBounded(.error, "audit sink failed", [("error", error.message)])
-                guard auditors[a].isRequired else { continue }
+                guard auditors[a].plugin.needsRecord else { continue }
                 let text = "plugin \(auditors[a].plugin.id): the audit record cannot be written"
                 flush.failures.append((1 << UInt64(a), text))
             }
@@ -103,7 +103,7 @@ extension EventHooks {
 
     /// Why a sink of a required plugin has rejected its last line; nil if there is no such sink.
     package var requiredSinkFailure: String? {
-        auditors.lazy.filter(\.isRequired).compactMap { auditor in
+        auditors.lazy.filter(\.plugin.needsRecord).compactMap { auditor in
             auditor.vm.functions.sinks.failure.map { "plugin \(auditor.plugin.id): \($0)" }
         }.first
     }

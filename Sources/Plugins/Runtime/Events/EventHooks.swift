@@ -22,19 +22,9 @@ package final class EventHooks {
     struct Auditor {
         let plugin: LoadedPlugin
         let vm: PluginVM
-        /// Whether a request is rejected if this plugin cannot write its record.
-        let isRequired: Bool
-        /// Whether event loops write its records.
-        let isRelieved: Bool
-        let filter: AuditFilter
 
-        init(_ plugin: LoadedPlugin, _ vm: PluginVM) {
-            self.plugin = plugin
-            self.vm = vm
-            isRequired = plugin.needsRecord
-            isRelieved = plugin.recordPlan != nil
-            filter = AuditFilter(plugin)
-        }
+        /// Whether event loops write its records.
+        var isRelieved: Bool { plugin.recordPlan != nil }
     }
 
     /// Creates the VMs, which open their sinks. A file has only one sink, so call ``shutdown()`` on an old object
@@ -71,7 +61,7 @@ package final class EventHooks {
         }
         self.vms = vms
         auditors = set.chain(.audit).compactMap { index in
-            vms[index].map { Auditor(set.plugins[index], $0) }
+            vms[index].map { Auditor(plugin: set.plugins[index], vm: $0) }
         }
         precondition(auditors.count <= UInt64.bitWidth, "\(auditors.count) plugins with an audit hook")
     }
@@ -104,7 +94,7 @@ package final class EventHooks {
     /// Whether a plugin wants an event of this key.
     package func wants(_ key: UnsafeRawBufferPointer, _ index: Int) -> Bool {
         let prefixes = set.plugins[index].prefixes
-        return prefixes.isEmpty || prefixes.contains { KeyMatch.hasPrefix(key, $0) }
+        return prefixes.isEmpty || prefixes.contains { key.starts(with: $0) }
     }
 
     /// Delivers a batch to one plugin, without the events of keys that its prefixes exclude.

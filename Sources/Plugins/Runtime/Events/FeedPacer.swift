@@ -9,10 +9,6 @@ package enum FeedOutcome: Sendable, Equatable {
     /// The hook failed on these events: it raised an error or exceeded a budget.
     case failed(String)
 
-    package var isTaken: Bool {
-        if case .taken = self { return true }
-        return false
-    }
 }
 
 /// The pace of one feed. A pure value.

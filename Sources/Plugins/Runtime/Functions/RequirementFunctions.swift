@@ -113,7 +113,7 @@ enum RequirementFunctions {
             case "prefix":
                 let prefix = try bytes()
                 key = prefix.isEmpty ? [0] : prefix
-                end = prefix.isEmpty ? [0] : KeyMatch.successor(prefix)
+                end = KeyRange.prefixEnd(prefix)
             case "result":
                 guard let found = pair.value.string.flatMap({ results[$0] }) else {
                     throw HostError("result must be \"=\", \"!=\", \">\" or \"<\"")

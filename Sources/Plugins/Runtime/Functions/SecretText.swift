@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// Secret values that a hook has read from the store.
 struct SecretsRead {

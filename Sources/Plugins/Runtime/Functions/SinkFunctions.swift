@@ -1,10 +1,7 @@
 import CMoonraftLua
+import Glibc
 import MoonraftPluginSinks
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// `sink.open` and the lines that hooks write. Confined to the VM's thread.
 package final class SinkFunctions {

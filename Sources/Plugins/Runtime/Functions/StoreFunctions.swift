@@ -1,3 +1,5 @@
+import MoonraftKVCodec
+
 /// `store.*`, the table that the VMs of a binding share, and `kv.*`, the node's keys.
 enum StoreFunctions {
     static let maximumRangeKeys = 100
@@ -74,7 +76,7 @@ enum StoreFunctions {
         case .kvStats:
             call.charge(50)
             let prefix = try call.array(0, "prefix")
-            let total = store.total(prefix.isEmpty ? [0] : prefix, prefix.isEmpty ? [0] : KeyMatch.successor(prefix))
+            let total = store.total(prefix.isEmpty ? [0] : prefix, KeyRange.prefixEnd(prefix))
             call.push(.table([("keys", .integer(Int64(total.keys))), ("bytes", .integer(Int64(total.bytes)))]))
         case .kvAge:
             let (after, before) = store.written(try call.integer(0, "revision"))
@@ -136,7 +138,7 @@ enum StoreFunctions {
             case "prefix":
                 guard let prefix = pair.value.bytes else { throw HostError("prefix must be a string") }
                 key = prefix.isEmpty ? [0] : prefix
-                end = prefix.isEmpty ? [0] : KeyMatch.successor(prefix)
+                end = KeyRange.prefixEnd(prefix)
             case "limit":
                 guard let asked = pair.value.integer, asked > 0 else {
                     throw HostError("limit must be a positive integer")

@@ -28,7 +28,7 @@ extension HookChain {
             if records.isEmpty { scope.show(identity, request) }
             guard link.vm.lookUpCache(hook) else { return index }
             records.append(
-                DecisionRecord(plugin: link.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil))
+                DecisionRecord(plugin: link.plugin.label, hook: hook, verdict: .allow, microseconds: 0, detail: nil))
         }
         return nil
     }

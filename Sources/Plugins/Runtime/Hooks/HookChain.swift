@@ -68,9 +68,6 @@ package final class HookChain {
         let vm: PluginVM
         let rpcs: RPCSet
         let isOpen: Bool
-        /// Copied from the plugin, so a cached decision need not load the plugin.
-        let label: PluginLabel
-        let looksAtRequests: Bool
         /// Used if the hook's failure policy is `open`.
         var breaker = CircuitBreaker()
         /// Other versions that evaluate the same requests first, without effect.
@@ -83,8 +80,6 @@ package final class HookChain {
             // A plugin without the hook is only here because of its shadows.
             rpcs = plugin.hooks.contains(hook) ? plugin.rpcs(hook) : []
             isOpen = plugin.failurePolicy(hook) == .open
-            label = plugin.label
-            looksAtRequests = plugin.looksAtRequests
         }
     }
 
@@ -230,7 +225,7 @@ package final class HookChain {
     ///   and the changed ones count.
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
         link.rpcs.contains(request.rpc)
-            && (!link.looksAtRequests
+            && (!link.plugin.looksAtRequests
                 || link.plugin.matches(
                     isShown ? scope.request.ops : request.ops, identity, anyKey: request.touchesUnknownKeys))
     }

@@ -1,9 +1,5 @@
 import MoonraftPluginSinks
 
-#if canImport(Glibc)
-    import Glibc
-#endif
-
 /// All loaded and checked plugins of a node. Immutable and shared by the event loops. A reload replaces the whole set.
 package final class PluginSet: Sendable {
     /// All bindings in the order of the file, including those in mode `off`.
@@ -30,49 +26,14 @@ package final class PluginSet: Sendable {
     /// By call: the prefixes of the plugins bound to it, with their hooks; hooks bound to every key are in `always`.
     private let matchers: [Matcher]
 
-    /// By call: the result of ``auditNeeds(_:_:)``, or nil if it depends on the request.
-    private let fixedNeeds: [(decided: AuditNeed, completed: AuditNeed)?]
-
     private struct Matcher: Sendable {
         var always = HookSet()
         var prefixes: [(prefix: [UInt8], hooks: HookSet)] = []
-        /// The same prefixes in contiguous memory, because every put is compared with them.
-        var text: [UInt8] = []
-        var parts: [(start: Int, count: Int, hooks: HookSet)] = []
-
-        mutating func add(_ prefix: [UInt8], _ hooks: HookSet) {
-            prefixes.append((prefix, hooks))
-            parts.append((text.count, prefix.count, hooks))
-            text += prefix
-        }
-
-        /// The hooks that may run for a call on one key.
-        func hooks(for key: UnsafeRawBufferPointer) -> HookSet {
-            var found = always
-            text.withUnsafeBytes { text in
-                for part in parts where part.count <= key.count {
-                    // The last byte distinguishes most prefixes without a function call.
-                    let last = part.count - 1
-                    guard key[last] == text[part.start + last], let start = key.baseAddress,
-                        let prefix = text.baseAddress
-                    else { continue }
-                    if memcmp(start, prefix + part.start, last) == 0 { found.formUnion(part.hooks) }
-                }
-            }
-            return found
-        }
     }
 
     /// A set without plugins.
-    package init(environment: PluginEnvironment) {
-        plugins = []
-        shared = nil
-        self.environment = environment
-        chains = PluginHook.allCases.map { _ in [] }
-        hasAuthn = false
-        hooksByRPC = RPCKind.allCases.map { _ in [] }
-        matchers = RPCKind.allCases.map { _ in Matcher() }
-        fixedNeeds = RPCKind.allCases.map { _ in (.none, .none) }
+    package convenience init(environment: PluginEnvironment) {
+        self.init(plugins: [], environment: environment, shared: nil)
     }
 
     /// Loads and checks every binding: package, manifest, digest, configuration, syntax, declared hooks, `init`.
@@ -143,16 +104,6 @@ package final class PluginSet: Sendable {
             }
         }
         hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
-        fixedNeeds = RPCKind.allCases.map { rpc in
-            let auditors = plugins.filter { $0.hooks.contains(.audit) && $0.auditRPCs.contains(rpc) }
-            if auditors.contains(where: \.looksAtRequests) { return nil }
-            func need(_ stage: AuditRecord.Stage) -> AuditNeed {
-                let asked = auditors.filter { $0.match.stages?.contains(stage) ?? true }
-                if asked.contains(where: \.needsRecord) { return .required }
-                return asked.isEmpty ? .none : .bestEffort
-            }
-            return (need(.decided), need(.completed))
-        }
         var hooksByRPC: [HookSet] = []
         var matchers: [Matcher] = []
         for rpc in RPCKind.allCases {
@@ -171,7 +122,7 @@ package final class PluginSet: Sendable {
                 guard !own.isEmpty else { continue }
                 hooks.formUnion(own)
                 if plugin.prefixes.isEmpty { matcher.always.formUnion(own) }
-                for prefix in plugin.prefixes { matcher.add(prefix, own) }
+                for prefix in plugin.prefixes { matcher.prefixes.append((prefix, own)) }
             }
             if environment.auditRule == .any && (rpc == .txn || rpc.changesState) {
                 // A write passes here even if no plugin is bound to it, because it is rejected then.
@@ -234,11 +185,6 @@ package final class PluginSet: Sendable {
         return found
     }
 
-    /// The same for one key. It copies nothing, because every put calls it.
-    package func selects(_ rpc: RPCKind, key: UnsafeRawBufferPointer) -> HookSet {
-        matchers[Int(rpc.rawValue)].hooks(for: key)
-    }
-
     /// Whether any hook may run for a call on one key or range. It copies nothing if a hook is bound to all keys.
     package func selectsAny(_ rpc: RPCKind, key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer) -> Bool {
         if hooksByRPC[Int(rpc.rawValue)].isEmpty { return false }
@@ -249,18 +195,11 @@ package final class PluginSet: Sendable {
     /// Whether a plugin wants a record of this stage, and whether the request must wait for it.
     @usableFromInline package enum AuditNeed: Sendable { case none, bestEffort, required }
 
-    /// The needs of both stages for every request of a call; nil if an audit hook depends on keys or callers.
-    func auditNeeds(of rpc: RPCKind) -> (decided: AuditNeed, completed: AuditNeed)? {
-        fixedNeeds[Int(rpc.rawValue)]
-    }
-
     /// The needs of both stages.
     package func auditNeeds(
         _ request: PluginRequest, _ identity: PluginIdentity
     ) -> (decided: AuditNeed, completed: AuditNeed) {
-        auditNeeds(of: request.rpc) ?? (
-            auditNeed(.decided, request, identity), auditNeed(.completed, request, identity)
-        )
+        (auditNeed(.decided, request, identity), auditNeed(.completed, request, identity))
     }
 
     /// Whether requests may have to wait until their audit record is written.

@@ -1,12 +1,8 @@
 /// Identities that plugins returned for tokens, so not every request verifies a signature. The key includes the
 /// client's address, because a plugin may have read it.
 struct TokenCache {
-    private struct Entry {
-        let identity: PluginIdentity
-        let until: Double
-    }
 
-    private var entries: [[UInt8]: Entry] = [:]
+    private var entries: [[UInt8]: (identity: PluginIdentity, until: Double)] = [:]
 
     static func key(_ token: [UInt8], _ request: AuthnRequest) -> [UInt8] {
         token + [0] + request.peer.utf8
@@ -15,7 +11,7 @@ struct TokenCache {
     /// The identity and its expiry time, in seconds since 1970.
     func find(_ key: [UInt8], now: Double) -> (identity: PluginIdentity, until: Double)? {
         guard let entry = entries[key], entry.until > now else { return nil }
-        return (entry.identity, entry.until)
+        return entry
     }
 
     mutating func keep(_ key: [UInt8], _ identity: PluginIdentity, until: Double, now: Double, maximum: Int) {
@@ -24,6 +20,6 @@ struct TokenCache {
             // Still full: clear the cache, because searching for the oldest entry would be slow.
             if entries.count >= maximum { entries.removeAll(keepingCapacity: true) }
         }
-        entries[key] = Entry(identity: identity, until: until)
+        entries[key] = (identity, until)
     }
 }

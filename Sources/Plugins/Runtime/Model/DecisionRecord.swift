@@ -1,12 +1,8 @@
 /// Names a binding in records: its id and its package's version.
-package final class PluginLabel: Sendable {
+package struct PluginLabel: Sendable {
     package let id: String
     package let version: String
 
-    init(id: String, version: String) {
-        self.id = id
-        self.version = version
-    }
 }
 
 /// The decision of one hook of one plugin about one request, for the audit record.
@@ -29,15 +25,11 @@ package struct DecisionRecord: Sendable {
     }
 
     /// Messages, which most records do not have.
-    package final class Detail: Sendable {
+    package struct Detail: Sendable {
         /// The plugin's reason, or the failure.
         package let text: String
         package let annotations: [(name: String, value: String)]
 
-        init(text: String, annotations: [(name: String, value: String)]) {
-            self.text = text
-            self.annotations = annotations
-        }
     }
 
     package let plugin: PluginLabel

@@ -166,15 +166,13 @@ struct LuaEncoder {
 
 /// Reads the encoding. After a malformed part everything reads as nil. Only this module and CLua write the encoding.
 struct LuaDecoder {
-    private var rest: UnsafeRawBufferPointer
-    private var depth = 0
+    var rest: UnsafeRawBufferPointer
+    var depth = 0
 
     static func decode(_ bytes: UnsafeRawBufferPointer) -> LuaValue {
         var decoder = LuaDecoder(rest: bytes)
         return decoder.next()
     }
-
-    private init(rest: UnsafeRawBufferPointer) { self.rest = rest }
 
     private mutating func take<T>(_ type: T.Type) -> T? {
         guard rest.count >= MemoryLayout<T>.size else { return nil }

@@ -113,10 +113,7 @@ package struct PluginRequest: Sendable, Equatable {
     /// Whether it uses leases. Their keys then matter for the decision.
     package var usesLeases: Bool {
         switch rpc {
-        case .put, .txn:
-            ops.withUnsafeBufferPointer { ops in
-                ops.indices.contains { ops[$0].kind == .put && ops[$0].lease != 0 }
-            }
+        case .put, .txn: ops.contains { $0.kind == .put && $0.lease != 0 }
         case .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive: true
         default: false
         }

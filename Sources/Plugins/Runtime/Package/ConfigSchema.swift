@@ -1,9 +1,6 @@
 import CMoonraftLua
+import Glibc
 import MoonraftSettings
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// The typed schema of one configuration key of a plugin, read from its manifest.
 package struct ConfigSchema: Sendable {

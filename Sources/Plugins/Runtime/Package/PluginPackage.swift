@@ -1,12 +1,8 @@
 import CMoonraftLua
+import Glibc
 import MoonraftCryptography
 import MoonraftPluginSinks
-import MoonraftSettings
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// A plugin's directory, read into memory once. So the same bytes are digested, checked and run.
 package final class PluginPackage: Sendable {

@@ -1,8 +1,5 @@
+import Glibc
 import MoonraftStorage
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// A small text file that is always replaced atomically.
 package struct AtomicFile: Sendable {

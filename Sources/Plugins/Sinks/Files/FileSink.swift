@@ -1,9 +1,7 @@
 import CMoonraftSupport
+import Glibc
+import MoonraftStorage
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// A file to which lines are appended. It rotates by size and age and can have a hash chain. A batch is written
 /// completely or not at all.
@@ -169,7 +167,7 @@ package final class FileSink: PluginSink {
             written = chain
         } catch {
             // The batch was not written, so the chain continues from the last written line.
-            chain.restore(written)
+            chain = written
             batch.clear(keeping: Self.keptBatch)
             throw error
         }
@@ -250,11 +248,7 @@ package final class FileSink: PluginSink {
         size = 0
         begun = 0
         try openFile()
-        let directoryDescriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        if directoryDescriptor >= 0 {
-            fsync(directoryDescriptor)
-            Glibc.close(directoryDescriptor)
-        }
+        try? PosixDisk().synchronizeDirectory(directory)
         let old = RotatedFiles.names(of: path)
         for name in old.prefix(max(0, old.count - options.maximumFiles)) { unlink("\(directory)/\(name)") }
     }

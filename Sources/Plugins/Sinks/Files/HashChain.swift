@@ -43,9 +43,6 @@ package struct HashChain: Sendable {
         return true
     }
 
-    /// Returns to an earlier state, because the lines after it could not be written.
-    mutating func restore(_ other: HashChain) { self = other }
-
     /// The chain fields of a written line.
     struct Link {
         let sequence: UInt64

@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// The last line of a file without its newline. Nil if there is no file, or it is empty.
 func lastLine(_ path: String) throws(SinkError) -> [UInt8]? {

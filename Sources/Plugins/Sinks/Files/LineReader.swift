@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// Reads a file in large chunks that end at a line boundary. Another process may append to the file meanwhile.
 ///

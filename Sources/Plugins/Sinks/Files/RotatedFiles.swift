@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import FoundationEssentials
 
 /// The older files of a sink. They are next to the current one and named `NAME.YYYYMMDDTHHMMSS.ffffffZ`, after the time
 /// of their rotation.
@@ -37,16 +35,7 @@ package enum RotatedFiles {
 
     /// The names in a directory; none if it cannot be read.
     package static func names(in directory: String) -> [String] {
-        guard let stream = opendir(directory.isEmpty ? "." : directory) else { return [] }
-        defer { closedir(stream) }
-        var names: [String] = []
-        while let entry = readdir(stream) {
-            names.append(
-                withUnsafePointer(to: &entry.pointee.d_name) { pointer in
-                    pointer.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-                })
-        }
-        return names
+        (try? FileManager.default.contentsOfDirectory(atPath: directory.isEmpty ? "." : directory)) ?? []
     }
 
     private static func split(_ path: String) -> (directory: String, name: String) {

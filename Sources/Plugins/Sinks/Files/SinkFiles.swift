@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// Opens the files of a sink, oldest first, while a node may append to them, rename and delete them.
 package struct SinkFiles {

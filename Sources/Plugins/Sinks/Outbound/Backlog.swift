@@ -94,9 +94,9 @@ extension ExportBatch {
     mutating func add(_ lines: Slice<UnsafeRawBufferPointer>, _ count: Int, _ bytes: Int) {
         let lines = UnsafeRawBufferPointer(rebasing: lines)
         var end = 0
-        while self.count < count, let newline = lines.newline(from: end) {
-            if self.count > 0, self.bytes.count + newline + 1 > bytes { break }
-            end = newline + 1
+        while self.count < count, let line = lines.line(from: end) {
+            if self.count > 0, self.bytes.count + end + line.count + 1 > bytes { break }
+            end += line.count + 1
             self.count += 1
         }
         self.bytes.append(contentsOf: lines[..<end])

@@ -1,10 +1,7 @@
+import Glibc
 import MoonraftTLS
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Opens connections to one receiver.
 struct Dialer: Sendable {

@@ -9,9 +9,9 @@ struct ExportBatch: Sendable, Equatable {
     func forEach(_ body: (UnsafeRawBufferPointer) -> Void) {
         bytes.withUnsafeBytes { bytes in
             var start = 0
-            while let end = bytes.newline(from: start) {
-                body(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
-                start = end + 1
+            while let line = bytes.line(from: start) {
+                body(line)
+                start += line.count + 1
             }
         }
     }
@@ -36,17 +36,3 @@ protocol ExportTransport: AnyObject {
     /// Closes the connection until the next batch. A batch in flight gets no outcome.
     func close()
 }
-
-extension UnsafeRawBufferPointer {
-    /// The offset of the next newline.
-    func newline(from start: Int) -> Int? {
-        guard let base = baseAddress, start < count,
-            let found = memchr(base + start, 0x0A, count - start)
-        else { return nil }
-        return UnsafeRawPointer(found) - base
-    }
-}
-
-#if canImport(Glibc)
-    import Glibc
-#endif

@@ -210,7 +210,7 @@ extension ExportBatch {
         if lines >= count { return self }
         var end = 0
         bytes.withUnsafeBytes { bytes in
-            for _ in 0..<lines { end = (bytes.newline(from: end) ?? end) + 1 }
+            for _ in 0..<lines { end += (bytes.line(from: end)?.count ?? 0) + 1 }
         }
         return ExportBatch(bytes: Array(bytes[..<end]), count: lines, epoch: epoch)
     }

@@ -1,11 +1,8 @@
 import CMoonraftSupport
 import DequeModule
+import Glibc
 import MoonraftStorage
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Keeps lines in files until the receiver has them, so that a crash loses none.
 ///
@@ -125,11 +122,7 @@ final class SpoolBacklog: Backlog {
         guard ftruncate(state.writer, off_t(isNew ? 0 : last?.size ?? 0)) == 0 else { return Self.reason("truncate") }
         if isNew {
             state.segments.append(Segment(number: number, size: 0))
-            let directoryDescriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-            if directoryDescriptor >= 0 {
-                fsync(directoryDescriptor)
-                close(directoryDescriptor)
-            }
+            try? PosixDisk().synchronizeDirectory(directory)
         }
         return nil
     }

@@ -1,9 +1,6 @@
+import Glibc
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Sends each message as one datagram, over UDP (RFC 5426) or to a Unix socket such as `/dev/log`. Confined to its
 /// event loop.

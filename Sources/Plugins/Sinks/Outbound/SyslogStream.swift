@@ -1,8 +1,5 @@
+import Glibc
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Sends messages to a syslog server over TCP, with octet counting (RFC 6587) and optionally TLS (RFC 5425). Confined
 /// to its event loop.

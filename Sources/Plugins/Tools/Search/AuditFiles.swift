@@ -1,8 +1,5 @@
+import Glibc
 import MoonraftPluginSinks
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Finds the files of audit sinks.
 package enum AuditFiles {

@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// Reads the newest lines of all audit files in a directory as they are written.
 package struct AuditTail {

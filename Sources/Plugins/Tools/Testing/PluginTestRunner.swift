@@ -1,9 +1,6 @@
 import FoundationEssentials
+import Glibc
 import MoonraftPluginRuntime
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// Runs the tests of a plugin package (docs/plugins/reference.md). It counts instructions exactly, so calls take longer than
 /// in a node.

@@ -1,7 +1,6 @@
 import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
-import MoonraftRPC
 import MoonraftSettings
 import Synchronization
 
@@ -110,7 +109,8 @@ final class PluginUnderTest {
         _ manifest: PluginManifest, _ package: PluginPackage, _ options: LuaValue
     ) throws(PluginError) -> String {
         guard let pairs = options.pairs else { throw PluginError(message: "t.plugin takes a table") }
-        var toml = "[[plugin]]\nname = \(LuaText.quoted(manifest.name))\npath = \(LuaText.quoted(package.directory))\n"
+        var toml =
+            "[[plugin]]\nname = \(TOMLText.quoted(manifest.name))\npath = \(TOMLText.quoted(package.directory))\n"
         let tables = ["config", "match", "failure", "budget"]
         for pair in pairs {
             let key = pair.key.described
@@ -137,7 +137,7 @@ final class PluginUnderTest {
                 guard let text else {
                     throw PluginError(message: "t.plugin: \(key).\(pair.key.described) cannot be written as TOML")
                 }
-                toml += "\(LuaText.quoted(pair.key.described)) = \(text)\n"
+                toml += "\(TOMLText.quoted(pair.key.described)) = \(text)\n"
             }
         }
         return toml

@@ -1,13 +1,10 @@
 import CMoonraftLua
 import FoundationEssentials
+import Glibc
 import MoonraftCryptography
 import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftText
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// The VM of one test file, and the plugins that its tests have loaded.
 final class TestDriver {
@@ -106,7 +103,7 @@ final class TestDriver {
                 // A plugin gets nil here. In a test, `now = nil` would silently select the default time.
                 let text = try a.string(0, "text")
                 guard let time = Timestamp.parse(text) else {
-                    throw HostError("\(LuaText.quoted(text)) is not a time like \"2026-01-05T12:00:00Z\"")
+                    throw HostError("\(text.quotedForJSON) is not a time like \"2026-01-05T12:00:00Z\"")
                 }
                 a.push(time)
             case .timeRFC3339, .timeDate:

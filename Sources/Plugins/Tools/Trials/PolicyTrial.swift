@@ -91,7 +91,7 @@ package final class PolicyTrial {
                     message: "\(manifest.name) needs the configuration \(keys); name a file that binds it with --config"
                 )
             }
-            let text = "[[plugin]]\nname = \(LuaText.quoted(manifest.name))\n"
+            let text = "[[plugin]]\nname = \(TOMLText.quoted(manifest.name))\n"
             let document = try TOMLDocument.parse(text: text, file: package.directory)
             return try PluginBinding.parse((document["plugin"]?.array ?? []).compactMap(\.table))
         } catch {

@@ -86,7 +86,7 @@ package enum TrialText {
         return "\(request.rpc.name) \(quoted(first.key))\(more)"
     }
 
-    private static func quoted(_ key: [UInt8]) -> String { LuaText.quoted(HookScope.shown(key)) }
+    private static func quoted(_ key: [UInt8]) -> String { HookScope.shown(key).quotedForJSON }
 
     /// The changes that a plugin makes. Values are omitted, because the report may be pasted into a ticket.
     static func changes(from old: [PluginOp], to new: [PluginOp]) -> String {

@@ -1,3 +1,5 @@
+import MoonraftText
+
 /// The options of all commands: where to connect, how long to wait and how to print.
 struct GlobalOptions: Sendable {
     let endpoints: [String]
@@ -29,7 +31,7 @@ struct GlobalOptions: Sendable {
             endpoints = try Discovery.endpoints(
                 domain, service: flags.discoverySrvName ?? "", acceptsPlain: flags.insecureDiscovery ?? true)
         } else {
-            endpoints = flags.endpoints?.map(GoText.trimmed) ?? Self.defaultEndpoints
+            endpoints = flags.endpoints?.map(SettingText.trimmed) ?? Self.defaultEndpoints
         }
         isHex = flags.hex ?? false
         dialTimeout = flags.dialTimeout ?? .seconds(2)

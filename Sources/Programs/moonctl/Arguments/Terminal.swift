@@ -1,5 +1,6 @@
 import CMoonraftTerminal
 import Glibc
+import MoonraftText
 
 /// The terminal in which the command was started. Passwords may also come from a pipe.
 enum Terminal {
@@ -13,7 +14,7 @@ enum Terminal {
         if isHidden { moonraft_terminal_show_input() }
         output.error("")
         output.flush()
-        return GoText.trimmed(line)
+        return SettingText.trimmed(line)
     }
 
     /// Asks for a new password twice.

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import MoonraftKVCodec
 
 /// The keys for `get`, `del` and `watch`: one key, `[key, end)`, a prefix, or all keys from one on.
 struct KeySpan: Equatable {
@@ -28,11 +29,5 @@ struct KeySpan: Equatable {
     }
 
     /// The first key after all keys with this prefix; one zero byte when there is none.
-    static func prefixEnd(_ prefix: Data) -> Data {
-        var end = Array(prefix)
-        while let last = end.popLast() {
-            if last < 0xFF { return Data(end + [last + 1]) }
-        }
-        return zero
-    }
+    static func prefixEnd(_ prefix: Data) -> Data { Data(KeyRange.prefixEnd(Array(prefix))) }
 }

@@ -137,18 +137,12 @@ struct MemberCommands: AsyncParsableCommand {
             let id = try id(memberID)
             let session = try Session(self, printing: MemberChangeReport.self)
             let response: Etcdserverpb_MemberPromoteResponse = try await session.call(
-                .memberPromote, promotionRequest(id))
+                .memberPromote, Etcdserverpb_MemberPromoteRequest.with { $0.id = id })
             try session.print(
                 MemberChangeReport(
                     id: id, what: "promoted in", header: response.header, members: response.members, response: response)
             )
         }
-    }
-
-    static func promotionRequest(_ id: UInt64) -> Etcdserverpb_MemberPromoteRequest {
-        var request = Etcdserverpb_MemberPromoteRequest()
-        request.id = id
-        return request
     }
 
     /// The members according to the leader.
@@ -171,25 +165,21 @@ struct MemberCommands: AsyncParsableCommand {
         }
     }
 
-    /// The URLs of `--peer-urls`. Like etcdctl, it checks their format before sending them.
+    /// The URLs of `--peer-urls`. Like etcdctl, it checks their format before sending them, with the messages
+    /// of etcd's client (client/pkg/types/urls.go).
     static func peerURLs(_ text: String?) throws(CommandError) -> [String] {
         let urls = GlobalFlags.list(text ?? "")
         if urls.isEmpty { throw .badArguments("member peer urls not provided") }
         for url in urls {
-            if let problem = problem(ofURL: url) { throw CommandError(.error, problem) }
+            do throws(SettingText.Problem) {
+                _ = try EndpointURL(url)
+            } catch {
+                throw CommandError(.error, error.message)
+            }
         }
         return urls
     }
 
-    /// Why this is not a valid peer URL, with the messages of etcd's client (client/pkg/types/urls.go).
-    static func problem(ofURL url: String) -> String? {
-        do throws(SettingText.Problem) {
-            _ = try EndpointURL(url)
-            return nil
-        } catch {
-            return error.message
-        }
-    }
 }
 
 /// `move-leader`: asks the leader to transfer leadership. The leader must be one of the endpoints.

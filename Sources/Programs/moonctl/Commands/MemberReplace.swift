@@ -195,7 +195,7 @@ struct MemberReplace: ClientCommand {
         try await session.authenticate()
         do throws(RPCStatus) {
             let _: Etcdserverpb_MemberPromoteResponse = try await session.client.call(
-                .memberPromote, MemberCommands.promotionRequest(id))
+                .memberPromote, Etcdserverpb_MemberPromoteRequest.with { $0.id = id })
             session.line("Promoted \(String(id, radix: 16)).")
             return true
         } catch {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import MoonraftRPC
+import MoonraftText
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
 /// cluster. The other commands are in PluginSetCommands.swift.
@@ -23,7 +24,7 @@ struct PluginCommands: AsyncParsableCommand {
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
-            try await show(PluginListReport.init, self)
+            try await show(PluginReport.list, self)
         }
     }
 
@@ -39,7 +40,7 @@ struct PluginCommands: AsyncParsableCommand {
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
-            try await show(PluginStatusReport.init, self)
+            try await show(PluginReport.status, self)
         }
     }
 
@@ -83,10 +84,10 @@ struct PluginCommands: AsyncParsableCommand {
         let error: String?
     }
 
-    private static func show<Shown: Report>(
-        _ report: ([PluginEntry]) -> Shown, _ command: some ClientCommand
+    private static func show(
+        _ report: ([PluginEntry]) -> PluginReport, _ command: some ClientCommand
     ) async throws(CommandError) {
-        let session = try Session(command, printing: Shown.self)
+        let session = try Session(command, printing: PluginReport.self)
         var entries: [PluginEntry] = []
         var isComplete = true
         for endpoint in session.client.endpoints {
@@ -119,7 +120,7 @@ struct PluginCommands: AsyncParsableCommand {
         do {
             return try JSONDecoder().decode(Response.self, from: Data(response.body))
         } catch {
-            let text = GoText.trimmed(String(decoding: response.body.prefix(200), as: UTF8.self))
+            let text = SettingText.trimmed(String(decoding: response.body.prefix(200), as: UTF8.self))
             throw ConnectError("\(endpoint.text): HTTP status \(response.status): \(text)")
         }
     }
@@ -171,15 +172,13 @@ struct PluginEntry: Sendable {
     }
 }
 
-/// The list of plugins.
-struct PluginListReport: Report {
+/// The plugins of nodes. The commands differ only in the columns after the endpoint and the id.
+struct PluginReport: Report {
     static var formats: Set<OutputFormat> { [.simple, .fields, .json, .table] }
 
     let entries: [PluginEntry]
-
-    func simple(_ output: inout Output, _ style: OutputStyle) {
-        for row in table().rows { output.line(row.joined(separator: ", ")) }
-    }
+    let headings: [String]
+    let cells: (PluginEntry.Plugin) -> [String]
 
     func fields(_ output: inout Output) { for entry in entries { entry.fields(&output) } }
 
@@ -187,40 +186,23 @@ struct PluginListReport: Report {
 
     func table() -> Table {
         Table(
-            headings: ["endpoint", "ID", "name", "version", "mode", "digest"],
-            rows: entries.map { entry in
-                let plugin = entry.plugin
-                return [
-                    entry.endpoint, plugin.id, plugin.name, plugin.version, plugin.mode,
-                    plugin.digest,
-                ]
-            })
+            headings: ["endpoint", "ID"] + headings,
+            rows: entries.map { [$0.endpoint, $0.plugin.id] + cells($0.plugin) })
     }
 }
 
-/// The plugins' counters since they were loaded.
-struct PluginStatusReport: Report {
-    static var formats: Set<OutputFormat> { [.simple, .fields, .json, .table] }
-
-    let entries: [PluginEntry]
-
-    func simple(_ output: inout Output, _ style: OutputStyle) {
-        for row in table().rows { output.line(row.joined(separator: ", ")) }
+extension PluginReport {
+    /// The list of plugins.
+    static func list(_ entries: [PluginEntry]) -> PluginReport {
+        PluginReport(entries: entries, headings: ["name", "version", "mode", "digest"]) {
+            [$0.name, $0.version, $0.mode, $0.digest]
+        }
     }
 
-    func fields(_ output: inout Output) { for entry in entries { entry.fields(&output) } }
-
-    func json(_ style: OutputStyle) -> JSONValue { .array(entries.map(\.json)) }
-
-    func table() -> Table {
-        Table(
-            headings: ["endpoint", "ID", "mode", "hooks", "calls", "denies", "errors"],
-            rows: entries.map { entry in
-                let plugin = entry.plugin
-                return [
-                    entry.endpoint, plugin.id, plugin.mode, plugin.hooks.joined(separator: " "),
-                    "\(plugin.calls)", "\(plugin.denies)", "\(plugin.errors)",
-                ]
-            })
+    /// The plugins' counters since they were loaded.
+    static func status(_ entries: [PluginEntry]) -> PluginReport {
+        PluginReport(entries: entries, headings: ["mode", "hooks", "calls", "denies", "errors"]) {
+            [$0.mode, $0.hooks.joined(separator: " "), "\($0.calls)", "\($0.denies)", "\($0.errors)"]
+        }
     }
 }

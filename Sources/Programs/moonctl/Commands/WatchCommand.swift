@@ -81,12 +81,6 @@ private struct Watch {
     let program: [[UInt8]]
     let session: Session
 
-    init(request: Etcdserverpb_WatchCreateRequest, program: [[UInt8]], session: Session) {
-        self.request = request
-        self.program = program
-        self.session = session
-    }
-
     /// Never returns without an error, because a watch only ends with one.
     mutating func follow() async throws(CommandError) {
         while true {

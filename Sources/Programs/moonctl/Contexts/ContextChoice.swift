@@ -1,5 +1,3 @@
-import MoonraftSettings
-
 /// Which context a command uses.
 enum ContextChoice {
     static let variable = "MOONCTL_CONTEXT"

@@ -1,10 +1,8 @@
-import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftProgress
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftStorage
-import MoonraftWire
 import NIOCore
 
 /// Copies everything from a running etcd into an empty Moonraft cluster, and keeps following until the cut-over.

@@ -13,8 +13,7 @@ extension Etcdserverpb_AuthStatusResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.ifTrue("enabled", enabled)
         object.unlessZero("authRevision", authRevision)
         return .object(object)
@@ -48,9 +47,7 @@ struct AuthChangeReport<Response: AuthChangeResponse>: Report {
     func fields(_ output: inout Output) { output.fields(response.header) }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if response.hasHeader { object.set("header", response.header.json) }
-        return .object(object)
+        .object(JSONObject(header: response.hasHeader ? response.header : nil))
     }
 
     func protobuf() throws -> [UInt8] { try response.serializedBytes() }
@@ -62,8 +59,7 @@ extension Etcdserverpb_AuthUserListResponse: Report {
     func simple(_ output: inout Output, _ style: OutputStyle) { for user in users { output.line(user) } }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("users", users.map { .string($0) })
         return .object(object)
     }
@@ -82,8 +78,7 @@ struct UserReport: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if response.hasHeader { object.set("header", response.header.json) }
+        var object = JSONObject(header: response.hasHeader ? response.header : nil)
         object.unlessEmpty("roles", response.roles.map { .string($0) })
         return .object(object)
     }
@@ -100,8 +95,7 @@ extension Etcdserverpb_AuthRoleListResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("roles", roles.map { .string($0) })
         return .object(object)
     }
@@ -134,8 +128,7 @@ struct RoleReport: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if response.hasHeader { object.set("header", response.header.json) }
+        var object = JSONObject(header: response.hasHeader ? response.header : nil)
         object.unlessEmpty(
             "perm",
             response.perm.map { permission in

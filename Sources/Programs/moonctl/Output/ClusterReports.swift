@@ -6,10 +6,6 @@ import SwiftProtobuf
 extension Etcdserverpb_MemberListResponse: Report {
     static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf, .table] }
 
-    func simple(_ output: inout Output, _ style: OutputStyle) {
-        for row in table().rows { output.line(row.joined(separator: ", ")) }
-    }
-
     func fields(_ output: inout Output) {
         output.fields(header)
         for member in members {
@@ -88,8 +84,7 @@ extension Etcdserverpb_AlarmResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty(
             "alarms",
             alarms.map { alarm in

@@ -65,10 +65,6 @@ struct EndpointStatusReport: Report {
 
     let entries: [(endpoint: String, status: Etcdserverpb_StatusResponse)]
 
-    func simple(_ output: inout Output, _ style: OutputStyle) {
-        for row in table().rows { output.line(row.joined(separator: ", ")) }
-    }
-
     func fields(_ output: inout Output) {
         for (endpoint, status) in entries {
             output.fields(status.header)
@@ -116,8 +112,7 @@ struct EndpointStatusReport: Report {
 extension Etcdserverpb_StatusResponse {
     /// Fields that only servers after 3.5 set come last.
     fileprivate var json: JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("version", version)
         object.unlessZero("dbSize", dbSize)
         object.unlessZero("leader", id: leader)
@@ -161,8 +156,7 @@ struct EndpointHashReport: Report {
     func json(_ style: OutputStyle) -> JSONValue {
         .array(
             entries.map { endpoint, hash in
-                var response = JSONObject()
-                if hash.hasHeader { response.set("header", hash.header.json) }
+                var response = JSONObject(header: hash.hasHeader ? hash.header : nil)
                 response.unlessZero("hash", UInt64(hash.hash))
                 response.unlessZero("compact_revision", hash.compactRevision)
                 response.unlessZero("hash_revision", hash.hashRevision)

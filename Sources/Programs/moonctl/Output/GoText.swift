@@ -68,12 +68,6 @@ enum GoText {
         return String(repeating: " ", count: max(0, 16 - digits.count)) + digits
     }
 
-    static func trimmed(_ text: String) -> String {
-        var rest = Substring(text)
-        while let first = rest.first, first.isWhitespace { rest.removeFirst() }
-        while let last = rest.last, last.isWhitespace { rest.removeLast() }
-        return String(rest)
-    }
 }
 
 extension String {

@@ -20,47 +20,25 @@ indirect enum JSONValue {
 
     /// With the escapes of Go's encoding/json.
     var text: String {
-        var text = ""
-        write(&text)
-        return text
-    }
-
-    private func write(_ text: inout String) {
         switch self {
-        case .null: text += "null"
-        case .bool(let value): text += "\(value)"
-        case .integer(let value): text += "\(value)"
-        case .unsigned(let value): text += "\(value)"
-        case .decimal(let value): text += Self.digits(value)
-        case .id(let value): text += "\(value)"
-        case .lease(let value): text += "\(value)"
-        case .choice(let number, _): text += "\(number)"
-        case .string(let value): Self.write(value, &text)
-        case .bytes(let value): text += "\"\(value.base64EncodedString())\""
-        case .array(let values):
-            text += "["
-            for (index, value) in values.enumerated() {
-                if index > 0 { text += "," }
-                value.write(&text)
-            }
-            text += "]"
-        case .object(let object):
-            text += "{"
-            for (index, member) in object.members.filter({ !$0.isDefault }).enumerated() {
-                if index > 0 { text += "," }
-                Self.write(member.name, &text)
-                text += ":"
-                member.value.write(&text)
-            }
-            text += "}"
+        case .null: "null"
+        case .bool(let value): "\(value)"
+        case .integer(let value), .lease(let value): "\(value)"
+        case .unsigned(let value), .id(let value): "\(value)"
+        case .decimal(let value): Self.digits(value)
+        case .choice(let number, _): "\(number)"
+        case .string(let value): Self.quoted(value)
+        case .bytes(let value): "\"\(value.base64EncodedString())\""
+        case .array(let values): "[\(values.map(\.text).joined(separator: ","))]"
+        case .object(let object): object.text
         }
     }
 
     /// JSON has no infinity.
     static func digits(_ value: Double) -> String { value.isFinite ? "\(value)" : "null" }
 
-    private static func write(_ string: String, _ text: inout String) {
-        text += "\""
+    fileprivate static func quoted(_ string: String) -> String {
+        var text = "\""
         for scalar in string.unicodeScalars {
             switch scalar {
             case "\"": text += "\\\""
@@ -73,7 +51,7 @@ indirect enum JSONValue {
             default: text.unicodeScalars.append(scalar)
             }
         }
-        text += "\""
+        return text + "\""
     }
 }
 
@@ -87,6 +65,11 @@ struct JSONObject {
     }
 
     private(set) var members: [Member] = []
+
+    fileprivate var text: String {
+        let shown = members.filter { !$0.isDefault }.map { "\(JSONValue.quoted($0.name)):\($0.value.text)" }
+        return "{\(shown.joined(separator: ","))}"
+    }
 
     mutating func set(_ name: String, _ value: JSONValue, isDefault: Bool = false) {
         members.append(Member(name: name, value: value, isDefault: isDefault))

@@ -16,8 +16,7 @@ extension Etcdserverpb_RangeResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessEmpty("kvs", kvs.map(\.json))
         object.ifTrue("more", more)
         object.unlessZero("count", count)
@@ -37,8 +36,7 @@ extension Etcdserverpb_PutResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         if hasPrevKv { object.set("prev_kv", prevKv.json) }
         return .object(object)
     }
@@ -57,8 +55,7 @@ extension Etcdserverpb_DeleteRangeResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.unlessZero("deleted", deleted)
         object.unlessEmpty("prev_kvs", prevKvs.map(\.json))
         return .object(object)
@@ -81,8 +78,7 @@ extension Etcdserverpb_TxnResponse: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if hasHeader { object.set("header", header.json) }
+        var object = JSONObject(header: hasHeader ? header : nil)
         object.ifTrue("succeeded", succeeded)
         object.unlessEmpty("responses", responses.map { $0.json(style) })
         return .object(object)

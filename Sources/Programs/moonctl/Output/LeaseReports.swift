@@ -36,9 +36,7 @@ struct LeaseRevokeReport: Report {
     func fields(_ output: inout Output) { output.fields(response.header) }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if response.hasHeader { object.set("header", response.header.json) }
-        return .object(object)
+        .object(JSONObject(header: response.hasHeader ? response.header : nil))
     }
 
     func protobuf() throws -> [UInt8] { try response.serializedBytes() }

@@ -39,8 +39,7 @@ struct MemberAddReport: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if response.hasHeader { object.set("header", response.header.json) }
+        var object = JSONObject(header: response.hasHeader ? response.header : nil)
         if response.hasMember { object.set("member", response.member.json) }
         object.unlessEmpty("members", response.members.map(\.json))
         return .object(object)
@@ -88,9 +87,7 @@ struct MoveLeaderReport: Report {
     }
 
     func json(_ style: OutputStyle) -> JSONValue {
-        var object = JSONObject()
-        if response.hasHeader { object.set("header", response.header.json) }
-        return .object(object)
+        .object(JSONObject(header: response.hasHeader ? response.header : nil))
     }
 
     func protobuf() throws -> [UInt8] { try response.serializedBytes() }

@@ -35,6 +35,11 @@ protocol Report {
 extension Report {
     static var formats: Set<OutputFormat> { [.simple, .fields, .json, .protobuf] }
 
+    /// The rows of the table, with commas between their cells.
+    func simple(_ output: inout Output, _ style: OutputStyle) {
+        for row in table().rows { output.line(row.joined(separator: ", ")) }
+    }
+
     func fields(_ output: inout Output) { Self.unreachable(.fields) }
     func table() -> Table { Self.unreachable(.table) }
     func protobuf() throws -> [UInt8] { Self.unreachable(.protobuf) }
@@ -100,4 +105,11 @@ extension Etcdserverpb_ResponseHeader {
     }
 
     var json: JSONValue { .object(members) }
+}
+
+extension JSONObject {
+    /// Begins the object of a response with its header, if it has one.
+    init(header: Etcdserverpb_ResponseHeader?) {
+        if let header { set("header", header.json) }
+    }
 }

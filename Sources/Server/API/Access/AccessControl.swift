@@ -1,9 +1,8 @@
 // Authenticates and authorizes requests on one event loop.
 //
 // The loop keeps its own copy of the users and roles, and refreshes it when one atomic value of the node's status
-// changes. So a request costs one atomic load without authentication, and one byte comparison with a cached token.
+// changes. So a request costs one atomic load without authentication, and one lookup with a cached token.
 
-import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
@@ -20,7 +19,6 @@ final class AccessControl {
     private static let rememberedNanoseconds: UInt64 = 1_000_000_000
 
     private struct CacheEntry {
-        let token: [UInt8]
         let user: SignedInUser
         let until: UInt64
     }
@@ -34,7 +32,6 @@ final class AccessControl {
     private var revision: UInt64 = 0
     private var users: [AuthName: SignedInUser] = [:]
     private var byToken: [[UInt8]: CacheEntry] = [:]
-    private var last: CacheEntry?
 
     /// Asks the plugins about a token that the cluster has not issued. The flag says whether they may read the store.
     /// Returns the name of the user, empty if no plugin knows the token, or nil if a plugin needs to read the store.
@@ -129,7 +126,6 @@ final class AccessControl {
         revision = auth.activeRevision
         users = [:]
         byToken = [:]
-        last = nil
     }
 
     // MARK: The user of a call
@@ -150,23 +146,9 @@ final class AccessControl {
 
     /// - Returns: nil if a plugin must read the store first.
     private func find(_ call: ServerCall, isCurrent: Bool, usesKeys: Bool = false) -> Result<SignedInUser, RPCStatus>? {
+        guard let token = Self.token(call) else { return certified(call) }
         let now = call.loop.now.uptimeNanoseconds
-        if call.metadata.isEmpty { return certified(call) }
-        let isLast = Self.withToken(call) { token in
-            last.map { $0.until > now && $0.token.withUnsafeBytes { KeyRange.compare($0, token) == 0 } } == true
-        }
-        guard let isLast else { return certified(call) }
-        if isLast, let last { return .success(last.user) }
-        return Self.withToken(call) { find([UInt8]($0), call, now, isCurrent, usesKeys) } ?? certified(call)
-    }
-
-    private func find(
-        _ token: [UInt8], _ call: ServerCall, _ now: UInt64, _ isCurrent: Bool, _ usesKeys: Bool
-    ) -> Result<SignedInUser, RPCStatus>? {
-        if let known = byToken[token], known.until > now {
-            last = known
-            return .success(known.user)
-        }
+        if let known = byToken[token], known.until > now { return .success(known.user) }
         let name: AuthName
         if let found = node.tokens.user(of: token, now: now) {
             name = found
@@ -186,10 +168,8 @@ final class AccessControl {
             return user(AuthName(found)).map { .success($0) } ?? .failure(.permissionDenied)
         }
         guard let user = user(name) else { return .failure(.permissionDenied) }
-        let remembered = CacheEntry(token: token, user: user, until: now &+ Self.rememberedNanoseconds)
         if byToken.count >= Self.maximumRemembered { byToken = [:] }
-        byToken[token] = remembered
-        last = remembered
+        byToken[token] = CacheEntry(user: user, until: now &+ Self.rememberedNanoseconds)
         return .success(user)
     }
 
@@ -200,13 +180,10 @@ final class AccessControl {
     }
 
     /// The token of a call. As in etcd, `token` takes precedence over `authorization`, and "Bearer " may precede it.
-    private static func withToken<Result>(_ call: ServerCall, _ body: (UnsafeRawBufferPointer) -> Result) -> Result? {
-        func withoutScheme(_ value: UnsafeRawBufferPointer) -> Result {
-            let scheme = "Bearer ".utf8
-            return body(value.starts(with: scheme) ? UnsafeRawBufferPointer(rebasing: value[scheme.count...]) : value)
-        }
-        return call.metadata.withValue("token", withoutScheme)
-            ?? call.metadata.withValue("authorization", withoutScheme)
+    private static func token(_ call: ServerCall) -> [UInt8]? {
+        guard let value = call.metadata.bytes("token") ?? call.metadata.bytes("authorization") else { return nil }
+        let scheme = "Bearer ".utf8
+        return value.starts(with: scheme) ? Array(value.dropFirst(scheme.count)) : value
     }
 }
 

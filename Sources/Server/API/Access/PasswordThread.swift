@@ -94,8 +94,7 @@ final class PasswordThread: Sendable {
 
     private static func hash(_ password: [UInt8], cost: Int) -> String? {
         if password.count > maximumPasswordBytes { return nil }
-        var random = SystemRandomNumberGenerator()
-        let salt = (0..<Int(MOONRAFT_BCRYPT_SALT_BYTES)).map { _ in UInt8.random(in: 0...255, using: &random) }
+        let salt = (0..<Int(MOONRAFT_BCRYPT_SALT_BYTES)).map { _ in UInt8.random(in: 0...255) }
         var hash = [CChar](repeating: 0, count: Int(MOONRAFT_BCRYPT_HASH_BYTES))
         guard moonraft_bcrypt_hash(password, password.count, Int32(cost), salt, &hash) == 0 else { return nil }
         return String(decoding: hash.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)

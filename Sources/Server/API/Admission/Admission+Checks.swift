@@ -1,6 +1,5 @@
 // The checks of an admission. Each runs again after it has waited, so it must not have an effect before its wait.
 
-import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine

@@ -3,7 +3,6 @@
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore
 

@@ -1,7 +1,6 @@
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftStateMachine
 
 /// Takes one request through a list of checks: it does what ``AdmissionState`` says. Confined to the request's event loop.
 ///

@@ -1,7 +1,6 @@
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftReplica
 import MoonraftStateMachine
 
 /// The keys of all leases that one request uses, for its hooks.

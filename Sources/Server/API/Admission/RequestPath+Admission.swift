@@ -1,6 +1,5 @@
 // Which checks each kind of request passes. Users and roles decide first, then the plugins.
 
-import MoonraftPluginRuntime
 import MoonraftRPC
 
 extension [AdmissionCheck] {

@@ -1,7 +1,6 @@
 // Activity on this member: plugin decisions, audit records, slow watchers and expiring leases.
 
 import FoundationEssentials
-import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginTools

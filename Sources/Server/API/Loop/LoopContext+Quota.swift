@@ -85,8 +85,7 @@ extension LoopContext {
         if .now() >= waiter.deadline { return waiter.finish(fitsAlone ? .tooManyRequests : .noSpace) }
         spaceWaiters.append(waiter)
         guard spaceWaiters.count == 1 else { return }
-        let again = LoopContinuation { [self] (_: Void) in checkSpaceWaiters() }
-        loop.eventLoop.scheduleTask(in: Self.spacePause) { [loop] in loop.batch { again.body(()) } }
+        loop.eventLoop.assumeIsolated().scheduleTask(in: Self.spacePause) { [self] in loop.batch(checkSpaceWaiters) }
     }
 }
 

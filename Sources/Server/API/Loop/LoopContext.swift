@@ -19,11 +19,6 @@ final class LoopContext {
     let observer: RequestObserver
     let sharedCounters: SharedCounters
     let turns: LoopTurns
-    /// Buffer for building responses. It is reused unless it has grown beyond ``scratchLimit``.
-    private var scratch = ByteWriter(capacity: 4096)
-    /// Room for the header in front of the response.
-    private static let headerRoom = [UInt8](repeating: 0, count: ResponseHeader.maximumSize)
-    private static let scratchLimit = 1 << 20
     /// Bytes of writes that wait for their result (``PendingWrite``).
     var waitingWriteBytes = 0
     /// Bytes of the messages whose requests wait for their admission or for space.
@@ -66,65 +61,21 @@ final class LoopContext {
         if body.count > options.maxResponseBytes - ResponseHeader.maximumSize {
             return call.finish(.tooLarge(body.count, options.maxResponseBytes))
         }
-        withUnsafeTemporaryAllocation(
-            byteCount: ResponseHeader.maximumSize + (body.count <= 1024 ? body.count : 0),
-            alignment: 8
-        ) { buffer in
-            guard let base = buffer.baseAddress else { return }
-            var count = header.write(to: base, revision: revision, term: term)
-            if body.count <= 1024 {
-                body.withUnsafeBytes { bytes in
-                    if let source = bytes.baseAddress, bytes.count > 0 {
-                        (base + count).copyMemory(from: source, byteCount: bytes.count)
-                        count += bytes.count
-                    }
-                }
-                call.respond(
-                    UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(buffer)[..<count]))
-            } else {
-                var message: [UInt8] = []
-                message.reserveCapacity(count + body.count)
-                message.append(
-                    contentsOf: UnsafeRawBufferPointer(
-                        rebasing: UnsafeRawBufferPointer(buffer)[..<count]))
-                message.append(contentsOf: body)
-                call.respond(message)
-            }
-        }
+        call.respond(header.response(revision: revision, term: term, body: body))
     }
 
-    /// Builds a response in the loop's buffer. `body` appends the fields after the header and returns the revision for
-    /// the header. The header is then written in front of these fields without moving them.
+    /// Builds a response. `body` appends the fields after the header and returns the revision for the header.
     func respond<Failure: Error>(
         _ call: ServerCall,
         build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {
-        var writer = ByteWriter(reusing: [])
-        swap(&writer, &scratch)
-        defer {
-            if writer.bytes.capacity <= Self.scratchLimit { swap(&writer, &scratch) }
+        var fields = ByteWriter(capacity: 1024)
+        let revision = try body(&fields)
+        let message = header.response(revision: revision, term: term, body: fields.bytes)
+        if message.count > options.maxResponseBytes {
+            return call.finish(.tooLarge(message.count, options.maxResponseBytes))
         }
-        // Reuse the header space of the previous response.
-        if writer.count < ResponseHeader.maximumSize { writer.raw(Self.headerRoom) }
-        writer.bytes.removeLast(writer.count - ResponseHeader.maximumSize)
-        let revision = try body(&writer)
-        let term = self.term
-        writer.bytes.withUnsafeMutableBytes { all in
-            guard let base = all.baseAddress else { return }
-            // The header's length is known only now. Write it elsewhere, then copy it directly in front of the body.
-            withUnsafeTemporaryAllocation(byteCount: ResponseHeader.maximumSize, alignment: 8) {
-                head in
-                guard let headBase = head.baseAddress else { return }
-                let count = header.write(to: headBase, revision: revision, term: term)
-                let start = ResponseHeader.maximumSize - count
-                (base + start).copyMemory(from: headBase, byteCount: count)
-                if all.count - start > options.maxResponseBytes {
-                    return call.finish(.tooLarge(all.count - start, options.maxResponseBytes))
-                }
-                call.respond(
-                    UnsafeRawBufferPointer(start: base + start, count: all.count - start))
-            }
-        }
+        call.respond(message)
     }
 
     // MARK: Writes

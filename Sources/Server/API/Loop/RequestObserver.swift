@@ -12,8 +12,6 @@ final class RequestObserver {
     private let isFine: Bool
     private static let fineNanoseconds: UInt64 = 5_000_000
     private(set) var slowRequests: UInt64 = 0
-    /// The names of the codes by number, because Swift takes long to build them.
-    private static let codeNames = RPCCode.allCases.map { "\($0)" }
 
     /// - Parameter slowNanoseconds: requests that take longer are reported; `.max` turns reports off.
     init(report: @escaping LogEventHandler, slowNanoseconds: UInt64) {
@@ -40,7 +38,7 @@ final class RequestObserver {
         var request = about
         request.method = method.path
         request.client = call.peer.description
-        request.status = Self.codeNames[Int(call.code.rawValue)]
+        request.status = "\(call.code)"
         request.took = nanoseconds
         logEvent(.slowRequest(request))
     }

@@ -1,6 +1,5 @@
 // API counters that do not belong to one event loop or call.
 
-import MoonraftKVCodec
 import MoonraftMetrics
 import Synchronization
 

@@ -1,8 +1,6 @@
 // Encodes and decodes generated messages, which only rare calls use.
 
-import MoonraftKVCodec
 import MoonraftRPC
-import MoonraftWire
 import SwiftProtobuf
 
 /// Decodes a request of a generated type. Throws the same status as grpc-go.

@@ -10,11 +10,6 @@ struct EventVariant: Equatable {
     var withoutDeletes = false
     var withPrevious = false
 
-    /// A number from 0 to 7.
-    var number: Int {
-        (withoutPuts ? 1 : 0) | (withoutDeletes ? 2 : 0) | (withPrevious ? 4 : 0)
-    }
-
     func wants(_ event: EventRecord) -> Bool {
         event.isDelete ? !withoutDeletes : !withoutPuts
     }

@@ -245,7 +245,6 @@ final class HTTPEndpoints {
         let body =
             "{\"etcdserver\":\"\(ProductVersion.server)\","
             + "\"etcdcluster\":\"\(ProductVersion.cluster)\",\"storage\":\"\(ProductVersion.storage)\"}"
-        responder.respond(
-            200, headers: [("Content-Type", "application/json")], body: Array(body.utf8))
+        json(responder, 200, body)
     }
 }

@@ -15,7 +15,7 @@ extension MetricsEndpoint {
             "The latency distributions of fsync called by WAL.", node.log.syncDurations)
         out.single(
             "etcd_disk_wal_write_bytes_total", .gauge, "Total number of bytes written in WAL.",
-            load(node.status.walBytesWritten.load(ordering: .relaxed)))
+            Double(node.status.walBytesWritten.load(ordering: .relaxed)))
         out.histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "The latency distributions of commit called by backend.", node.log.commitDurations)
@@ -29,7 +29,7 @@ extension MetricsEndpoint {
         out.single(
             "moonraft_defragmented_bytes", .gauge,
             "Bytes of records that the defragmentation has copied, or the last one if none is active.",
-            load(node.status.defragmentedBytes.load(ordering: .relaxed)))
+            Double(node.status.defragmentedBytes.load(ordering: .relaxed)))
     }
 
     static func store(
@@ -57,7 +57,7 @@ extension MetricsEndpoint {
                 node.status.transactions.load(ordering: .relaxed)
             ),
         ]
-        for (name, help, value) in rows { out.single(name, .counter, help, load(value)) }
+        for (name, help, value) in rows { out.single(name, .counter, help, Double(value)) }
         out.single(
             "etcd_debugging_mvcc_keys_total", .gauge, "Total number of keys.",
             Double(statistics.keys))
@@ -82,11 +82,11 @@ extension MetricsEndpoint {
         out.single(
             "etcd_debugging_mvcc_total_put_size_in_bytes", .gauge,
             "The total size of put kv pairs seen by this member.",
-            load(node.status.bytesPut.load(ordering: .relaxed)))
+            Double(node.status.bytesPut.load(ordering: .relaxed)))
         out.single(
             "etcd_debugging_mvcc_db_compaction_keys_total", .counter,
             "Total number of db keys compacted.",
-            load(node.status.compactedRecords.load(ordering: .relaxed)))
+            Double(node.status.compactedRecords.load(ordering: .relaxed)))
         out.single(
             "moonraft_slow_requests_total", .counter,
             "Unary requests that were slow enough to be logged.",
@@ -94,11 +94,11 @@ extension MetricsEndpoint {
         out.single(
             "etcd_mvcc_db_total_size_in_bytes", .gauge,
             "Total size of the underlying database physically allocated in bytes.",
-            load(node.status.backendBytes.load(ordering: .relaxed)))
+            Double(node.status.backendBytes.load(ordering: .relaxed)))
         out.single(
             "etcd_mvcc_db_total_size_in_use_in_bytes", .gauge,
             "Total size of the underlying database logically in use in bytes.",
-            load(node.status.backendBytesInUse.load(ordering: .relaxed)))
+            Double(node.status.backendBytesInUse.load(ordering: .relaxed)))
         out.single(
             "etcd_debugging_mvcc_current_revision", .gauge, "The current revision of store.",
             Double(store.currentRevision))
@@ -131,6 +131,6 @@ extension MetricsEndpoint {
                 status.leasesExpired.load(ordering: .relaxed)
             ),
         ]
-        for (name, help, value) in rows { out.single(name, .counter, help, load(value)) }
+        for (name, help, value) in rows { out.single(name, .counter, help, Double(value)) }
     }
 }

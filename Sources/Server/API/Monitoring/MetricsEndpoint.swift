@@ -43,19 +43,15 @@ enum MetricsEndpoint {
         return [UInt8](out.text.utf8)
     }
 
-    static func load(_ value: UInt64) -> Double { Double(value) }
-
     private static func grpc(_ rpc: ServerStatistics, _ out: inout Exposition) {
         func value(_ values: [UInt64], _ index: Int) -> Double {
             index < values.count ? Double(values[index]) : 0
         }
-        out.family(
-            "grpc_server_started_total", .counter, "Total number of RPCs started on the server.")
-        for method in Method.allCases {
-            out.sample(
-                "grpc_server_started_total", labels: method.labels,
-                value(rpc.started, method.rawValue))
+        func byMethod(_ name: String, _ help: String, _ values: [UInt64]) {
+            out.family(name, .counter, help)
+            for method in Method.allCases { out.sample(name, labels: method.labels, value(values, method.rawValue)) }
         }
+        byMethod("grpc_server_started_total", "Total number of RPCs started on the server.", rpc.started)
         out.family(
             "grpc_server_handled_total", .counter,
             "Total number of RPCs completed on the server, regardless of success or failure.")
@@ -67,22 +63,11 @@ enum MetricsEndpoint {
                     value(rpc.handled, method.rawValue * 17 + Int(code.rawValue)))
             }
         }
-        out.family(
-            "grpc_server_msg_received_total", .counter,
-            "Total number of RPC stream messages received on the server.")
-        for method in Method.allCases {
-            out.sample(
-                "grpc_server_msg_received_total", labels: method.labels,
-                value(rpc.messagesReceived, method.rawValue))
-        }
-        out.family(
-            "grpc_server_msg_sent_total", .counter,
-            "Total number of gRPC stream messages sent by the server.")
-        for method in Method.allCases {
-            out.sample(
-                "grpc_server_msg_sent_total", labels: method.labels,
-                value(rpc.messagesSent, method.rawValue))
-        }
+        byMethod(
+            "grpc_server_msg_received_total", "Total number of RPC stream messages received on the server.",
+            rpc.messagesReceived)
+        byMethod(
+            "grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server.", rpc.messagesSent)
         out.single(
             "etcd_network_client_grpc_received_bytes_total", .counter,
             "The total number of bytes received from grpc clients.", Double(rpc.messageBytesIn))
@@ -98,7 +83,7 @@ enum MetricsEndpoint {
         for reason in ConnectionRefusal.allCases {
             out.sample(
                 "moonraft_client_connections_refused_total", labels: [("reason", reason.name)],
-                load(rpc.rejections[reason.rawValue]))
+                Double(rpc.rejections[reason.rawValue]))
         }
     }
 
@@ -125,40 +110,40 @@ enum MetricsEndpoint {
         out.single(
             "etcd_server_leader_changes_seen_total", .counter,
             "The number of leader changes seen.",
-            load(status.leaderChanges.load(ordering: .relaxed)))
+            Double(status.leaderChanges.load(ordering: .relaxed)))
         // As in etcd, these are gauges despite their names. Dashboards depend on the type.
         out.single(
             "etcd_server_proposals_committed_total", .gauge,
             "The total number of consensus proposals committed.",
-            load(status.commitIndex.load(ordering: .relaxed)))
+            Double(status.commitIndex.load(ordering: .relaxed)))
         out.single(
             "etcd_server_proposals_applied_total", .gauge,
             "The total number of consensus proposals applied.",
-            load(status.appliedIndex.load(ordering: .relaxed)))
+            Double(status.appliedIndex.load(ordering: .relaxed)))
         out.single(
             "etcd_server_proposals_pending", .gauge,
             "The current number of pending proposals to commit.",
-            load(status.pendingProposals.load(ordering: .relaxed)))
+            Double(status.pendingProposals.load(ordering: .relaxed)))
         out.single(
             "etcd_server_proposals_failed_total", .counter,
             "The total number of failed proposals seen.",
-            load(status.failedProposals.load(ordering: .relaxed)))
+            Double(status.failedProposals.load(ordering: .relaxed)))
         out.single(
             "etcd_server_heartbeat_send_failures_total", .counter,
             "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
-            load(status.lateHeartbeats.load(ordering: .relaxed)))
+            Double(status.lateHeartbeats.load(ordering: .relaxed)))
         out.single(
             "etcd_server_slow_read_indexes_total", .counter,
             "The total number of pending read indexes not in sync with leader's or timed out "
-                + "read index requests.", load(status.slowReadRounds.load(ordering: .relaxed)))
+                + "read index requests.", Double(status.slowReadRounds.load(ordering: .relaxed)))
         out.single(
             "etcd_server_read_indexes_failed_total", .counter,
             "The total number of failed read indexes seen.",
-            load(status.failedReadRounds.load(ordering: .relaxed)))
+            Double(status.failedReadRounds.load(ordering: .relaxed)))
         out.single(
             "etcd_server_slow_apply_total", .counter,
             "The total number of slow apply requests (likely overloaded from slow disk).",
-            load(status.slowApplies.load(ordering: .relaxed)))
+            Double(status.slowApplies.load(ordering: .relaxed)))
         out.single(
             "etcd_server_snapshot_apply_in_progress_total", .gauge,
             "1 if the server is applying the incoming snapshot. 0 if none.",

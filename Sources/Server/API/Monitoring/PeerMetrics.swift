@@ -12,24 +12,16 @@ enum PeerMetrics {
         // Omit families without samples, like etcd's metrics library.
         if peers.isEmpty { return }
         let own = hex(node.memberID)
-        out.family("etcd_network_known_peers", .gauge, "The current number of known peers.")
-        for peer in peers {
-            out.sample(
-                "etcd_network_known_peers", labels: [("Local", own), ("Remote", hex(peer.id))], 1)
+        func links(_ name: String, _ type: MetricType, _ help: String, _ value: (PeerCounters) -> UInt64) {
+            out.family(name, type, help)
+            for peer in peers {
+                out.sample(name, labels: [("Local", own), ("Remote", hex(peer.id))], Double(value(peer)))
+            }
         }
-        let active = "etcd_network_active_peers"
-        out.family(active, .gauge, "The current number of active peer connections.")
-        for peer in peers {
-            out.sample(
-                active, labels: [("Local", own), ("Remote", hex(peer.id))],
-                Double(peer[.isActive]))
-        }
-        let disconnected = "etcd_network_disconnected_peers_total"
-        out.family(disconnected, .counter, "The total number of disconnected peers.")
-        for peer in peers {
-            out.sample(
-                disconnected, labels: [("Local", own), ("Remote", hex(peer.id))],
-                Double(peer[.disconnects]))
+        links("etcd_network_known_peers", .gauge, "The current number of known peers.") { _ in 1 }
+        links("etcd_network_active_peers", .gauge, "The current number of active peer connections.") { $0[.isActive] }
+        links("etcd_network_disconnected_peers_total", .counter, "The total number of disconnected peers.") {
+            $0[.disconnects]
         }
         func series(
             _ name: String, _ type: MetricType, _ label: String, _ help: String,

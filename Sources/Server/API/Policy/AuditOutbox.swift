@@ -1,4 +1,3 @@
-import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
 import MoonraftRPC

@@ -3,7 +3,6 @@
 import MoonraftKVCodec
 import MoonraftPluginRuntime
 import MoonraftStateMachine
-import MoonraftText
 import MoonraftWire
 
 extension AuditTrail {

@@ -1,6 +1,5 @@
 // Follows a request from the plugins' decision to its result: its requirements and its audit record.
 
-import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC

@@ -22,7 +22,7 @@ extension PolicyGate {
     ///   nil if no plugin wants it. A request with requirements always has a trail.
     func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
         let (request, identity, rejection) = (decided.request, decided.identity, decided.rejection)
-        if engine.decisions.isCollecting { engine.decisions.note(decided.records, request, identity) }
+        engine.decisions.note(decided.records, request, identity)
         let needs = plugins.set.auditNeeds(request, identity)
         let isRecorded = needs != (.none, .none)
         guard isRecorded || decided.requirements != nil else { return (nil, nil) }

@@ -3,7 +3,6 @@
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftText
 
 extension PolicyGate {
     func identity(_ call: ServerCall) -> CallerIdentity {
@@ -57,7 +56,7 @@ extension PolicyGate {
 
     /// The identity of a client without credentials. It is created once for each connection.
     private func anonymous(_ call: ServerCall) -> PluginIdentity {
-        if let known = call.connectionState(PluginIdentity.self), case .none = known.source { return known }
+        if let known = call.connectionState as? PluginIdentity, case .none = known.source { return known }
         guard call.peer.socketAddress != nil else { return Self.nobody }
         let identity = PluginIdentity(peer: "\(call.peer)", certificate: call.certificateName ?? "")
         call.connectionState = identity
@@ -66,7 +65,7 @@ extension PolicyGate {
 
     /// The identity of a user of the cluster. It is created again when another user calls on the connection.
     func identity(of user: SignedInUser, _ call: ServerCall) -> PluginIdentity {
-        if let known = call.connectionState(PluginIdentity.self), known.source == .core, known.user == user.name.text,
+        if let known = call.connectionState as? PluginIdentity, known.source == .core, known.user == user.name.text,
             known.roles == user.roleNames
         {
             return known
@@ -104,7 +103,7 @@ extension PolicyGate {
 
     /// The identity that a plugin has accepted for this token on this connection, if it is still valid.
     private func lastIdentity(_ call: ServerCall, _ token: [UInt8]) -> PluginIdentity? {
-        guard let known = call.connectionState(KnownToken.self), known.generation == generation, known.token == token,
+        guard let known = call.connectionState as? KnownToken, known.generation == generation, known.token == token,
             known.until > Double(wallClockNanoseconds()) / 1e9
         else { return nil }
         return known.identity
@@ -167,13 +166,5 @@ private final class KnownToken {
         self.identity = identity
         self.until = until
         self.generation = generation
-    }
-}
-
-extension ServerCall {
-    /// The connection's state if it has exactly this class. `as?` would cost 400 instructions more.
-    fileprivate func connectionState<State: AnyObject>(_: State.Type) -> State? {
-        guard let state = connectionState, type(of: state) == State.self else { return nil }
-        return unsafeDowncast(state, to: State.self)
     }
 }

@@ -1,8 +1,6 @@
 import MoonraftKVCodec
-import MoonraftNode
 import MoonraftPluginHost
 import MoonraftPluginRuntime
-import MoonraftRPC
 
 /// The plugins of one event loop: its Lua VMs and its audit records. Confined to that loop.
 final class PolicyGate {
@@ -57,7 +55,8 @@ final class PolicyGate {
     /// Whether a plugin is bound to a put. If the put names a lease, the other keys of the lease count too.
     func selects(_ put: PutRequestView) -> Bool {
         refreshIfReloaded()
-        return !(put.lease == 0 ? plugins.set.selects(.put, key: put.key) : plugins.set.selects(.put)).isEmpty
+        if put.lease != 0 { return !plugins.set.selects(.put).isEmpty }
+        return plugins.set.selectsAny(.put, key: put.key, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
     /// Whether a plugin is bound to this method for this key or range.

@@ -2,7 +2,6 @@
 
 import MoonraftKVCodec
 import MoonraftPluginRuntime
-import MoonraftWire
 
 extension RequestOps {
     static func flatten(

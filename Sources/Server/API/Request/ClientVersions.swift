@@ -12,26 +12,12 @@ struct ClientVersions: Sendable {
     private static let other = Array("other".utf8)
 
     mutating func count(_ version: UnsafeRawBufferPointer?, isUnary: Bool) {
-        var index = rows.firstIndex { row in
-            guard let version else { return row.version.isEmpty }
-            return row.version.elementsEqual(version)
-        }
-        if index == nil && rows.count < Self.maxVersions && (version?.count ?? 0) <= Self.maxVersionBytes {
-            rows.append((version?.array ?? [], 0, 0))
-            index = rows.count - 1
-        }
-        if index == nil {
-            index = rows.firstIndex { $0.version == Self.other }
-            if index == nil {
-                rows.append((Self.other, 0, 0))
-                index = rows.count - 1
-            }
-        }
-        guard let index else { return }
+        var version = version?.array ?? []
+        let hasRoom = rows.count < Self.maxVersions && version.count <= Self.maxVersionBytes
+        if !hasRoom && !rows.contains(where: { $0.version == version }) { version = Self.other }
+        let index = rows.firstIndex { $0.version == version } ?? rows.count
+        if index == rows.count { rows.append((version, 0, 0)) }
         if isUnary { rows[index].unary &+= 1 } else { rows[index].stream &+= 1 }
     }
 
-    func knows(_ version: UnsafeRawBufferPointer) -> Bool {
-        rows.contains { $0.version.elementsEqual(version) }
-    }
 }

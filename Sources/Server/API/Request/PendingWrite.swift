@@ -1,7 +1,6 @@
 // Requests that wait for the replica. Unchecked `Sendable`: they travel to the replica and back, but only their own
 // event loop uses them.
 
-import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
@@ -15,33 +14,22 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
     /// The proposed command. ``LoopContext/waitingWriteBytes`` includes its length until the result is known.
     private let entry: [UInt8]
     private let showsRevision: Bool
-    /// Fields that few writes need; nil for the others.
-    private var notes: Notes?
-
-    private final class Notes {
-        let requester: String?
-        let late: SlowProposal?
-
-        init(requester: String?, late: SlowProposal?) {
-            self.requester = requester
-            self.late = late
-        }
-    }
+    let requester: String?
+    /// Set if the log was slow.
+    private var late: SlowProposal?
 
     init(_ request: Request, _ entry: [UInt8], showsRevision: Bool, requester: String?) {
-        if let requester { notes = Notes(requester: requester, late: nil) }
+        self.requester = requester
         self.request = request
         self.entry = entry
         self.showsRevision = showsRevision
         loopIndex = request.context.loop.index
     }
 
-    var requester: String? { notes?.requester }
-
-    func isLate(_ proposal: SlowProposal) { notes = Notes(requester: notes?.requester, late: proposal) }
+    func isLate(_ proposal: SlowProposal) { late = proposal }
 
     private func description(_ changed: EventBatch? = nil) -> SlowRequest {
-        SlowRequest(notes?.late, changed, arrivedAt: request.call.arrivedAt.uptimeNanoseconds)
+        SlowRequest(late, changed, arrivedAt: request.call.arrivedAt.uptimeNanoseconds)
     }
 
     func replicaResponded(_ response: ReplicaResponse) {

@@ -1,8 +1,6 @@
 // Helpers for administrative calls: generated messages, queries to the replica, and work on the backend's thread. These
 // calls are rare, so the code is simple rather than fast.
 
-import MoonraftKVCodec
-import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStorage

@@ -182,8 +182,7 @@ struct Request {
         end(outcome(wasOpen), LogPosition(), about())
     }
 
-    /// Ends the request with a response that `body` builds in the loop's buffer
-    /// (``LoopContext/respond(_:build:)``). If `body` throws, the request stays open.
+    /// Ends the request with a response that `body` builds. If `body` throws, the request stays open.
     func respond<Failure: Error>(
         about: @autoclosure () -> SlowRequest, build body: (inout ByteWriter) throws(Failure) -> Int64
     ) throws(Failure) {

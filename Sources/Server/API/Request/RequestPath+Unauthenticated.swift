@@ -2,7 +2,6 @@
 
 import MoonraftPluginRuntime
 import MoonraftRPC
-import MoonraftStateMachine
 
 extension RequestPath: ClientIdentifier {
     var requiresLogin: Bool { access.isOn || gate?.plugins.set.hasAuthn == true }

@@ -1,9 +1,9 @@
 // The entry point for requests on one event loop.
 
-import MoonraftKVCodec
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftText
 
 /// Checks every call before its service sees it. Confined to one event loop.
 final class RequestPath {
@@ -71,10 +71,7 @@ final class RequestPath {
         let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }
         let isSound = call.metadata.withValue("client-api-version") { version -> Bool in
-            // Known versions have already passed this check.
-            guard clientVersions.knows(version) || String(validating: version, as: UTF8.self) != nil else {
-                return false
-            }
+            guard version.isUTF8 else { return false }
             clientVersions.count(version, isUnary: isUnary)
             return true
         }

@@ -1,6 +1,5 @@
 // etcdserverpb.Auth: users, roles and permissions. The state machine decides whether a change is valid.
 
-import MoonraftKVCodec
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftText

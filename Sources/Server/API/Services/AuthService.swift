@@ -1,7 +1,7 @@
 // etcdserverpb.Auth: logins, and whether authentication is on. AuthService+Users.swift has the rest.
 
-import MoonraftKVCodec
 import MoonraftNode
+import MoonraftPluginHost
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
@@ -110,7 +110,7 @@ final class AuthService {
             }
             return respond(request, token)
         }
-        let token = Self.newToken(context.node.status.commitIndex.load(ordering: .relaxed))
+        let token = TokenTable.newToken(context.node.status.commitIndex.load(ordering: .relaxed))
         let waiter = PendingQuery(loopIndex: context.loop.index) { [self] response in
             switch response {
             case .applied(let result, _, _) where result.error == .authRevisionOld && attempts > 1:
@@ -124,13 +124,6 @@ final class AuthService {
         }
         let entry = Command.authenticate(login.name, token: token, revision: revision)
         if let error = context.offer(entry, waiter) { request.reject(RPCStatus(error)) }
-    }
-
-    /// A simple token in etcd's form: 16 letters, a dot, and a number that grows with the log.
-    private static func newToken(_ index: UInt64) -> String {
-        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz")
-        var random = SystemRandomNumberGenerator()
-        return String((0..<16).map { _ in letters[Int.random(in: 0..<letters.count, using: &random)] }) + ".\(index)"
     }
 
     private func askPlugins(

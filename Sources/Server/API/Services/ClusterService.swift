@@ -4,13 +4,11 @@
 // is allowed. As in etcd, headers have revision 0.
 
 import CMoonraftSupport
-import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftSettings
 import MoonraftStateMachine
-import MoonraftText
 import MoonraftWire
 
 /// The Cluster service of one event loop.

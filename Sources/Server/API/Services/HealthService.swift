@@ -1,6 +1,5 @@
 // grpc.health.v1.Health. As in etcd, only the empty service name has a status. It means the whole server.
 
-import MoonraftKVCodec
 import MoonraftRPC
 import MoonraftWire
 import SwiftProtobuf

@@ -79,10 +79,9 @@ final class KVService {
     private func respond(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
         do throws(ApplyError) {
             try request.respond(about: SlowRequest(txn: message)) { writer throws(ApplyError) in
-                let start = writer.count
                 let revision = try TxnReader.execute(
                     txn, store: context.node.store, reader: context.reader, into: &writer)
-                writer.bytes.withUnsafeBytes { request.trail?.ran(UnsafeRawBufferPointer(rebasing: $0[start...])) }
+                writer.bytes.withUnsafeBytes { request.trail?.ran($0) }
                 return revision
             }
         } catch {
@@ -127,7 +126,7 @@ final class KVService {
                 let result = try context.node.store.range(RangeQuery(range), reader: context.reader, into: &writer)
                 writer.bool(3, result.more)
                 writer.int64(4, result.count)
-                (keys, responseBytes) = (result.count, writer.count)
+                (keys, responseBytes) = (result.count, ResponseHeader.maximumSize + writer.count)
                 return result.revision
             }
         } catch {

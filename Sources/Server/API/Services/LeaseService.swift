@@ -9,17 +9,14 @@ import MoonraftStateMachine
 /// The Lease service of one event loop.
 final class LeaseService {
     private let context: LoopContext
-    /// Chooses a random lease id if the client sent none. A collision is very unlikely, and the state machine rejects
-    /// an id that exists.
-    private var generator = SystemRandomNumberGenerator()
 
     init(_ context: LoopContext) { self.context = context }
 
     func grant(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let (seconds, wanted) = try LeaseNumbers.decode(message)
         if wanted == Command.neverGrantedLease { throw ApplyError.leaseExists }
-        var id = wanted
-        while id == 0 { id = Int64.random(in: 1 ... .max, using: &generator) }
+        // A collision of random ids is very unlikely, and the state machine rejects an id that exists.
+        let id = wanted == 0 ? Int64.random(in: 1 ... .max) : wanted
         let ttl = max(seconds, context.options.minimumLeaseTTLSeconds)
         request.admit(.leaseGrant, message) { request, _ in
             request.trail?.name(lease: id)

@@ -1,13 +1,11 @@
 // etcdserverpb.Maintenance without Snapshot.
 
-import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftRPC
 import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
-import MoonraftText
 import MoonraftWire
 import SwiftProtobuf
 
@@ -120,13 +118,11 @@ final class MaintenanceService {
         let node = context.node
         let sharedCounters = context.sharedCounters
         request.admit(.hashKV, message) { [context] request, _ in
-            request.onBackend { _ throws -> KeyHash in
+            request.onBackend { _ in
                 let start = monotonicNanoseconds()
                 defer { sharedCounters.hashed(nanoseconds: monotonicNanoseconds() &- start) }
                 do {
-                    let found = try node.store.hash(revision: revision, reader: try node.makeReader())
-                    return KeyHash(
-                        hash: found.hash, compactRevision: found.compactRevision, hashRevision: found.hashRevision)
+                    return try node.store.hash(revision: revision, reader: try node.makeReader())
                 } catch let error as MVCCError {
                     throw error
                 } catch {
@@ -141,12 +137,6 @@ final class MaintenanceService {
                 return encodeMessage(response)
             }
         }
-    }
-
-    private struct KeyHash: Sendable {
-        var hash: UInt32
-        var compactRevision: Int64
-        var hashRevision: Int64
     }
 
     // MARK: Defragment

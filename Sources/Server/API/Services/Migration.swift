@@ -1,11 +1,8 @@
 // moonraftpb.Migration: imports data from a running etcd. The message is the command
 // (StateMachine/Import/ImportStep.swift).
 
-import MoonraftKVCodec
 import MoonraftNode
-import MoonraftRPC
 import MoonraftStateMachine
-import MoonraftText
 
 enum Migration {
     /// Plugins evaluate it like a snapshot: a user who may export all data may also import it. They do not see the

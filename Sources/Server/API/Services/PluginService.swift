@@ -2,7 +2,6 @@
 // (RequestPath+Administrators.swift), because a plugin sees all requests and its configuration can hold secrets.
 
 import FoundationEssentials
-import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRPC
 import MoonraftStateMachine

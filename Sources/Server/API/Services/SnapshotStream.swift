@@ -8,7 +8,6 @@
 // more. So a slow client needs a file on disk but no memory, and it delays nobody else.
 
 import MoonraftBackup
-import MoonraftKVCodec
 import MoonraftRPC
 import NIOCore
 

@@ -5,60 +5,44 @@ import MoonraftMVCC
 
 /// The header of a response (field 1), encoded once per batch. Each watcher's id is appended to it.
 struct BatchHead {
-    private var bytes: [UInt8]
+    private var writer = ByteWriter()
     private let headerCount: Int
-    /// Room for the longest watch id and the fragment flag, with their tags.
-    private static let suffixBytes = 11 + 2
 
     init(_ context: LoopContext, revision: Int64) {
-        var writer = ByteWriter(capacity: ResponseHeader.maximumSize + Self.suffixBytes)
         context.header.append(to: &writer, revision: revision, term: context.term)
         headerCount = writer.count
-        writer.bytes.append(contentsOf: repeatElement(0, count: Self.suffixBytes))
-        bytes = writer.bytes
     }
 
     /// Calls `body` with the encoded header, the watch id and, if set, the fragment flag.
     mutating func with(watchID: Int64, fragment: Bool = false, _ body: (UnsafeRawBufferPointer) -> Void) {
-        bytes.withUnsafeMutableBytes { [headerCount] all in
-            guard let start = all.baseAddress else { return }
-            var cursor = RawCursor(start + headerCount)
-            cursor.int64(2, watchID)
-            cursor.int64(7, fragment ? 1 : 0)
-            body(UnsafeRawBufferPointer(start: start, count: cursor.pointer - start))
-        }
+        writer.bytes.removeLast(writer.count - headerCount)
+        writer.int64(2, watchID)
+        writer.bool(7, fragment)
+        writer.bytes.withUnsafeBytes(body)
     }
 }
 
 /// The encoded events of one batch for a group of watchers.
-final class EventPayload {
+struct EventPayload {
     let shared: [UInt8]
     /// The end offset of each event in `shared`, ascending. Large responses are split there.
     let ends: [Int]
     var eventCount: Int { ends.count }
 
-    init(shared: [UInt8], ends: [Int]) {
-        self.shared = shared
-        self.ends = ends
-    }
 }
 
 /// The encodings of one batch for one group. Each is made on first use.
 struct EventEncodings {
-    private var made: [EventPayload?] = []
-    private var isMade: UInt8 = 0
+    private var made: [(variant: EventVariant, payload: EventPayload?)] = []
 
     /// Returns nil if the variant wants none of the events.
     mutating func payload(
         _ variant: EventVariant, batch: EventBatch, events: [Int], context: LoopContext
     ) -> EventPayload? {
-        if made.isEmpty { made = Array(repeating: nil, count: 8) }
-        let number = variant.number
-        if isMade & (1 << UInt8(number)) == 0 {
-            isMade |= 1 << UInt8(number)
-            made[number] = Self.encode(variant, batch, events, context)
-        }
-        return made[number]
+        if let known = made.first(where: { $0.variant == variant }) { return known.payload }
+        let payload = Self.encode(variant, batch, events, context)
+        made.append((variant, payload))
+        return payload
     }
 
     private static func encode(

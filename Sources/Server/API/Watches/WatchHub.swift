@@ -45,11 +45,11 @@ final class WatchHub {
     /// Subscribes to the event bus. Events are queued only while there are watchers.
     func subscribe() {
         let loop = context.loop
-        let handle = HubHandle(self)
+        let wake = LoopContinuation { [weak self] (_: Void) in self?.drain() }
         let subscriber = EventSubscriber(
             maxEvents: context.options.eventQueueLength, maxBytes: context.options.eventQueueBytes,
             startRevision: context.node.store.currentRevision, isActive: false,
-            notify: { loop.eventLoop.execute { loop.batch { handle.hub?.drain() } } })
+            notify: { loop.eventLoop.execute { loop.batch { wake.body(()) } } })
         self.subscriber = subscriber
         context.node.bus.add(subscriber)
     }
@@ -184,15 +184,8 @@ final class WatchHub {
             // Sending may stall a watcher and change the group, so iterate over a copy.
             let watchers = group.watchers
             var encodings = EventEncodings()
-            // Most watchers of a group want the same variant.
-            var variant: EventVariant?
-            var payload: EventPayload?
             for watcher in watchers where watcher.state == state && watcher.nextRevision <= batch.revision {
-                if watcher.variant != variant {
-                    variant = watcher.variant
-                    payload = encodings.payload(watcher.variant, batch: batch, events: events, context: context)
-                }
-                if let payload {
+                if let payload = encodings.payload(watcher.variant, batch: batch, events: events, context: context) {
                     guard watcher.stream.offer(watcher, &head, payload) else {
                         // The watcher has received everything before this batch.
                         watcher.nextRevision = batch.revision
@@ -229,9 +222,8 @@ final class WatchHub {
     private func schedulePass() {
         guard !isPassScheduled else { return }
         isPassScheduled = true
-        let handle = HubHandle(self)
         let loop = context.loop
-        loop.eventLoop.execute { loop.batch { handle.hub?.pass() } }
+        loop.eventLoop.assumeIsolated().execute { [weak self] in loop.batch { self?.pass() } }
     }
 
     /// Reads one step of history for all unsynced watchers together.
@@ -271,12 +263,4 @@ final class WatchHub {
                 ? $0.nextRevision < $1.nextRevision : $0.id < $1.id
         }
     }
-}
-
-/// A weak reference to a hub that other threads can carry.
-private final class HubHandle: @unchecked Sendable {
-    // Unchecked: dereferenced only on the hub's own loop.
-    weak var hub: WatchHub?
-
-    init(_ hub: WatchHub) { self.hub = hub }
 }

@@ -232,10 +232,10 @@ final class WatchStream: CallHandler, WatcherStream {
         // Add up to 10 %, so that streams opened together do not send at the same time.
         let delay = TimeAmount.nanoseconds(
             Int64(clamping: interval &+ UInt64.random(in: 0...interval / 10)))
-        let handle = StreamHandle(stream: self)
+        let tick = LoopContinuation { [self] (_: Void) in progressTick() }
         progressTask = call.loop.eventLoop.scheduleRepeatedTask(
             initialDelay: delay, delay: delay
-        ) { _ in handle.stream.progressTick() }
+        ) { _ in tick.body(()) }
     }
 
     private func progressTick() {
@@ -285,10 +285,4 @@ final class WatchStream: CallHandler, WatcherStream {
         body(&writer)
         writer.bytes.withUnsafeBytes { call.send($0) }
     }
-}
-
-/// Carries a stream to its timer, which ends when the stream closes. A weak reference would slow down every retain.
-private struct StreamHandle: @unchecked Sendable {
-    // Unchecked: dereferenced only on the stream's own loop.
-    let stream: WatchStream
 }

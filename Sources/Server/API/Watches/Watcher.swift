@@ -1,6 +1,5 @@
 // One watcher of one stream.
 
-import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRPC
 import MoonraftStateMachine

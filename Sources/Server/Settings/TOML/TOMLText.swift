@@ -1,23 +1,9 @@
+import MoonraftText
+
 /// Writes TOML: strings with their escapes, keys with quotes where they need them, whole values.
 package enum TOMLText {
-    /// A basic string.
-    package static func quoted(_ text: String) -> String {
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": result += "\\\""
-            case "\\": result += "\\\\"
-            case "\n": result += "\\n"
-            case "\t": result += "\\t"
-            case "\r": result += "\\r"
-            case _ where scalar.value < 0x20 || scalar.value == 0x7F:
-                let hex = String(scalar.value, radix: 16)
-                result += "\\u" + String(repeating: "0", count: 4 - hex.count) + hex
-            default: result.unicodeScalars.append(scalar)
-            }
-        }
-        return result + "\""
-    }
+    /// A basic string. TOML has the same escapes as JSON.
+    package static func quoted(_ text: String) -> String { text.quotedForJSON }
 
     /// A key, bare where TOML allows it.
     package static func key(_ key: String) -> String {

@@ -7,7 +7,7 @@ import MoonraftPluginTools
 
 extension StoredHistory {
     /// The store as plugins read it: its current state. The write times of its revisions are unknown.
-    package func view() throws -> EvaluatingStore {
+    func view() throws -> EvaluatingStore {
         EvaluatingStore(
             store: store, reader: try makeReader(), written: { _ in (nil, Double(wallClockNanoseconds()) / 1e9) })
     }
@@ -16,7 +16,7 @@ extension StoredHistory {
     ///
     /// Several changes of one revision become a transaction. A delete may also be a lease expiry, because the history
     /// does not record reasons.
-    package func forEachRequest(by identity: PluginIdentity, _ body: (RecordedRequest) -> Void) {
+    func forEachRequest(by identity: PluginIdentity, _ body: (RecordedRequest) -> Void) {
         while let (revision, changes) = next {
             var request = PluginRequest(rpc: .txn)
             request.ops = changes.enumerated().map { index, change in
@@ -34,7 +34,7 @@ extension StoredHistory {
 
 extension PolicyStoreView {
     /// Calls `body` with the puts that would write the keys as they are, in their order.
-    package func forEachKey(by identity: PluginIdentity, _ body: (RecordedRequest) -> Void) {
+    func forEachKey(by identity: PluginIdentity, _ body: (RecordedRequest) -> Void) {
         var from: [UInt8] = [0]
         while true {
             let page = range(from, [0], limit: 100, maximumBytes: .max, keysOnly: false)
