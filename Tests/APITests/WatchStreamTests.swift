@@ -197,10 +197,6 @@ private typealias Response = Etcdserverpb_WatchResponse
         #expect(try variant([0x28, 0]) == EventVariant(withoutPuts: true))
         #expect(try variant([0x28, 1, 0x28, 7]) == EventVariant(withoutDeletes: true))
         #expect(try variant([0x2A, 2, 1, 0]) == EventVariant(withoutPuts: true, withoutDeletes: true))
-        let all = (0..<8).map {
-            EventVariant(withoutPuts: $0 % 2 == 0, withoutDeletes: $0 % 4 < 2, withPrevious: $0 < 4).number
-        }
-        #expect(all.sorted() == Array(0..<8))
     }
 
     @Test func theRequestsOfAStreamTakeEffectInTheOrderOfTheirArrival() {

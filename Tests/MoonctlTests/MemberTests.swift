@@ -109,9 +109,9 @@ struct MemberTests {
         #expect(GoText.hex16(0x48276a8f75b6a87) == " 48276a8f75b6a87")
     }
 
-    @Test func peerURLsAreCheckedAsEtcdctlDoes() {
+    @Test func peerURLsAreCheckedAsEtcdctlDoes() throws {
         for url in ["http://a:1", "https://127.0.0.1:2380", "http://[::1]:2380", "unix://x"] {
-            #expect(MemberCommands.problem(ofURL: url) == nil, "\(url)")
+            #expect(try MemberCommands.peerURLs(url) == [url])
         }
         for (url, problem) in [
             ("foo", "URL scheme must be http, https, unix, or unixs: foo"),
@@ -119,7 +119,10 @@ struct MemberTests {
             ("http://a", #"URL address does not have the form "host:port": http://a"#),
             ("http://[::1]", #"URL address does not have the form "host:port": http://[::1]"#),
             ("http://a:1/x", "URL must not contain a path: http://a:1/x"),
-        ] { #expect(MemberCommands.problem(ofURL: url) == problem) }
+        ] {
+            let error = #expect(throws: CommandError.self) { try MemberCommands.peerURLs(url) }
+            #expect(error?.message == problem)
+        }
     }
 
     @Test func aNewMemberIsToldHowToStart() {
