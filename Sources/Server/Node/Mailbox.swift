@@ -6,8 +6,8 @@ import Synchronization
 
 /// A multi-producer, single-consumer queue. A producer makes a system call only when the consumer sleeps.
 ///
-/// Under load, items are already queued and nobody sleeps. Busy waiting before sleeping was measured: for a lone
-/// client's put it costs more CPU time than it saves (ARCHITECTURE.md).
+/// Under load, items are already queued and nobody sleeps. Busy waiting before sleeping would cost a lone
+/// client more CPU time than it saves.
 package final class Mailbox<Item: Sendable>: Sendable {
     private let items = Mutex<[Item]>([])
     /// Number of items queued, readable without the lock.
