@@ -201,7 +201,7 @@ def test_every_command_has_help(command, binary):
     ("audit query --last 0", "--last"), ("snapshot save f --format zip", "zip"), ("grpc-proxy start", "not in this version"),
     ("--nmae x", "did you mean --name?"), ("snapshot verify f --skip-hash-check=maybe", "maybe"),
     # One dash is enough, as in etcd, and the h in the name is not -h.
-    ("-peer-client-cert-auth", "peer-client-cert-auth")])
+    ("-peer-client-cert-auth=maybe", "peer-client-cert-auth")])
 def test_usage_errors_exit_with_1(arguments, part, binary):
     done = moonraft(*arguments.split(), check=False)
     assert done.returncode == 1 and done.stderr.startswith("moonraft: ") and part in done.stderr, done.stderr

@@ -361,7 +361,7 @@ def test_a_member_that_was_away_has_the_set_before_it_serves(shared):
     shared.cluster.wait_leader()
     shared.push("hide", "authz", HIDE)
     done = shared.ctl("activate")
-    assert "Member m3 was away" in done.stderr
+    assert "Member m3 was offline" in done.stderr
     third.spawn()
     answer = answer_of_the_first_request(third, Client.range, b"secret", serializable=True)
     assert answer == HIDDEN
