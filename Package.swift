@@ -2,7 +2,7 @@
 import PackageDescription
 
 // Run-time checks of exclusive access to memory are costly on the path of a request. Debug builds keep them.
-let requestPath: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
+let hotPathSettings: [SwiftSetting] = [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
 // ARCHITECTURE.md says what each target is for.
 let package = Package(
@@ -64,26 +64,27 @@ let package = Package(
         .target(name: "MoonraftText", path: "Sources/Support/Text"),
 
         // Core: synchronous and deterministic, so the simulator runs it unchanged.
-        .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: requestPath),
+        .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftMVCC",
             dependencies: ["CMoonraftSupport", "MoonraftKVCodec", deque],
             path: "Sources/Core/MVCC",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
-            name: "MoonraftRaftCore", dependencies: [deque], path: "Sources/Core/RaftCore", swiftSettings: requestPath),
+            name: "MoonraftRaftCore", dependencies: [deque], path: "Sources/Core/RaftCore",
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftReplica",
             dependencies: [
                 "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftStateMachine", "MoonraftStorage", deque,
             ],
             path: "Sources/Core/Replica",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStateMachine",
             dependencies: ["MoonraftKVCodec", "MoonraftMVCC", deque, heap],
             path: "Sources/Core/StateMachine",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStorage",
             dependencies: ["CMoonraftLMDB", "CMoonraftSupport", deque],
@@ -104,14 +105,14 @@ let package = Package(
                 nioWebSocket,
             ],
             path: "Sources/Transport/RPC",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftTLS",
             dependencies: ["CMoonraftSupport", "CMoonraftTLS", nio, nioLocks, nioPosix],
             path: "Sources/Transport/TLS"),
         .target(name: "MoonraftWire", dependencies: [protobuf], path: "Sources/Transport/Wire"),
 
-        // Plugins: Lua plugins.
+        // Plugins: the Lua runtime, its sinks and tools, and its host in a running member.
         .target(
             name: "MoonraftPluginHost",
             dependencies: [
@@ -120,7 +121,7 @@ let package = Package(
                 "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
             ],
             path: "Sources/Plugins/Host",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginRuntime",
             dependencies: [
@@ -129,7 +130,7 @@ let package = Package(
                 "MoonraftStateMachine", "MoonraftText",
             ],
             path: "Sources/Plugins/Runtime",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
@@ -137,7 +138,7 @@ let package = Package(
                 "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftPluginTools",
             dependencies: [
@@ -157,7 +158,7 @@ let package = Package(
                 nioPosix, protobuf,
             ],
             path: "Sources/Server/API",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftBackup",
             dependencies: [
@@ -175,7 +176,7 @@ let package = Package(
                 "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage",
             ],
             path: "Sources/Server/Node",
-            swiftSettings: requestPath),
+            swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftSettings",
             dependencies: ["MoonraftLogging", "MoonraftRPC", "MoonraftText", yams],

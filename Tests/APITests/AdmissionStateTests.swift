@@ -78,14 +78,14 @@ import Testing
         _ = state.decided(.allow(warnings: ["old: careful"]))
         #expect(state.warnings == ["old: careful"])
         _ = state.decided(.wait(for: .readIndex))
-        #expect(state.resumed(hasOtherPlugins: true) == .run(.identity))
+        #expect(state.resumed(pluginsWereReplaced: true) == .run(.identity))
         #expect(state.warnings.isEmpty)
     }
 
     @Test func aRecordedDecisionIsNotEvaluatedAgain() {
         var state = state(at: .audit)
         _ = state.decided(.wait(for: .auditRecord))
-        #expect(state.resumed(hasOtherPlugins: true) == .run(.permissions))
+        #expect(state.resumed(pluginsWereReplaced: true) == .run(.permissions))
     }
 
     @Test func aRecordThatCannotBeWrittenRejectsTheRequestButKeepsAnEarlierReason() {

@@ -38,7 +38,7 @@ import Testing
         #"{"unknown":[{"a":[]},1.5e3,"\u00e4"],"key":"Zm8=","range_end":"ZnA=","count_only":true,"limit":null}"#,
         #"{"\u006bey":"Zm8=","range_end":"ZnA\u003d","count_only":true,"sort_order":"UP"}"#,
         #"{"key" : "Zm\r\n8=\n","rangeEnd":"ZnA\u003D","count_only":true}"#,
-        #"{"key":"YQ==","key":"Zm 8=","range_end":"ZnA=","count_only":true}"#,
+        #"{"key":"YQ==","key":"Zm8=","range_end":"ZnA=","count_only":true}"#,
     ]) func sameRequest(_ json: String) throws {
         let expected = Range.with { ($0.key, $0.rangeEnd, $0.countOnly) = (Data("fo".utf8), Data("fp".utf8), true) }
         #expect(try read(json, Range.self) == [expected])
@@ -47,6 +47,11 @@ import Testing
     @Test(arguments: ["+/8=", "-_8=", "-_8", #"\u002B\/8\u003d"#, #"\u002b\u002f8="#])
     func base64InEitherAlphabet(_ text: String) throws {
         #expect(try read(#"{"key":"\#(text)"}"#, Range.self).first?.key == Data([0xFB, 0xFF]))
+    }
+
+    @Test func aTextWithSpacesIsNotTakenForBase64() throws {
+        #expect(error(#"{"key":"YQ==","value":"hello world"}"#, Etcdserverpb_PutRequest.self) == "a space in Base64")
+        #expect(try read(#"{"key":"YQ==","a b":"c d"}"#, Range.self).count == 1)
     }
 
     @Test func lineBreaksAreRemovedOnlyFromBase64() throws {

@@ -181,7 +181,7 @@ import Testing
         for (lease, used) in [(Int64(2), Int64(2)), (3, Command.neverGrantedLease)] {
             let message = Encoded.put("k", lease: lease)
             let request = try seen(.put, message)
-            let sealed = try message.withUnsafeBytes { try response.withoutUnknown(request, $0) }
+            let sealed = try message.withUnsafeBytes { try response.replacingUnknownLeases(request, $0) }
             #expect(sealed == Encoded.put("k", lease: used))
         }
         var revocation = RequestLeases(.leaseRevoke)

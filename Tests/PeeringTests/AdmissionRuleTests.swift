@@ -18,7 +18,7 @@ import Testing
         change(&sender)
         let directory = PeerDirectory([identity(1).asMember], removed: [7])
         do throws(Rejection) {
-            try Admission.acceptor(
+            try PeerAdmission.acceptor(
                 Hello(purpose: purpose, sender: sender, targetID: target), own: own, directory: directory)
             return nil
         } catch {
@@ -50,7 +50,7 @@ import Testing
             own.clusterToken = ownToken
             change(&sender)
             do throws(Rejection) {
-                try Admission.dialler(Hello(purpose: .messages, sender: sender, targetID: 1), target: 2, own: own)
+                try PeerAdmission.dialler(Hello(purpose: .messages, sender: sender, targetID: 1), target: 2, own: own)
                 return nil
             } catch {
                 return error.code

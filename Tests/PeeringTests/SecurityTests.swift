@@ -141,7 +141,7 @@ import Testing
         let hello = Hello(purpose: .messages, sender: sender, targetID: 1)
         func isAdmitted(certificateFor host: String, among members: [Member]) -> Bool {
             let directory = PeerDirectory(members)
-            return (try? Admission.certificate(hello, at: "10.0.0.2", directory: directory) { $0 == host }) != nil
+            return (try? PeerAdmission.certificate(hello, at: "10.0.0.2", directory: directory) { $0 == host }) != nil
         }
         let known = [Member(id: 2, name: "n2", peerURLs: ["https://known.test:2380"], clientURLs: [])]
         #expect(isAdmitted(certificateFor: "known.test", among: known))
@@ -172,7 +172,7 @@ import Testing
             sender.peerURLs = ["https://n\(id):2380"]
             let hello = Hello(purpose: purpose, sender: sender, targetID: 3)
             do throws(Rejection) {
-                try Admission.certificate(hello, at: "10.0.0.9", directory: directory) { $0 == host }
+                try PeerAdmission.certificate(hello, at: "10.0.0.9", directory: directory) { $0 == host }
                 return true
             } catch {
                 return false

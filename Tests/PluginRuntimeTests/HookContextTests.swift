@@ -104,7 +104,7 @@ import Testing
             _ key: [UInt8], _ rangeEnd: [UInt8], by order: PluginOrder, descending: Bool
         ) -> PluginKeyValue? { store.first(key, rangeEnd, by: order, descending: descending) }
         func written(_ revision: Int64) -> (after: Double?, before: Double) { store.written(revision) }
-        func lease(_ id: Int64) -> PluginLease.Response { .unknown }
+        func lease(_ id: Int64) -> PluginLease.Lookup { .unknown }
     }
 
     @Test func aHookWaitsForALeaseAndItsEffectsHappenOnce() throws {
@@ -128,14 +128,14 @@ import Testing
         var suspension = loop.suspend()
         #expect(suspension.replay.wantedLease == nil)
         for (id, response) in [
-            (Int64(1), PluginLease.Response.found(PluginLease(ttl: 60, remaining: 5, keyCount: 1, keys: [[97]]))),
+            (Int64(1), PluginLease.Lookup.found(PluginLease(ttl: 60, remaining: 5, keyCount: 1, keys: [[97]]))),
             (2, .absent),
         ] {
             loop.resume(suspension)
             #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
             suspension = loop.suspend()
             #expect(suspension.replay.wantedLease == id)
-            suspension.replay.respond(response)
+            suspension.replay.supply(response)
             // Other requests run in the meantime.
             loop.beginRequest(hasReadIndex: false)
             _ = loop.validate(put("/b"), alice)

@@ -124,7 +124,7 @@ import Testing
     @Test func aCallAsksForAtMost16Leases() {
         var replay = HookReplay()
         let granted = (Int64(1)...17).filter { id in
-            defer { replay.respond(.absent) }
+            defer { replay.supply(.absent) }
             return replay.want(id)
         }
         #expect(granted == Array(1...16))

@@ -107,7 +107,7 @@ import Testing
             #expect(loop.validate(put("/a"), alice) == .wait(for: .lease))
             var suspension = loop.suspend()
             #expect(suspension.replay.wantedLease == 7)
-            suspension.replay.respond(.absent)
+            suspension.replay.supply(.absent)
             loop.resume(suspension)
             #expect(loop.validate(put("/a"), alice).isAllowed == (old == counting))
             #expect(loop.records.count == 2 && differences(loop) == 1)

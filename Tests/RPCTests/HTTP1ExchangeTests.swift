@@ -1,5 +1,6 @@
 // The exact bytes and limits of HTTP/1.1.
 import NIOCore
+import NIOHTTP1
 import Testing
 
 @testable import MoonraftRPC
@@ -41,6 +42,31 @@ import Testing
         #expect(try server.text() == "11\r\nseventeen letters\r\n0\r\n\r\n")
         try server.send(post(path))
         #expect(server.service.requests.count == 2)
+    }
+
+    @Test func pipelinedRequestsAreNotParsedLongBeforeTheirTurn() throws {
+        final class HeadCounter: ChannelInboundHandler {
+            typealias InboundIn = HTTPServerRequestPart
+            var count = 0
+
+            func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+                if case .head = unwrapInboundIn(data) { count += 1 }
+                context.fireChannelRead(data)
+            }
+        }
+        let server = try EmbeddedServer()
+        try server.send(post("/0"))
+        let (pipeline, parsed) = (server.channel.pipeline.syncOperations, HeadCounter())
+        try pipeline.addHandler(parsed, position: .before(pipeline.handler(type: HTTPServerPipelineHandler.self)))
+        try server.send((1...2000).map { post("/\($0)") }.joined())
+
+        let perSlice = HTTP1InputGuard.sliceBytes / post("/1").count + 1
+        for served in 0...2000 {
+            try #require(server.service.requests.last?.request.path == "/\(served)")
+            try #require(parsed.count <= served + perSlice)
+            try server.responder().respond(200)
+        }
+        #expect(server.isOpen)
     }
 
     @Test func aDrainNotifiesTheHandlerAndEndsTheConnectionAfterTheResponse() throws {

@@ -15,9 +15,9 @@ package final class PolicyEngine: Sendable {
     package enum LoadFailure: UInt8, AtomicRepresentable {
         case none
         /// No plugin of the missing set checks credentials, so the member can still identify administrators.
-        case ofPolicies
+        case withoutAuthn
         /// The missing set may check credentials.
-        case ofAuthentication
+        case mayIncludeAuthn
     }
 
     package let holder: PluginSetHolder

@@ -187,7 +187,7 @@ package final class SharedPlugins: Sendable {
                 owner.state.withLock { $0.problem = "\(error)" }
                 let missing = try? SharedBindings(cluster, activation: cluster.activation, set: cluster.active)
                 engine.loadFailure.store(
-                    missing?.mayAuthenticate == false ? .ofPolicies : .ofAuthentication, ordering: .relaxed)
+                    missing?.mayAuthenticate == false ? .withoutAuthn : .mayIncludeAuthn, ordering: .relaxed)
                 if problem == "\(error)" { return }
                 owner.logger.error(
                     "the plugins of the cluster cannot be loaded; requests are rejected",

@@ -49,7 +49,7 @@ extension Simulation {
         if process.admitted.contains(peer) || !sender.links.contains(to) { return }
         schedule(.sendHello(from: from, run: run, to: to), after: hostRandom.within(knobs.tick...knobs.electionTimeout))
         if network.isCut(from: from, to: to) || network.isCut(from: to, to: from) { return }
-        // The same rule as in the transport (Admission.swift).
+        // The same rule as in the transport (PeerAdmission.swift).
         let isAcceptable = process.links.contains(from) || knowsLaterMembership(from, than: process)
         if process.rejectedPeers.contains(from) || !isAcceptable { return }
         process.undecided[nextHandshake] = peer

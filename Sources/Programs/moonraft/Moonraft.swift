@@ -8,6 +8,7 @@ struct Moonraft: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "moonraft",
         abstract: "A distributed key-value store with etcd's API and Lua plugins.",
+        usage: "moonraft [--config <file>] [--member <name>] [<settings> ...]\nmoonraft <subcommand>",
         subcommands: [
             ServeCommand.self, CheckCommand.self, ConfigCommand.self, PluginCommand.self, AuditCommand.self,
             SnapshotCommand.self, VersionCommand.self,
@@ -24,12 +25,31 @@ struct Moonraft: ParsableCommand {
             return print("\(helpMessage())\n\nSETTINGS:\n\(CommandLineFlags.help)", terminator: "")
         }
         do {
+            try rejectUnknownCommand(arguments)
             var command = try parseAsRoot(translatingGoForms(arguments))
             try command.run()
         } catch {
             if error is ExitCode || exitCode(for: error).isSuccess { exit(withError: error) }
             // Usage errors exit with 1 like all others, not with ArgumentParser's 64.
             fail(exitCode(for: error) == .validationFailure ? fullMessage(for: error) : "\(error)")
+        }
+    }
+
+    /// ArgumentParser would report a mistyped subcommand as an unexpected argument, or pass it to `serve`.
+    private static func rejectUnknownCommand(_ arguments: [String]) throws {
+        var group = configuration
+        for word in arguments.prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) where !group.subcommands.isEmpty {
+            let commands = group.subcommands.map { $0.configuration }
+            if let command = commands.first(where: { $0.commandName == word }) {
+                group = command
+            } else if word == "gateway" || word == "grpc-proxy" {
+                throw ConfigurationError(
+                    message: "\"\(word)\" is not in this version; etcd's own \"etcd \(word)\" works with Moonraft")
+            } else {
+                let hint = suggestion(word, commands.compactMap(\.commandName))
+                throw ConfigurationError(
+                    message: "unknown command \"\(word)\"" + (hint.isEmpty ? "; see 'moonraft --help'" : hint))
+            }
         }
     }
 

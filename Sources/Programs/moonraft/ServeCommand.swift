@@ -22,18 +22,7 @@ struct ServeCommand: ParsableCommand {
         completion: .settings)
     var arguments: [String] = []
 
-    /// This is the default command, so it also receives the names of commands that do not exist.
-    private func rejectUnknownCommand() throws {
-        guard let name = arguments.first, !name.hasPrefix("-") else { return }
-        guard name == "gateway" || name == "grpc-proxy" else {
-            throw ConfigurationError(message: "unknown command \"\(name)\"; see 'moonraft --help'")
-        }
-        throw ConfigurationError(
-            message: "\"\(name)\" is not in this version; etcd's own \"etcd \(name)\" works with Moonraft")
-    }
-
     func run() throws {
-        try rejectUnknownCommand()
         let flags = try file.flags(arguments)
         if flags.wantsHelp { throw CleanExit.helpRequest(self) }
         if flags.wantsVersion {

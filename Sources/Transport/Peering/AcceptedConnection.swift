@@ -120,9 +120,9 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             return
         }
         do throws(Rejection) {
-            try Admission.acceptor(hello, own: own, directory: context.directory)
+            try PeerAdmission.acceptor(hello, own: own, directory: context.directory)
             if let certificatePermits {
-                try Admission.certificate(
+                try PeerAdmission.certificate(
                     hello, at: connection.remoteHost, directory: context.directory, permits: certificatePermits)
             }
         } catch {
@@ -254,7 +254,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         reject(
             Rejection(
                 code: .removed,
-                message: Admission.removalText("member \(hex(peerID))", context.identity)),
+                message: PeerAdmission.removalText("member \(hex(peerID))", context.identity)),
             purpose: .messages, peerID)
     }
 

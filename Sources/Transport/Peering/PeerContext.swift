@@ -68,7 +68,7 @@ final class PeerContext: @unchecked Sendable {
         } catch {
             throw Rejection(code: .malformed, message: error.message)
         }
-        try Admission.dialler(welcome, target: target, own: identity)
+        try PeerAdmission.dialler(welcome, target: target, own: identity)
     }
 
     // MARK: Reports

@@ -12,7 +12,7 @@ final class PeerHub: @unchecked Sendable {
     private var links: [NodeID: PeerLink] = [:]
     /// The other members, as far as this member has applied the log.
     private var members: [Member] = []
-    /// Connected peers that were added while this member was offline (`Admission`). They are treated like members until
+    /// Connected peers that were added while this member was offline (`PeerAdmission`). They are treated like members until
     /// the log lists them.
     private var newcomers: [NodeID: PeerIdentity] = [:]
     private var accepted: [ObjectIdentifier: AcceptedConnection] = [:]

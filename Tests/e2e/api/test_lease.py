@@ -186,6 +186,7 @@ def test_many_leases_expire_each_in_its_own_revision(client, watch, prefix):
     assert sorted(e.kv.mod_revision for e in events) == list(range(before + 31, before + 61))
 
 
+@pytest.mark.long
 def test_thousands_of_leases_end_on_time(client, prefix):
     """Services that use a lease as a time to live for a key: what is gone must not pile up."""
     count, ttl = 2000, 3

@@ -101,6 +101,7 @@ def test_failover(nodes):
     until(nodes, lambda: replicas(nodes) == [old] and rows(old) == 103, 40)
 
 
+@pytest.mark.long
 def test_store_outage(store, nodes):
     """Without the store nobody may be primary. Afterwards the same one goes on, with all its data."""
     before = primary(nodes)

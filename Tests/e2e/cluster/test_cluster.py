@@ -190,6 +190,7 @@ def test_without_a_quorum_nothing_is_acknowledged_and_all_say_so(cluster, prefix
         assert patient.events(1, timeout=10)[0].kv.mod_revision == revision
 
 
+@pytest.mark.long
 def test_short_times_without_a_leader_do_not_add_up(cluster, prefix):
     """A watch that insists on a leader ends after three election timeouts in a row without one."""
     leader, (lonely, other) = leader_and_followers(cluster)

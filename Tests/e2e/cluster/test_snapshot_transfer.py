@@ -103,6 +103,7 @@ def test_receiver_killed_while_the_file_arrives(cluster, prefix):
 
 
 @pytest.mark.parametrize("delay", [0, 0.004, 0.02, 0.1])
+@pytest.mark.long
 def test_receiver_killed_while_it_takes_the_file_over(cluster, prefix, delay):
     victim, leader = fall_behind(cluster, prefix)
     with writing(leader, prefix):

@@ -43,7 +43,8 @@ def runs(tmp_path_factory):
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("name", [
-    pytest.param(name, marks=[LOSES] if name == "freezes" else []) for name in SCHEDULES])
+    pytest.param(name, marks={"freezes": [LOSES, pytest.mark.long], "disks": [pytest.mark.long]}.get(name, []))
+    for name in SCHEDULES])
 def test_everything_clients_saw_adds_up(runs, binary, name):
     violations, run = runs(name)
     assert not violations, "\n".join(violations[:judge.SHOWN])

@@ -198,6 +198,7 @@ def test_a_hidden_page_asks_for_nothing(server, console):
 
 
 @pytest.mark.single_member("takes 20 s, and heartbeats blur the measurement")
+@pytest.mark.long
 def test_ten_consoles_cost_less_than_a_hundredth_of_a_core(server):
     """A debug build needs about a fifth of that."""
     def seconds():

@@ -156,6 +156,7 @@ def test_space_alerts_begin_at_the_quota_and_end_with_the_clean_up(tmp_path, bin
     server.stop()
 
 
+@pytest.mark.long
 def test_without_a_quota_no_space_alert_stands(tmp_path, binary):
     server = Server(tmp_path / "node", flags=["--quota-backend-bytes", "-1"])
     server.directory.mkdir()

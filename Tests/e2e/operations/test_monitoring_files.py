@@ -81,6 +81,7 @@ def busy(tmp_path):
         yield cluster.start()
 
 
+@pytest.mark.long
 def test_every_panel_of_the_dashboard_has_data(busy, tmp_path):
     datasources = set(re.findall(r'"uid": "([^"]*)"', DASHBOARD.read_text())) - {"moonraft"}
     assert datasources == {"${datasource}"}

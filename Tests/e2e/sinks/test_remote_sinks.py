@@ -87,6 +87,7 @@ def test_three_members_send_every_change_once(tmp_path, binary):
         assert len({event["source"] for event in hook.events}) == 1
 
 
+@pytest.mark.long
 def test_nothing_is_lost_over_ten_kills_of_the_leader(tmp_path, binary):
     with Webhook() as hook, Cluster(
             tmp_path, flags=[*FLAGS, "--config", str(configure(tmp_path, url=hook.url))]) as cluster:
@@ -286,6 +287,7 @@ def test_the_audit_log_goes_to_a_webhook_and_to_syslog(tmp_path, binary):
             assert {record["stage"] for record in puts} == {"decided", "completed"}
 
 
+@pytest.mark.long
 def test_a_backlog_reaches_the_webhook_fast(tmp_path, binary):
     """The rate at which a backlog of changes reaches the webhook, in transactions of 100 changes."""
     count = 60_000

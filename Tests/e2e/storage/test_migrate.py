@@ -293,6 +293,7 @@ def test_three_members_one_of_which_fails(tmp_path, cluster):
     old.stop()
 
 
+@pytest.mark.long
 def test_the_first_member_of_etcd_is_frozen(tmp_path):
     """It accepts connections and never responds."""
     members = [etcd(tmp_path / name, name) for name in ("e1", "e2", "e3")]
@@ -313,6 +314,7 @@ def test_the_first_member_of_etcd_is_frozen(tmp_path):
         server.stop()
 
 
+@pytest.mark.long
 def test_the_first_new_member_is_cut_off(tmp_path, cluster):
     old = etcd(tmp_path / "old").start()
     with old.client() as client:
@@ -515,6 +517,7 @@ def test_a_tool_killed_in_the_cut_over(tmp_path):
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+@pytest.mark.long
 def test_a_member_struck_in_the_cut_over(tmp_path, number):
     """etcd accepts writes again soon, and the tool goes on when the new cluster is back."""
     old, new = etcd(tmp_path / "old").start(), moonraft(tmp_path / "new").start()
@@ -537,6 +540,7 @@ def test_a_member_struck_in_the_cut_over(tmp_path, number):
 
 
 @pytest.mark.skipif(not os.access(ETCD_34, os.X_OK), reason="etcd 3.4 is missing")
+@pytest.mark.long
 def test_users_of_etcd_34_change_until_the_end(tmp_path, monkeypatch):
     """This version reports only among its metrics that users have changed, and no alarm stops such changes."""
     monkeypatch.setattr(test_etcd_snapshots, "ETCD", ETCD_34)

@@ -9,7 +9,7 @@ package struct HookReplay {
     /// The lease for which the hook waits.
     package private(set) var wantedLease: Int64?
     /// Leases that the hook has asked for.
-    private var leases: [Int64: PluginLease.Response] = [:]
+    private var leases: [Int64: PluginLease.Lookup] = [:]
     /// Finished calls with effects and their results, and the number of those that this run has repeated.
     private var effects: [(function: HostFunction, result: Int64)] = []
     private var repeated = 0
@@ -66,7 +66,7 @@ package struct HookReplay {
         repeated = effects.count
     }
 
-    package func lease(_ id: Int64) -> PluginLease.Response { leases[id] ?? .unknown }
+    package func lease(_ id: Int64) -> PluginLease.Lookup { leases[id] ?? .unknown }
 
     /// Returns false if the hook has asked for too many leases.
     mutating func want(_ id: Int64) -> Bool {
@@ -75,7 +75,7 @@ package struct HookReplay {
         return true
     }
 
-    package mutating func respond(_ lease: PluginLease.Response) {
+    package mutating func supply(_ lease: PluginLease.Lookup) {
         if let wantedLease { leases[wantedLease] = lease }
         wantedLease = nil
     }

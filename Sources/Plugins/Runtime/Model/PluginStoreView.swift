@@ -40,7 +40,7 @@ package protocol PluginStoreView: AnyObject {
     /// second one.
     func written(_ revision: Int64) -> (after: Double?, before: Double)
     /// A lease, if it is known without asking the leader.
-    func lease(_ id: Int64) -> PluginLease.Response
+    func lease(_ id: Int64) -> PluginLease.Lookup
 }
 
 /// Orders of pairs other than by key.
@@ -66,7 +66,7 @@ package struct PluginLease: Sendable, Equatable {
         self.keys = keys
     }
 
-    package enum Response: Sendable, Equatable {
+    package enum Lookup: Sendable, Equatable {
         case found(PluginLease)
         case absent
         /// The hook must wait.

@@ -96,7 +96,7 @@ package class PolicyStoreView: PluginStoreView {
     package func written(_ revision: Int64) -> (after: Double?, before: Double) { times(revision) }
 
     /// Only the leader knows the remaining time.
-    package func lease(_ id: Int64) -> PluginLease.Response { .unknown }
+    package func lease(_ id: Int64) -> PluginLease.Lookup { .unknown }
 
     private func read(
         _ key: [UInt8], _ rangeEnd: [UInt8], into writer: inout ByteWriter,

@@ -24,7 +24,7 @@ package final class FakeStore: EvaluatingStore {
         super.init(store: MVCCStore(), reader: NoRecords(), written: times.written)
     }
 
-    package override func lease(_ id: Int64) -> PluginLease.Response { leases[id].map { .found($0) } ?? .absent }
+    package override func lease(_ id: Int64) -> PluginLease.Lookup { leases[id].map { .found($0) } ?? .absent }
 
     package func put(_ key: [UInt8], _ value: [UInt8], lease: Int64 = 0) {
         write { store in

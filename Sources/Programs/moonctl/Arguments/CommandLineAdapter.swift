@@ -59,9 +59,10 @@ struct CommandLineAdapter {
         if flags.contains(where: CommandSignature.isHelp) || signature.accepts(arguments.count, trailing?.count) {
             return
         }
-        throw CommandError(
-            .badArguments, (command as? any ClientCommand.Type)?.argumentCountError ?? "wrong number of arguments",
-            hint: "Usage: " + root.usageString(for: command))
+        if let message = (command as? any ClientCommand.Type)?.argumentCountError {
+            throw CommandError(.badArguments, message)
+        }
+        throw CommandError(.badArguments, "wrong number of arguments", hint: "Usage: " + root.usageString(for: command))
     }
 
     // MARK: Commands

@@ -24,6 +24,7 @@ struct SnapshotCommands: AsyncParsableCommand {
                   # For etcd and its tools
                   moonctl snapshot save backup.db --format=etcd
                 """)
+        static let argumentCountError: String? = "snapshot save expects one argument"
 
         @Argument(help: "The file to write.", completion: .file()) var filename: RawArgument
         @Option(help: "moonraft, or etcd for etcd and its tools.", completion: .list(["moonraft", "etcd"]))

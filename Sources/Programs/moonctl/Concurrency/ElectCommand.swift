@@ -34,7 +34,7 @@ struct ElectCommand: ClientCommand {
         request.value = Data(proposal.bytes)
         let won: V3electionpb_CampaignResponse
         do throws(CommandError) {
-            won = try await WaitingCall(session: session, lease: lease).respond(.campaign, request)
+            won = try await WaitingCall(session: session, lease: lease).call(.campaign, request)
         } catch {
             try? await lease.revoke(session)
             throw error

@@ -29,7 +29,7 @@ struct LockCommand: ClientCommand {
         request.lease = lease.id
         let lock: V3lockpb_LockResponse
         do throws(CommandError) {
-            lock = try await WaitingCall(session: session, lease: lease).respond(.lock, request)
+            lock = try await WaitingCall(session: session, lease: lease).call(.lock, request)
         } catch {
             // The next process in the queue must not wait for this one.
             try? await lease.revoke(session)

@@ -9,7 +9,7 @@ struct WaitingCall {
     let session: Session
     let lease: SessionLease
 
-    func respond<Response: SwiftProtobuf.Message>(
+    func call<Response: SwiftProtobuf.Message>(
         _ method: Method, _ request: some SwiftProtobuf.Message
     ) async throws(CommandError) -> Response {
         do throws(RPCStatus) {

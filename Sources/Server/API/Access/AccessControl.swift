@@ -44,7 +44,7 @@ final class AccessControl {
     }
 
     /// Whether requests need a user.
-    var isOn: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
+    var isAuthEnabled: Bool { node.status.authRevision.load(ordering: .acquiring) != 0 }
 
     /// Authorizes a request.
     ///
@@ -96,7 +96,7 @@ final class AccessControl {
     /// - Parameter caller: the user who created it, as it was then; nil if authentication was off.
     /// - Returns: why it must end; nil if it may continue.
     func rejection(ofWatch key: [UInt8], _ rangeEnd: [UInt8], by caller: Caller?) -> RPCStatus? {
-        guard isOn else { return nil }
+        guard isAuthEnabled else { return nil }
         guard let caller else { return RPCStatus(ApplyError.userNameEmpty) }
         guard let user = user(caller) else { return .invalidToken }
         return user.mayRead(key, rangeEnd) ? nil : .permissionDenied

@@ -7,7 +7,7 @@ import MoonraftStateMachine
 extension Admission {
     func decide(_ check: AdmissionCheck, _ message: UnsafeRawBufferPointer) -> Decision {
         switch check {
-        case .login: cost == .low ? .allow : path.screen(call, cost, isCurrent: isCurrent)
+        case .decodingCost: cost == .low ? .allow : path.checkDecodingCost(call, cost, isCurrent: isCurrent)
         case .plugins: checkPlugins()
         case .call: checkCall(message)
         case .user: checkUser(message)
@@ -36,7 +36,7 @@ extension Admission {
 
     private func checkCall(_ message: UnsafeRawBufferPointer) -> Decision {
         guard let status = path.rejection(call) ?? path.sizeError(call, message) else { return .allow }
-        if path.access.isOn { request.user = path.access.userIfKnown(call) }
+        if path.access.isAuthEnabled { request.user = path.access.userIfKnown(call) }
         return .deny(status)
     }
 
@@ -44,29 +44,29 @@ extension Admission {
 
     private func checkUser(_ message: UnsafeRawBufferPointer) -> Decision {
         let access = path.access
-        guard access.isOn else { return .allow }
+        guard access.isAuthEnabled else { return .allow }
         guard method.needsUser else {
             // Plugins still see the caller.
             request.user = access.userIfKnown(call)
             return .allow
         }
-        let isFinal = isCurrent || state.readIndex == .unavailable
-        let isServedAnyway = method.isServedWithoutLeader(message)
+        let canDecideNow = isCurrent || state.readIndex == .unavailable
+        let isServedWithoutLeader = method.isServedWithoutLeader(message)
         // Without a leader, the member cannot know whether permissions have changed. It then uses its local copy.
-        let trustsItsState = isFinal || (isServedAnyway && !context.status.hasLeader)
+        let trustsItsState = canDecideNow || (isServedWithoutLeader && !context.status.hasLeader)
         let (decision, user) =
             client?.caller.map { access.authorize($0, method, message, isCurrent: trustsItsState) }
             ?? access.authorize(call, method, message, isCurrent: trustsItsState)
         // A denial must wait too, because the next leader may know of a permission that this member has not applied.
-        guard decision.isAllowed || isFinal else {
-            return .wait(for: isServedAnyway ? .readIndexIfPossible : .readIndex)
+        guard decision.isAllowed || canDecideNow else {
+            return .wait(for: isServedWithoutLeader ? .readIndexIfPossible : .readIndex)
         }
         request.user = user
         return decision
     }
 
     /// The `user` check does not cover a request that the service has made, that a hook has changed, or that has waited
-    /// since.
+    /// since that check.
     private func checkPermissions(_ message: UnsafeRawBufferPointer) -> Decision {
         if let changed = evaluation?.changedMessage {
             return Decision(rejection: changed.withUnsafeBytes { request.rejection(method, $0) })
@@ -75,10 +75,10 @@ extension Admission {
         return Decision(rejection: request.rejection(method, message))
     }
 
-    /// Only root passes the `user` check for such a method.
+    /// Only root passes the `user` check for an administrative method.
     private func checkAdministrator(_ message: UnsafeRawBufferPointer) -> Decision {
         // These callers do not depend on any plugin, so they can repair a cluster whose plugins do not load.
-        if request.user != nil || (call.isRootByConnection && !path.access.isOn) { return .allow }
+        if request.user != nil || (call.isRootByConnection && !path.access.isAuthEnabled) { return .allow }
         // A member that lags may not know yet that the cluster authenticates its clients.
         if !isCurrent && state.readIndex != .unavailable {
             if !method.isServedWithoutLeader(message) { return .wait(for: .readIndex) }
@@ -86,7 +86,7 @@ extension Admission {
         }
         // The operator must be able to replace a set that does not load, unless it might have denied this caller
         // access.
-        if path.gate?.engine.loadFailure.load(ordering: .relaxed) != .ofPolicies {
+        if path.gate?.engine.loadFailure.load(ordering: .relaxed) != .withoutAuthn {
             let plugins = checkPlugins()
             guard plugins.isAllowed else { return plugins }
         }
@@ -140,8 +140,8 @@ extension Admission {
     /// Logs a rejection, and gives the request an audit trail if it has none. Returns the status for the client.
     func recordRejection(_ status: RPCStatus, _ message: UnsafeRawBufferPointer) -> RPCStatus {
         let (check, user) = (state.check, request.user)
-        // A request that failed the `login` check is too costly to decode.
-        let decodable = check == .login ? UnsafeRawBufferPointer(start: nil, count: 0) : message
+        // A request that failed the `decodingCost` check is too costly to decode.
+        let decodable = check == .decodingCost ? UnsafeRawBufferPointer(start: nil, count: 0) : message
         if evaluation?.isRecorded != true {
             // The `authn` hooks must not see, and log, an invalid token twice.
             request.trail = path.gate?.trail(
@@ -149,9 +149,9 @@ extension Admission {
         }
         if status == .abandoned { return status }
         switch check {
-        case .login, .administrator: path.report(call, method, nil, rule: status.message)
+        case .decodingCost, .administrator: path.logDenial(call, method, nil, rule: status.message)
         case .user:
-            path.report(call, method, message, status, user)
+            path.logDenial(call, method, message, status, user)
             // As in etcd, every user gets the same error for an invalid request. Without a user it is not checked.
             if user != nil, let error = context.validationError(method, message) { return error }
         default: break

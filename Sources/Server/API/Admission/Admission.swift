@@ -16,7 +16,7 @@ final class Admission {
     /// For the `login` check.
     let cost: DecodingCost
     /// Set for a request that the server makes for a client. It continues after the client's call has ended.
-    let client: Client?
+    let client: OriginalClient?
     /// The identity that hooks see. It is kept, because a closed call no longer has it.
     var identity: CallerIdentity?
     /// The keys of the request's leases, once they are known.
@@ -28,10 +28,10 @@ final class Admission {
     var context: LoopContext { path.context }
     var call: ServerCall { request.call }
 
-    /// - Parameter method: the type of the message. A service can make other requests than the one of its call.
+    /// - Parameter method: the type of the message. A service may issue requests of another method than its call's.
     init(
         _ request: Request, _ method: Method, _ checks: [AdmissionCheck], cost: DecodingCost = .low,
-        for client: Client? = nil
+        for client: OriginalClient? = nil
     ) {
         self.request = request
         self.method = method
@@ -67,7 +67,7 @@ final class Admission {
             path.gate?.refreshIfReloaded()
             let action = state.resumed(
                 failure: failure, isAbandoned: client == nil && !call.isOpen,
-                hasOtherPlugins: evaluation?.isOutdated == true)
+                pluginsWereReplaced: evaluation?.isOutdated == true)
             call.chargingTime { perform(action, message, completion) }
         }
     }

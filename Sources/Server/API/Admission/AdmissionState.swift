@@ -4,13 +4,14 @@ import MoonraftRPC
 /// One step in the admission of a request. `Admission+Checks.swift` implements them.
 enum AdmissionCheck {
     /// A request that is costly to decode comes from an authenticated caller.
-    case login
+    case decodingCost
     /// This member has loaded the active plugin set.
     case plugins
     /// This member serves the call in its current role, and the metadata is valid.
     case call
     /// Finds the user and checks its roles.
     case user
+    /// The caller may use an administrative method.
     case administrator
     /// Finds the identity that hooks see, and decodes the request for them.
     case identity
@@ -108,9 +109,11 @@ struct AdmissionState: Equatable {
     ///
     /// - Parameters:
     ///   - failure: why the dependency is missing; nil if it is available.
-    ///   - isAbandoned: whether the client has cancelled the call. It may have written a newer value by now.
-    ///   - hasOtherPlugins: whether the plugins have been replaced since the `identity` check.
-    mutating func resumed(failure: RPCStatus? = nil, isAbandoned: Bool = false, hasOtherPlugins: Bool = false) -> Action
+    ///   - isAbandoned: whether the client has cancelled the call. It may since have sent a newer write, so this one
+    ///     must not be proposed.
+    ///   - pluginsWereReplaced: whether the plugins have been replaced since the `identity` check.
+    mutating func resumed(failure: RPCStatus? = nil, isAbandoned: Bool = false, pluginsWereReplaced: Bool = false)
+        -> Action
     {
         guard case .waiting(let dependency) = phase else {
             preconditionFailure("\(check) resumes in the phase \(phase)")
@@ -125,7 +128,7 @@ struct AdmissionState: Equatable {
         case .auditRecord: return advance()
         }
         // One set of plugins must evaluate the whole request.
-        guard hasOtherPlugins, let first = checks.firstIndex(of: .identity) else { return run(at: position) }
+        guard pluginsWereReplaced, let first = checks.firstIndex(of: .identity) else { return run(at: position) }
         warnings = []
         return run(at: first)
     }

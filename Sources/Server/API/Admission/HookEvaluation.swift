@@ -6,7 +6,7 @@ import MoonraftRPC
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
 final class HookEvaluation {
     private let gate: PolicyGate
-    /// The gate gets other VMs when the plugins are replaced.
+    /// Captured at the start, because a reload replaces the gate's chain.
     private let chain: HookChain
     private let method: Method
     private let identity: PluginIdentity
@@ -49,7 +49,7 @@ final class HookEvaluation {
     var wantedLease: Int64? { suspension?.replay.wantedLease }
 
     /// - Parameter lease: nil if the wanted lease does not exist.
-    func supply(_ lease: PluginLease?) { suspension?.replay.respond(lease.map { .found($0) } ?? .absent) }
+    func supply(_ lease: PluginLease?) { suspension?.replay.supply(lease.map { .found($0) } ?? .absent) }
 
     // MARK: Hooks
 
@@ -87,7 +87,7 @@ final class HookEvaluation {
         let decision = run { chain.validate(request, identity) }
         guard decision.isAllowed else { return decision }
         do {
-            if let sealed = try leases?.withoutUnknown(request, message) { changedMessage = sealed }
+            if let replaced = try leases?.replacingUnknownLeases(request, message) { changedMessage = replaced }
         } catch {
             return .deny(.undecodable(error))
         }
@@ -118,7 +118,8 @@ final class HookEvaluation {
         return trail
     }
 
-    /// Records and metrics describe only what the client sent. The hooks treat an import like a snapshot.
+    /// Records and metrics describe only what the client sent. The hooks see an import as a snapshot, so it
+    /// gets its own kind back here.
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()

@@ -49,7 +49,7 @@ struct RequestLeases {
     /// error, because the put may be in a transaction branch that does not run.
     ///
     /// - Returns: nil if the message needs no change.
-    func withoutUnknown(
+    func replacingUnknownLeases(
         _ request: PluginRequest, _ message: UnsafeRawBufferPointer
     ) throws(DecodeError) -> [UInt8]? {
         guard method == .txn || method == .put, !unknown.isEmpty else { return nil }

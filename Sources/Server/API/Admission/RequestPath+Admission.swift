@@ -4,12 +4,12 @@ import MoonraftRPC
 
 extension [AdmissionCheck] {
     /// A unary request before its service decodes it.
-    fileprivate static let unary: Self = [.login, .plugins, .call, .user]
+    fileprivate static let unary: Self = [.decodingCost, .plugins, .call, .user]
     /// The same for a method that no hook evaluates. It is served while the plugins fail to load.
-    fileprivate static let unaryWithoutHooks: Self = [.login, .call, .user]
+    fileprivate static let unaryWithoutHooks: Self = [.decodingCost, .call, .user]
     /// A unary request after its service has decoded it, or one that the service has made from it.
     static let decoded: Self = [.permissions] + AdmissionCheck.hooks + [.permissions]
-    /// A message of a stream, or a request for a ``Client``.
+    /// A message of a stream, or a request for a ``OriginalClient``.
     static let message: Self = [.plugins, .user] + AdmissionCheck.hooks + [.permissions]
 }
 
@@ -50,7 +50,7 @@ extension RequestPath {
     }
 
     /// Whether a request must be authorized by users and roles.
-    func needsUser(_ method: Method) -> Bool { access.isOn && method.needsUser }
+    func needsUser(_ method: Method) -> Bool { access.isAuthEnabled && method.needsUser }
 
     /// Whether the messages of a stream need an admission.
     func needsAdmission(_ method: Method) -> Bool { needsUser(method) || gate?.selects(method) == true }

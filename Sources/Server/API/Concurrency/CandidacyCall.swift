@@ -48,7 +48,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
     private let queues: ConcurrencyContext
     private var path: RequestPath { queues.path }
     private var context: LoopContext { queues.context }
-    private let client: Client
+    private let client: OriginalClient
     private var call: ServerCall { client.call }
     private var candidate: Candidate?
     private var place: Place?
@@ -64,7 +64,7 @@ final class CandidacyCall: CallHandler, RangeFollower {
     init(_ purpose: Purpose, _ queues: ConcurrencyContext, _ call: ServerCall) {
         self.purpose = purpose
         self.queues = queues
-        client = Client(call, queues.path)
+        client = OriginalClient(call, queues.path)
     }
 
     // MARK: Joining the queue

@@ -15,7 +15,7 @@ extension RequestPath {
     ///
     /// - Parameter method: `txn`, `deleteRange` or `leaseGrant`, depending on the type of `message`.
     func carryOut(
-        _ method: Method, _ kind: Command.Kind, _ message: [UInt8], for client: Client,
+        _ method: Method, _ kind: Command.Kind, _ message: [UInt8], for client: OriginalClient,
         _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
         let admission = Admission(Request(client.call, self), method, .message, for: client)
@@ -43,8 +43,8 @@ extension RequestPath {
     /// Whether a client may still hold its position in a queue.
     ///
     /// - Returns: why it must leave; nil if it may stay.
-    func rejection(of client: Client, holding key: [UInt8]) -> RPCStatus? {
-        guard access.isOn else { return nil }
+    func rejection(of client: OriginalClient, holding key: [UInt8]) -> RPCStatus? {
+        guard access.isAuthEnabled else { return nil }
         guard let caller = client.caller else { return RPCStatus(ApplyError.userNameEmpty) }
         guard let user = access.user(caller) else { return .invalidToken }
         return key.withUnsafeBytes { user.permissions.allows(.write, key: $0) } ? nil : .permissionDenied
@@ -61,7 +61,8 @@ extension RequestPath {
     }
 
     private func propose(
-        _ kind: Command.Kind, _ message: [UInt8], for client: Client, _ user: SignedInUser?, _ trail: AuditTrail?,
+        _ kind: Command.Kind, _ message: [UInt8], for client: OriginalClient, _ user: SignedInUser?,
+        _ trail: AuditTrail?,
         _ activation: UInt64,
         _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
@@ -114,7 +115,7 @@ extension RequestPath {
 
     /// Passes the client's lease to `then`. If it is 0, grants a new lease of 60 s that nobody renews, as etcd does.
     func withLease(
-        _ lease: Int64, for client: Client, _ then: @escaping (Result<Int64, RPCStatus>) -> Void
+        _ lease: Int64, for client: OriginalClient, _ then: @escaping (Result<Int64, RPCStatus>) -> Void
     ) {
         if lease != 0 { return then(.success(lease)) }
         let id = Int64.random(in: 1 ... .max)

@@ -58,7 +58,8 @@ final class ElectionService {
         }
         var delete = ByteWriter(capacity: 16 + key.count)
         delete.data(1, key)
-        path.carryOut(.deleteRange, .deleteRange, delete.bytes, for: Client(request.call, path)) { [context] outcome in
+        path.carryOut(.deleteRange, .deleteRange, delete.bytes, for: OriginalClient(request.call, path)) {
+            [context] outcome in
             switch outcome {
             case .failure(let status): request.reject(status)
             case .success(let result): request.respond(revision: result.revision, term: context.term)
@@ -69,7 +70,7 @@ final class ElectionService {
     func proclaim(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let fields = try Fields(message)
         guard let leader = try fields.first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
-        let client = Client(request.call, path)
+        let client = OriginalClient(request.call, path)
         path.withLease(leader.lease, for: client) { [self] lease in
             switch lease {
             case .failure(let status): request.reject(status)
@@ -87,7 +88,7 @@ final class ElectionService {
     func resign(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         guard let leader = try Fields(message).first.map(LeaderKey.init) else { throw RPCStatus.missingLeaderKey }
         let txn = ConcurrencyTxn.leave(key: leader.key, madeAt: leader.revision)
-        run(txn, request, Client(request.call, path)) { _ in nil }
+        run(txn, request, OriginalClient(request.call, path)) { _ in nil }
     }
 
     func leader(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -124,7 +125,7 @@ final class ElectionService {
     /// Runs a transaction and responds with a header, or with the error that `problem` returns. `problem` gets whether
     /// the compares succeeded.
     private func run(
-        _ txn: [UInt8], _ request: Request, _ client: Client, _ problem: @escaping (Bool) -> RPCStatus?
+        _ txn: [UInt8], _ request: Request, _ client: OriginalClient, _ problem: @escaping (Bool) -> RPCStatus?
     ) {
         path.carryOut(.txn, .txn, txn, for: client) { [context] outcome in
             switch outcome {

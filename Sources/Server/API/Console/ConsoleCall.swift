@@ -55,7 +55,7 @@ final class ConsoleCall: CallHandler {
     private func send(_ message: [UInt8], _ call: ServerCall) {
         guard call.isOpen else { return }
         // Permissions may have changed since the call began.
-        if path.access.isOn {
+        if path.access.isAuthEnabled {
             guard let caller, let user = path.access.user(caller) else { return call.finish(.invalidToken) }
             let denial = user.rejection(method, UnsafeRawBufferPointer(start: nil, count: 0))
             if let denial { return call.finish(denial) }

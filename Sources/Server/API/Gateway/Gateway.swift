@@ -57,7 +57,7 @@ final class Gateway {
         let (timeout, share) = (request.timeoutNanoseconds, request.share)
         // A browser presents its certificate for any web page that triggers a request, so the certificate does not
         // identify the caller. The console's own calls are the exception; they need it only while there are no users.
-        let peer = route.method.isForOwnPages && !path.access.isOn ? request.peer : request.peer.anonymous
+        let peer = route.method.isForOwnPages && !path.access.isAuthEnabled ? request.peer : request.peer.anonymous
         return GatewayCall(transport, route, path) { [routes] callTransport in
             ServerCall.begin(
                 route.method.id, routes, on: loop, transport: callTransport, metadata: metadata,

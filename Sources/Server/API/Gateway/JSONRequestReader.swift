@@ -48,9 +48,10 @@ struct JSONRequestReader {
         while let byte = rest.popFirst() {
             json.append(byte)
             switch Unicode.Scalar(byte) {
-            case "\"": lastString = copyString(to: &json, isBase64: isBase64)
+            case "\"": lastString = try copyString(to: &json, isBase64: isBase64)
             case ":": isBase64 = holdsBase64(json[lastString])
-            case "{": (depth, objects) = (depth + 1, objects + 1)
+            case ",": isBase64 = false
+            case "{": (depth, objects, isBase64) = (depth + 1, objects + 1, false)
             case "[": depth += 1
             case "}", "]": depth -= 1
             default: break
@@ -63,10 +64,12 @@ struct JSONRequestReader {
     }
 
     /// Copies a string up to and including its closing quote, and returns the range of its contents in `json`.
-    private mutating func copyString(to json: inout [UInt8], isBase64: Bool) -> Range<Int> {
+    private mutating func copyString(to json: inout [UInt8], isBase64: Bool) throws(RPCStatus) -> Range<Int> {
         let start = json.count
         while true {
             let plain = rest.prefix { $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }
+            // The decoder would skip spaces, and so store garbage for a text that is not Base64 at all.
+            if isBase64, plain.contains(UInt8(ascii: " ")) { throw RPCStatus(.invalidArgument, "a space in Base64") }
             json += UnsafeRawBufferPointer(rebasing: plain)
             rest = rest[plain.endIndex...]
             guard rest.first == UInt8(ascii: "\\") else { break }

@@ -68,7 +68,7 @@ struct Request {
     ///
     /// - Returns: why the request must not be served; nil if it may.
     func rejection(_ method: Method, _ message: UnsafeRawBufferPointer) -> RPCStatus? {
-        guard let user, path.access.isOn, method.needsUser else { return nil }
+        guard let user, path.access.isAuthEnabled, method.needsUser else { return nil }
         guard let now = path.access.user(user.caller) else { return .invalidToken }
         return now.rejection(method, message)
     }
@@ -77,7 +77,7 @@ struct Request {
     /// changed.
     func reportRejection() {
         guard let user, let method = Method(call) else { return }
-        path.report(call, method, user.name, rule: Self.leaseRule)
+        path.logDenial(call, method, user.name, rule: Self.leaseRule)
     }
 
     static let leaseRule = "the user lacks permission for a key of the lease, or its permissions have just changed"

@@ -7,7 +7,7 @@ import MoonraftStateMachine
 
 extension RequestPath {
     /// Logs a request that users and roles deny.
-    func report(
+    func logDenial(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, _ status: RPCStatus,
         _ user: SignedInUser?
     ) {
@@ -28,10 +28,10 @@ extension RequestPath {
         } else {
             rule = "no role of the user allows this on all these keys"
         }
-        report(call, method, key: subject.key, rangeEnd: subject.rangeEnd, user?.name, rule: rule)
+        logDenial(call, method, key: subject.key, rangeEnd: subject.rangeEnd, user?.name, rule: rule)
     }
 
-    func report(
+    func logDenial(
         _ call: ServerCall, _ method: Method, key: [UInt8] = [], rangeEnd: [UInt8] = [], _ user: AuthName?, rule: String
     ) {
         let rejection = RejectedRequest(
@@ -50,7 +50,7 @@ extension RequestPath {
             switch response {
             case .leaseAccess(isAllowed: true): body(nil)
             case .leaseAccess:
-                report(call, .leaseKeepAlive, user.name, rule: Request.leaseRule)
+                logDenial(call, .leaseKeepAlive, user.name, rule: Request.leaseRule)
                 body(.permissionDenied)
             case .rejected(let error): body(RPCStatus(error))
             default: body(.unexpected(response))

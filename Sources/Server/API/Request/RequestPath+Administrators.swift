@@ -10,7 +10,7 @@ import MoonraftStateMachine
 extension RequestPath {
     /// Why a caller without a cluster user is not an administrator; nil if it is one.
     func administratorRejection(_ call: ServerCall) -> RPCStatus? {
-        if access.isOn { return RPCStatus(ApplyError.userNameEmpty) }
+        if access.isAuthEnabled { return RPCStatus(ApplyError.userNameEmpty) }
         if call.isRootByConnection { return nil }
         if let gate, gate.checksCredentials { return gate.administratorRejection(call) }
         if context.options.asksForClientCertificates { return .needsAdministrator("use a certificate for root") }

@@ -4,7 +4,7 @@ import MoonraftPluginRuntime
 import MoonraftRPC
 
 extension RequestPath: ClientIdentifier {
-    var requiresLogin: Bool { access.isOn || gate?.plugins.set.hasAuthn == true }
+    var requiresLogin: Bool { access.isAuthEnabled || gate?.plugins.set.hasAuthn == true }
 
     func identifies(_ call: ServerCall) -> Bool {
         if case .success(true) = hasLogin(call, isCurrent: false) { true } else { false }
@@ -13,7 +13,7 @@ extension RequestPath: ClientIdentifier {
     /// Whether a call proves an identity; nil if this member must catch up first. The result is false if only plugins
     /// authenticate, because they decide what a client without credentials may do.
     private func hasLogin(_ call: ServerCall, isCurrent: Bool) -> Result<Bool, RPCStatus>? {
-        if access.isOn { return access.user(of: call, isCurrent: isCurrent)?.map { _ in true } }
+        if access.isAuthEnabled { return access.user(of: call, isCurrent: isCurrent)?.map { _ in true } }
         guard let gate, gate.checksCredentials else { return .success(false) }
         return gate.resolve(gate.identity(call), hasReadIndex: isCurrent)?.map { !$0.user.isEmpty }
     }
@@ -21,7 +21,8 @@ extension RequestPath: ClientIdentifier {
     /// Denies a request that is costly to decode if its caller is unauthenticated.
     ///
     /// - Parameter canWait: false for a message of a stream. Later messages must not overtake it.
-    func screen(_ call: ServerCall, _ cost: DecodingCost, isCurrent: Bool, canWait: Bool = true) -> Decision {
+    func checkDecodingCost(_ call: ServerCall, _ cost: DecodingCost, isCurrent: Bool, canWait: Bool = true) -> Decision
+    {
         let status: RPCStatus
         switch hasLogin(call, isCurrent: isCurrent) {
         case .success(true):
@@ -40,10 +41,11 @@ extension RequestPath: ClientIdentifier {
     /// Screens a message of a stream. Returns false if the call has been rejected.
     func screenAtOnce(_ call: ServerCall, _ cost: DecodingCost) -> Bool {
         let isCurrent = context.isReadable(serializable: false)
-        guard cost != .low, case .deny(let status) = screen(call, cost, isCurrent: isCurrent, canWait: false) else {
+        guard cost != .low, case .deny(let status) = checkDecodingCost(call, cost, isCurrent: isCurrent, canWait: false)
+        else {
             return true
         }
-        if let method = Method(call) { report(call, method, nil, rule: status.message) }
+        if let method = Method(call) { logDenial(call, method, nil, rule: status.message) }
         reject(Request(call, self), status, UnsafeRawBufferPointer(start: nil, count: 0))
         return false
     }

@@ -42,7 +42,7 @@ final class LeaseService {
                 // The user's current state, after the query to the leader.
                 let access = request.path.access
                 let user = request.user.flatMap { access.user($0.caller) }
-                if request.user != nil, access.isOn, !keys.allSatisfy({ user?.mayRead($0, []) == true }) {
+                if request.user != nil, access.isAuthEnabled, !keys.allSatisfy({ user?.mayRead($0, []) == true }) {
                     request.reportRejection()
                     throw RPCStatus.permissionDenied
                 }

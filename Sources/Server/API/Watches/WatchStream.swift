@@ -214,7 +214,7 @@ final class WatchStream: CallHandler, WatcherStream {
         watchers[watcher.id] = nil
         stalledWatchers.removeAll { $0 === watcher }
         hub.remove(watcher)
-        path.report(
+        path.logDenial(
             call, .watch, key: key, rangeEnd: rangeEnd, watcher.caller?.user,
             rule: "the user has lost permission for this watch, or its session has ended")
         respond(revision: context.node.store.currentRevision) { writer in

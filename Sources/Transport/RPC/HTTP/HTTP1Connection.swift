@@ -3,7 +3,7 @@ import NIOHTTP1
 
 /// One HTTP/1.1 connection. It collects a whole request, passes it to the handler, and then waits for the next request.
 ///
-/// If a client sends more requests before the response, NIO's pipeline handler holds them and stops reading.
+/// If a client sends more requests before the response, they wait in ``HTTP1InputGuard``, and reading stops.
 final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPResponseWriter {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -260,7 +260,7 @@ final class HTTP1Connection: ChannelInboundHandler, SweptConnection, HTTPRespons
         phase = .head(since: .now())
         // Pipelined requests may follow at once.
         if !stays { phase = .finishing(since: .now()) }
-        context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
+        input.responseComplete(keepsAlive: stays) { context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil) }
         if !stays { endOutput() }
     }
 

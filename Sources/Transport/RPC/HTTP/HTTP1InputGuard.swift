@@ -1,12 +1,21 @@
 import NIOCore
 import NIOHTTP1
 
-/// Counts the bytes before they reach the HTTP/1 parser. The parser allows far longer heads than the server, and does
-/// not report when a head began to arrive.
-final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
+/// Decides which bytes reach the HTTP/1 parser.
+///
+/// The parser allows far longer heads than the server, and does not report when a head began to arrive. It also parses
+/// all pipelined requests at once, which take many times the memory of their bytes. So input waits here, unparsed, while
+/// a response is in progress.
+final class HTTP1InputGuard: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
+    typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
+
+    /// The parser gets input in slices of this size, so it runs at most this far ahead of the current request.
+    static let sliceBytes = 1024
+
+    private enum Phase { case head, body, responding, discarding }
 
     private var context: ChannelHandlerContext?
     /// Set after an upgrade. It counts the bytes from then on.
@@ -18,7 +27,11 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     private(set) var headBegunAt: NIODeadline?
     private let limit: Int
     private var headBytes = 0
-    private var isInBody = false
+    private var phase = Phase.head
+    private var held = ByteBuffer()
+    private var isFeeding = false
+    private var isReadPending = false
+    private var isEndPending = false
 
     init(limit: Int, acceptedAt: NIODeadline) {
         self.limit = limit
@@ -29,12 +42,19 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
     func headComplete() {
         headBegunAt = nil
         headBytes = 0
-        isInBody = true
+        phase = .body
     }
 
-    /// The body is complete, so the next bytes begin a new head. The body has its own limit.
-    func bodyComplete() {
-        isInBody = false
+    /// The parser has seen a whole request.
+    func bodyComplete() { phase = .responding }
+
+    /// Calls `sendEnd`, which may start the next request, and then resumes the input.
+    ///
+    /// - Parameter keepsAlive: false if no further request is served. All further input is then dropped.
+    func responseComplete(keepsAlive: Bool, sendEnd: () -> Void) {
+        phase = keepsAlive ? .head : .discarding
+        sendEnd()
+        feedParser()
     }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
@@ -48,26 +68,55 @@ final class HTTP1InputGuard: ChannelInboundHandler, RemovableChannelHandler {
         context?.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in body() }
     }
 
-    /// NIO's pipeline handler stops reading while a request waits for its response. A WebSocket must keep reading.
-    func readOn() { context?.read() }
+    /// NIO's pipeline handler stops reading while a request waits for its response. A WebSocket must keep reading. Its
+    /// client must wait for the upgrade, so earlier input is dropped.
+    func readOn() {
+        held = ByteBuffer()
+        context?.read()
+    }
+
+    func read(context: ChannelHandlerContext) {
+        isReadPending = held.readableBytes > 0
+        if !isReadPending { context.read() }
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let byteCount = unwrapInboundIn(data).readableBytes
+        var bytes = unwrapInboundIn(data)
         if let webSocket {
-            guard webSocket.admit(byteCount) else { return }
-        } else if !isInBody {
-            guard headBytes <= limit else { return context.close(promise: nil) }
-            if headBegunAt == nil { headBegunAt = .now() }
-            headBytes += byteCount
+            if webSocket.admit(bytes.readableBytes) { context.fireChannelRead(data) }
+            return
         }
-        context.fireChannelRead(data)
+        if held.readableBytes == 0 { held = bytes } else { held.writeBuffer(&bytes) }
+        feedParser()
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event as? ChannelEvent == .inputClosed {
-            hasInputEnded = true
-            inputEnded?()
+        guard event as? ChannelEvent == .inputClosed else { return context.fireUserInboundEventTriggered(event) }
+        (hasInputEnded, isEndPending) = (true, true)
+        inputEnded?()
+        feedParser()
+    }
+
+    private func feedParser() {
+        // A response that is sent at once comes back here while the parser runs.
+        guard !isFeeding else { return }
+        isFeeding = true
+        while phase == .head || phase == .body, held.readableBytes > 0, let context {
+            let slice = held.readSlice(length: min(held.readableBytes, Self.sliceBytes)) ?? ByteBuffer()
+            if phase == .head {
+                guard headBytes <= limit else { return context.close(promise: nil) }
+                if headBegunAt == nil { headBegunAt = .now() }
+                headBytes += slice.readableBytes
+            }
+            context.fireChannelRead(wrapInboundOut(slice))
         }
-        context.fireUserInboundEventTriggered(event)
+        isFeeding = false
+        guard phase == .discarding || held.readableBytes == 0, let context else { return }
+        held = ByteBuffer()
+        if isEndPending, phase != .discarding {
+            isEndPending = false
+            context.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
+        }
+        if isReadPending { read(context: context) }
     }
 }

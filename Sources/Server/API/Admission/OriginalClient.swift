@@ -3,7 +3,7 @@ import MoonraftStateMachine
 
 /// The client for whom a service makes requests, for example for a lock. Its identity is read while the call is open,
 /// because a closed call no longer has it.
-final class Client {
+final class OriginalClient {
     let call: ServerCall
     /// What plugins see while authentication is off. Nil without plugins.
     let identity: CallerIdentity?
@@ -13,6 +13,6 @@ final class Client {
     init(_ call: ServerCall, _ path: RequestPath) {
         self.call = call
         path.gate?.refreshIfReloaded()
-        identity = path.access.isOn ? nil : path.gate?.identity(call)
+        identity = path.access.isAuthEnabled ? nil : path.gate?.identity(call)
     }
 }

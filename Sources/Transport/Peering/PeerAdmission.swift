@@ -27,7 +27,7 @@ struct PeerDirectory {
     var allHosts: [String] { hosts.values.flatMap { $0 } }
 }
 
-enum Admission {
+enum PeerAdmission {
     /// Checks a dialler's hello.
     static func acceptor(
         _ hello: Hello, own: PeerIdentity, directory: PeerDirectory
