@@ -66,7 +66,7 @@ final class GatewayCall: CallTransport {
             guard let call else { return }
             if isWhole || route.method.flow != .bidirectional {
                 guard call.reserve(body.count) else { return call.finish(.unauthenticatedLimit) }
-                Admission(Request(call, path), route.method, [.login], cost: cost).run(body) {
+                Admission(Request(call, path), route.method, [.decodingCost], cost: cost).run(body) {
                     [self] request, rejection, body in
                     if let rejection { request.reject(rejection) } else { translate(body, isWhole: isWhole) }
                 }
