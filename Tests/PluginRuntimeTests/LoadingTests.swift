@@ -154,8 +154,8 @@ import Testing
         ),
         ("rules = [{}]", "4:10: plugin.config.rules[1].prefix is missing"),
         (
-            "rules = [{ prefix = \"a\", m = 1 }]",
-            "4:26: unknown key plugin.config.rules[1].m; did you mean plugin.config.rules[1].n?"
+            "rules = [{ prefix = \"a\", prefx = 1 }]",
+            "4:26: unknown key plugin.config.rules[1].prefx; did you mean plugin.config.rules[1].prefix?"
         ),
         (
             "rules = [{prefix=\"\"}, {prefix=\"\"}, {prefix=\"\"}]",

@@ -81,7 +81,6 @@ plugin = {}
 ---The metrics that the manifest declares. Needs the capability `metrics`.
 ---@type table<string, moonraft.metric>
 metric = {}
-
 ---@class loglib
 log = {}
 
@@ -114,7 +113,7 @@ hook = {}
 ---@param name "authz"|"admit_mutate"|"admit_validate"
 function hook.skip(name) end
 
----The hook depends on its arguments and the configuration alone, so the node may remember its decisions.
+---The hook depends on its arguments and the configuration alone, so the node may cache its decisions.
 ---
 ---May be called in init.
 ---@param name "authz"|"admit_validate"
@@ -128,7 +127,7 @@ function hook.pure(name) end
 ---@return string?
 function hook.records(rec) end
 
----Stands for `on_event`: sends each change to every sink for which `sink:changes` was called.
+---Replaces `on_event`: sends each change to every sink for which `sink:changes` was called.
 ---
 ---May be called in on_event.
 ---@param batch moonraft.event[]
@@ -160,7 +159,7 @@ function json.array(t) end
 ---@return boolean
 function json.is_array(value) end
 
----A function that tells what is wrong with a JSON text, or nil; path of a field = its type.
+---A function that returns the error in a JSON document, or nil; path of a field = its type.
 ---@param fields table<string, string>
 ---@param closed? boolean
 ---@return fun(text: string): string?
@@ -224,7 +223,7 @@ function hash.crc32(bytes) end
 ---@class globlib
 glob = {}
 
----Whether a text matches a glob: * but '/', ** anything, ? one byte, [a-z].
+---Whether a string matches a glob: * but '/', ** anything, ? one byte, [a-z].
 ---@param pattern string
 ---@param text string
 ---@return boolean
@@ -256,7 +255,7 @@ function time.monotonic() end
 ---@return string
 function time.rfc3339(t) end
 
----Seconds since 1970 of an RFC 3339 text, or nil.
+---Seconds since 1970 of an RFC 3339 string, or nil.
 ---@param text string
 ---@return number?
 function time.parse(text) end
@@ -410,14 +409,14 @@ function lease.get(id) end
 ---@class statelib
 state = {}
 
----A value that this member keeps over restarts.
+---A value that this member keeps across restarts.
 ---
 ---May be called everywhere but at file scope. Needs the capability `state`.
 ---@param key string
 ---@return string|number|boolean|nil
 function state.get(key) end
 
----Keeps a value over restarts, or removes it.
+---Keeps a value across restarts, or removes it.
 ---
 ---May be called everywhere but at file scope. Needs the capability `state`.
 ---@param key string
@@ -583,7 +582,7 @@ function req:op(i) end
 ---@return fun(): integer, moonraft.op
 function req:ops() end
 
----Adds a warning to the reply.
+---Adds a warning to the response.
 ---
 ---May be called in authz, admit_mutate, admit_validate.
 ---@param text string
@@ -730,7 +729,7 @@ function rec:ops() end
 ---@return boolean
 function rec:has_role(name) end
 
----Whether the caller is one of the users (`*`: any with a name; the empty text: one without) or has one of the roles; with neither list, always.
+---Whether the caller is one of the users (`*`: any with a name; the empty string: one without) or has one of the roles; with neither list, always.
 ---@param users string[]?
 ---@param roles string[]?
 ---@return boolean
@@ -770,7 +769,7 @@ local id = {}
 ---@return boolean
 function id:has_role(name) end
 
----Whether the caller is one of the users (`*`: any with a name; the empty text: one without) or has one of the roles; with neither list, always.
+---Whether the caller is one of the users (`*`: any with a name; the empty string: one without) or has one of the roles; with neither list, always.
 ---@param users string[]?
 ---@param roles string[]?
 ---@return boolean
