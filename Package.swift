@@ -61,7 +61,7 @@ let package = Package(
         .target(name: "MoonraftMetrics", path: "Sources/Support/Metrics"),
         .target(
             name: "MoonraftProgress", dependencies: ["CMoonraftTerminal", deque], path: "Sources/Support/Progress"),
-        .target(name: "MoonraftText", path: "Sources/Support/Text"),
+        .target(name: "MoonraftText", path: "Sources/Support/Text", swiftSettings: hotPathSettings),
 
         // Core: synchronous and deterministic, so the simulator runs it unchanged.
         .target(name: "MoonraftKVCodec", path: "Sources/Core/KVCodec", swiftSettings: hotPathSettings),
