@@ -26,7 +26,8 @@ debian_packages() {
 # debian_13_packages NAME=VERSION...: the same from Debian 13. The system's own lists of packages stay as they are.
 debian_13_packages() {
     mkdir -p "$work/apt/partial"
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main" >"$work/13.list"
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >"$work/13.list"
     cat >"$work/apt.conf" <<END
 Dir::Etc::sourcelist "$work/13.list"; Dir::Etc::sourceparts "-"; Dir::State::lists "$work/apt"; Dir::Cache "$work/apt";
 END

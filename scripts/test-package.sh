@@ -28,7 +28,8 @@ fail() { printf 'FAILED: %s\n' "$*" >&2; exit 1; }
 if [ ! -e "$pristine/ready" ]; then
     say "making a Debian in $pristine"
     rm -rf "$pristine"
-    debootstrap --variant=minbase --include=cron,procps,systemd bookworm "$pristine" "${DEBIAN_MIRROR:-http://deb.debian.org/debian}" >"$work/debootstrap.log"
+    mirror="${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)}"
+    debootstrap --variant=minbase --include=cron,procps,systemd bookworm "$pristine" "$mirror" >"$work/debootstrap.log"
     umount "$pristine/proc" 2>/dev/null || true
     cp -L /etc/resolv.conf /etc/hosts "$pristine/etc/"
     chroot "$pristine" apt-get update -qq
