@@ -82,13 +82,14 @@ let package = Package(
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStateMachine",
-            dependencies: ["MoonraftKVCodec", "MoonraftMVCC", deque, heap],
+            dependencies: ["CMoonraftSupport", "MoonraftKVCodec", "MoonraftMVCC", deque, heap],
             path: "Sources/Core/StateMachine",
             swiftSettings: hotPathSettings),
         .target(
             name: "MoonraftStorage",
-            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", deque],
-            path: "Sources/Core/Storage"),
+            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftKVCodec", deque],
+            path: "Sources/Core/Storage",
+            swiftSettings: hotPathSettings),
 
         // Transport: connections to clients and to other members.
         .target(

@@ -3,7 +3,8 @@
 //
 // A block holds whole items. There is one item for each record, in the order of keys and then of revisions:
 //
-//     shared, length of the tail, tail, main revision, sub revision, version, main − create revision, lease, record size
+//     shared, length of the tail, tail, main revision, sub revision, version, main − create revision, lease,
+//     record size, checksum
 //
 // Numbers are varints. The key is the first `shared` bytes of the previous key, followed by the tail. Of an older
 // version the index knows only the revision and whether it is a tombstone, so its version is 0 or 1.
@@ -11,8 +12,8 @@
 import MoonraftKVCodec
 
 extension KeyIndex {
-    /// Eight varints of at most ten bytes.
-    private static let itemOverhead = 80
+    /// Nine varints of at most ten bytes.
+    private static let itemOverhead = 90
 
     /// Passes the index to `write` in blocks of at most `blockBytes`, unless a key is longer.
     func writeBlocks(blockBytes: Int, _ write: (UnsafeRawBufferPointer) throws -> Void) rethrows {
@@ -68,6 +69,7 @@ extension RawCursor {
         varint(UInt64(bitPattern: entry.modMain &- entry.createMain))
         varint(UInt64(bitPattern: entry.lease))
         varint(UInt64(entry.recordSize))
+        varint(UInt64(entry.checksum))
     }
 }
 
@@ -109,6 +111,7 @@ package struct IndexLoader {
         let tail = try reader.slice(ProtoTag(field: 1, wireType: 2))
         let revision = Revision(main: try number(), sub: try number())
         let (version, create, lease, size) = try (number(), revision.main &- number(), number(), Int(number()))
+        let checksum = UInt32(truncatingIfNeeded: try number())
         guard shared >= 0, shared <= keyLength, revision.main > 0, version >= 0 else { return false }
 
         let (order, common) = key.withUnsafeBytes { all in
@@ -132,10 +135,12 @@ package struct IndexLoader {
             let place = end ?? index.locate(key).place
             if isKnown {
                 index.replace(
-                    place, revision: revision, create: create, version: version, lease: lease, recordSize: size)
+                    place, revision: revision, create: create, version: version, lease: lease, recordSize: size,
+                    checksum: checksum)
             } else {
                 index.insert(
-                    key, at: place, revision: revision, create: create, version: version, lease: lease, recordSize: size
+                    key, at: place, revision: revision, create: create, version: version, lease: lease,
+                    recordSize: size, checksum: checksum
                 )
             }
         }

@@ -2,13 +2,13 @@
 //
 // Most of these numbers are small or zero, so a leaf stores each without its leading zero bytes, little-endian. A
 // UInt32 before them has four bits for the length of each. Unlike varints, this form is read without a branch. A key
-// that was written once takes about 10 bytes.
+// that was written once takes about 14 bytes.
 
 /// A copy of one entry of a leaf. Its history is valid until the index changes.
 struct KeyEntry {
     /// Numbers are read and written as whole words, so this many bytes must exist after an encoded entry.
     static let padding = 8
-    static let maximumEncodedSize = 4 + 7 * 8
+    static let maximumEncodedSize = 4 + 8 * 8
 
     var modMain: Int64
     var modSub: UInt32
@@ -17,9 +17,14 @@ struct KeyEntry {
     var version: Int64
     var lease: Int64
     var recordSize: UInt32
+    /// CRC32C of the newest record; 0 for a tombstone. It is this key's share of `KeyIndex.liveHash`.
+    var checksum: UInt32
     var older = KeyHistory()
 
-    @inline(__always) init(revision: Revision, create: Int64, version: Int64, lease: Int64, recordSize: Int) {
+    @inline(__always) init(
+        revision: Revision, create: Int64, version: Int64, lease: Int64, recordSize: Int, checksum: UInt32 = 0
+    ) {
+        self.checksum = checksum
         modMain = revision.main
         modSub = UInt32(truncatingIfNeeded: revision.sub)
         createMain = create
@@ -73,6 +78,7 @@ struct KeyEntry {
         createMain = modMain &- next()
         lease = next()
         older = KeyHistory(address: Int(next()))
+        checksum = UInt32(truncatingIfNeeded: next())
     }
 
     /// Calls `body` with the encoded entry.
@@ -95,6 +101,7 @@ struct KeyEntry {
             add(modMain &- createMain)
             add(lease)
             add(Int64(older.address))
+            add(Int64(checksum))
             buffer.storeBytes(of: lengths, as: UInt32.self)
             body(UnsafeRawBufferPointer(start: buffer.baseAddress, count: size))
         }

@@ -24,6 +24,8 @@ final class KeyIndex {
     /// The live keys.
     var liveTotal = LiveTotal()
     var liveCount: Int { liveTotal.keys }
+    /// The sum of the checksums of the live keys' records.
+    var liveHash: UInt64 = 0
     /// Number of keys, including deleted ones.
     var entryCount = 0
     /// Number of older versions of all keys.
@@ -145,10 +147,13 @@ final class KeyIndex {
     /// Writes a new version to an existing entry. The current path must lead to it.
     func replace(
         _ place: LeafPlace, revision: Revision, create: Int64, version: Int64, lease: Int64,
-        recordSize: Int
+        recordSize: Int, checksum: UInt32 = 0
     ) {
         let old = place.entry
-        var entry = KeyEntry(revision: revision, create: create, version: version, lease: lease, recordSize: recordSize)
+        var entry = KeyEntry(
+            revision: revision, create: create, version: version, lease: lease, recordSize: recordSize,
+            checksum: checksum)
+        liveHash &+= UInt64(checksum) &- UInt64(old.checksum)
         let keyLength = place.leaf.keyLength(place.position)
         let delta = entry.total(keyLength: keyLength) &- old.total(keyLength: keyLength)
         entry.older = old.older
@@ -161,9 +166,12 @@ final class KeyIndex {
     /// Adds a key that `locate` did not find, at the position that it returned.
     func insert(
         _ key: UnsafeRawBufferPointer, at place: LeafPlace, revision: Revision, create: Int64,
-        version: Int64, lease: Int64, recordSize: Int
+        version: Int64, lease: Int64, recordSize: Int, checksum: UInt32 = 0
     ) {
-        let entry = KeyEntry(revision: revision, create: create, version: version, lease: lease, recordSize: recordSize)
+        let entry = KeyEntry(
+            revision: revision, create: create, version: version, lease: lease, recordSize: recordSize,
+            checksum: checksum)
+        liveHash &+= UInt64(checksum)
         entryCount &+= 1
         if place.leaf.count == IndexLeaf.capacity { return splitAndInsert(key, entry, at: place) }
         place.leaf.insert(key, entry, at: place, &arena)

@@ -7,6 +7,6 @@ package enum MVCCError: Error, Equatable, Sendable {
     case futureRevision(current: Int64)
     /// Data from another cluster is being imported and cannot be read yet.
     case sealed
-    /// A stored record cannot be decoded.
+    /// A stored record fails its checksum, is missing, or cannot be decoded.
     case corruptRecord(Revision)
 }

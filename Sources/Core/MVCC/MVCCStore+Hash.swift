@@ -9,7 +9,7 @@ extension MVCCStore {
     /// compaction. This covers all records after the compaction revision. Of the older records it covers those that
     /// are a key's newest version at `revision`.
     ///
-    /// - Throws: `.compacted`, `.futureRevision`.
+    /// - Throws: `.compacted`, `.futureRevision`, `.corruptRecord`.
     package func hash(
         revision: Int64, reader: RecordReader
     ) throws(MVCCError) -> (hash: UInt32, compactRevision: Int64, hashRevision: Int64) {
@@ -24,7 +24,7 @@ extension MVCCStore {
                 let target = try readRevision(revision, current: currentRevision)
                 read = HashRead(revision: target, compactRevision: compactRevision)
             }
-            let finished = read?.step(self, &session) ?? true
+            let finished = try read?.step(self, &session) ?? true
             // A compaction at exactly this revision keeps everything that the hash needs.
             return finished ? .finished : .more(pinning: read?.compactRevision ?? -1)
         }
@@ -53,7 +53,7 @@ struct HashRead {
         hash = Array("key".utf8).withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
     }
 
-    mutating func step(_ store: MVCCStore, _ session: inout ReaderSession) -> Bool {
+    mutating func step(_ store: MVCCStore, _ session: inout ReaderSession) throws(MVCCError) -> Bool {
         let chunk = store.configuration.rangeChunkKeys
         if stage == .counting {
             let all: [UInt8] = [0]
@@ -74,7 +74,7 @@ struct HashRead {
         }
         var seen = 0
         var isPaused = false
-        store.scanRecords(from: next, &session) { found, isTombstone, record in
+        try store.scanRecords(from: next, &session) { found, isTombstone, record in
             if found.main > revision { return false }
             if seen == chunk {
                 next = found

@@ -9,16 +9,21 @@ extension MVCCStore {
     func scanRecords(
         from: Revision, _ session: inout ReaderSession,
         _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
-    ) {
+    ) throws(MVCCError) {
         var next = from
         var goesOn = true
         // The records in memory have no gaps, so a scan that starts among them needs no reader.
         if from < records.oldest {
             session.open()
-            session.reader.scan(from: from) { revision, isTombstone, record in
-                goesOn = body(revision, isTombstone, record)
-                next = Revision(main: revision.main, sub: revision.sub &+ 1)
-                return goesOn
+            do throws(MVCCError) {
+                try session.reader.scan(from: from) { revision, isTombstone, record in
+                    goesOn = body(revision, isTombstone, record)
+                    next = Revision(main: revision.main, sub: revision.sub &+ 1)
+                    return goesOn
+                }
+            } catch {
+                if case .corruptRecord(let revision) = error { noteDamage(at: revision) }
+                throw error
             }
         }
         if goesOn { records.scan(from: next, body) }
@@ -90,7 +95,7 @@ struct HistoryRead {
             }
             next = main &+ 1
         }
-        store.scanRecords(from: Revision(main: next, sub: 0), &session) {
+        try store.scanRecords(from: Revision(main: next, sub: 0), &session) {
             revision, isTombstone, record in
             if revision.main != main {
                 close()
@@ -107,7 +112,10 @@ struct HistoryRead {
             changes.append(change)
             return true
         }
-        if let failure { throw .corruptRecord(failure) }
+        if let failure {
+            store.noteDamage(at: failure)
+            throw .corruptRecord(failure)
+        }
         if isPaused { return false }
         if !isDone {
             close()

@@ -1,5 +1,6 @@
 // Imports the records of another cluster. They keep their revisions, so clients can resume where they stopped.
 
+import CMoonraftSupport
 import MoonraftKVCodec
 
 extension KeyIndex {
@@ -7,8 +8,10 @@ extension KeyIndex {
     ///
     /// - Returns: how many bytes the newest records of the live keys grow by.
     func add(
-        _ revision: Revision, isTombstone: Bool, _ view: KeyValueView, recordSize size: Int
+        _ revision: Revision, isTombstone: Bool, _ view: KeyValueView, record: UnsafeRawBufferPointer
     ) -> Int {
+        let size = record.count
+        let checksum = isTombstone ? 0 : moonraft_crc32c(0, record.baseAddress, size)
         let (place, found) = locate(view.key)
         let create = isTombstone ? 0 : view.createRevision
         let version = isTombstone ? 0 : view.version
@@ -17,12 +20,14 @@ extension KeyIndex {
         guard found else {
             insert(
                 view.key, at: place, revision: revision, create: create, version: version, lease: lease,
-                recordSize: size)
+                recordSize: size, checksum: checksum)
             return growth
         }
         let entry = place.leaf.entry(place.position)
         let previous = entry.isLive ? Int(entry.recordSize) : 0
-        replace(place, revision: revision, create: create, version: version, lease: lease, recordSize: size)
+        replace(
+            place, revision: revision, create: create, version: version, lease: lease, recordSize: size,
+            checksum: checksum)
         return growth &- previous
     }
 }
@@ -36,7 +41,7 @@ extension MVCCStore {
         precondition(holdsWriteLock && transaction == nil, "adopt outside a batch or inside a transaction")
         let target = records.append(revision, isTombstone: isTombstone, length: record.count)
         UnsafeMutableRawBufferPointer(start: target, count: record.count).copyMemory(from: record)
-        liveRecordBytes &+= index.add(revision, isTombstone: isTombstone, view, recordSize: record.count)
+        liveRecordBytes &+= index.add(revision, isTombstone: isTombstone, view, record: record)
         adoptRevision(revision.main)
     }
 

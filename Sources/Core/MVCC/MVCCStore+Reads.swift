@@ -108,15 +108,16 @@ extension MVCCStore {
 
     /// The record before `event`, for prev_kv. Nil when there was none or when it is compacted. As in etcd, this is
     /// a read at the event's revision - 1.
+    ///
+    /// - Throws: `.corruptRecord`.
     package func previousRecord(
         of event: EventRecord, at eventRevision: Int64, reader: RecordReader
-    ) -> [UInt8]? {
+    ) throws(MVCCError) -> [UInt8]? {
         guard let previous = event.previous else { return nil }
-        return reading {
+        return try withSnapshot(reader: reader) { snapshot throws(MVCCError) in
             if eventRevision &- 1 < compactRevision { return nil }
-            var session = ReaderSession(reader)
-            defer { session.close() }
-            return record(previous, &session).map { [UInt8]($0) }
+            guard let record = snapshot.record(at: previous) else { throw .corruptRecord(previous) }
+            return [UInt8](record)
         }
     }
 }
@@ -146,14 +147,8 @@ package struct StoreSnapshot {
         store.visitLive(key, rangeEnd, body)
     }
 
-    package mutating func record(at revision: Revision) -> UnsafeRawBufferPointer {
-        guard let record = store.record(revision, &session) else {
-            damaged("the backend lost the record of revision \(revision)")
-        }
-        return record
-    }
-
-    package func damaged(_ reason: String) -> Never { session.reader.damaged(reason) }
+    /// Nil when the record is damaged.
+    package mutating func record(at revision: Revision) -> UnsafeRawBufferPointer? { store.record(revision, &session) }
 
     package mutating func range(
         _ query: RangeQuery, into writer: inout ByteWriter

@@ -24,7 +24,7 @@ package struct StoreContents: @unchecked Sendable {
         reader.begin()
         defer { reader.end() }
         var failure: Revision?
-        reader.scan(from: Revision(main: .min, sub: 0)) { revision, isTombstone, record in
+        try reader.scan(from: Revision(main: .min, sub: 0)) { revision, isTombstone, record in
             // The database fills a page from its end, so the processor does not predict that the next page follows. A
             // wrong guess does no harm: a prefetch never faults.
             moonraft_prefetch(record.baseAddress?.advanced(by: 4_096), min(record.count, 512))
@@ -32,7 +32,7 @@ package struct StoreContents: @unchecked Sendable {
                 failure = revision
                 return false
             }
-            let growth = index.add(revision, isTombstone: isTombstone, view, recordSize: record.count)
+            let growth = index.add(revision, isTombstone: isTombstone, view, record: record)
             note(revision, lease: view.lease, growth: growth)
             return true
         }
@@ -79,6 +79,7 @@ extension MVCCStore {
         let old = (index, records)
         writing {
             epoch &+= 1
+            _ = takeDamage()
             activate()
             index = contents.index
             records = RecordBuffer(configuration)

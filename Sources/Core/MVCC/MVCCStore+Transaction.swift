@@ -1,5 +1,6 @@
 // Writes. The replica makes them between `beginBatch` and `endBatch`. A transaction has one main revision.
 
+import CMoonraftSupport
 import MoonraftKVCodec
 
 extension MVCCStore {
@@ -49,17 +50,18 @@ extension MVCCStore {
         let size = view.encodedSize
         let target = records.append(revision, isTombstone: false, length: size)
         view.encode(to: target)
+        let checksum = moonraft_crc32c(0, target, size)
         change.record = UnsafeRawBufferPointer(start: target, count: size)
         change.key = Self.keySlice(target, key.count)
         change.created = view.createRevision == revision.main
         if found {
             index.replace(
                 place, revision: revision, create: view.createRevision, version: view.version,
-                lease: lease, recordSize: size)
+                lease: lease, recordSize: size, checksum: checksum)
         } else {
             index.insert(
                 key, at: place, revision: revision, create: view.createRevision,
-                version: view.version, lease: lease, recordSize: size)
+                version: view.version, lease: lease, recordSize: size, checksum: checksum)
         }
         liveRecordBytes &+= size &- (previous?.recordSize ?? 0)
         changes.append(change)
@@ -136,22 +138,16 @@ extension MVCCStore {
         visitLive(key, rangeEnd, body)
     }
 
-    /// The record of a version, valid until `commit`.
-    package func record(of metadata: KeyMetadata) -> UnsafeRawBufferPointer {
+    /// The record of a version, valid until `commit`; nil when it is damaged.
+    package func record(of metadata: KeyMetadata) -> UnsafeRawBufferPointer? {
         record(inTransaction: metadata.revision)
     }
 
-    /// The record at a revision from the metadata, valid until `commit`.
-    package func record(inTransaction revision: Revision) -> UnsafeRawBufferPointer {
-        guard let reader = transaction?.session.reader else {
-            preconditionFailure("record outside a transaction")
-        }
-        if let record = records.find(revision) { return record }
-        transaction?.session.open()
-        guard let record = reader.get(revision) else {
-            reader.damaged("the backend lost the record of revision \(revision)")
-        }
-        return record
+    /// The record at a revision from the metadata, valid until `commit`; nil when it is damaged.
+    package func record(inTransaction revision: Revision) -> UnsafeRawBufferPointer? {
+        guard var session = transaction?.session else { preconditionFailure("record outside a transaction") }
+        defer { transaction?.session = session }
+        return record(revision, &session)
     }
 
     /// Ends the transaction. If it has written something, the revision advances; otherwise returns nil.

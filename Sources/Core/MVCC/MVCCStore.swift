@@ -28,6 +28,9 @@ import Synchronization
     let publishedCompactRevision = Atomic<Int64>(-1)
     @usableFromInline let sealed = Atomic<Bool>(false)
 
+    /// Records that reads have found damaged since the last `takeDamage`.
+    private let damage = Mutex<[Revision]>([])
+
     // Only the replica uses the following properties.
     var holdsWriteLock = false
     var transaction: TransactionState?
@@ -89,13 +92,15 @@ import Synchronization
         return body()
     }
 
-    /// The record at `revision`, from memory or from the reader. Nil means that the backend has lost it.
+    /// The record at `revision`, from memory or from the reader. Nil means that it is damaged or missing.
     @inline(__always) func record(
         _ revision: Revision, _ session: inout ReaderSession
     ) -> UnsafeRawBufferPointer? {
         if let record = records.find(revision) { return record }
         session.open()
-        return session.reader.get(revision)
+        if let record = session.reader.get(revision) { return record }
+        noteDamage(at: revision)
+        return nil
     }
 
     /// The revision to read for a request that names `asked`.
@@ -108,6 +113,48 @@ import Synchronization
         if revision < compacted { throw .compacted(compactRevision: compacted) }
         return revision
     }
+}
+
+// MARK: - Damage
+
+extension MVCCStore {
+    /// The maximum number of damaged records that wait for `takeDamage`. A later read finds the others again.
+    private static let maxNotedDamage = 128
+
+    /// Records that a record of the backend is damaged or missing. Any thread.
+    package func noteDamage(at revision: Revision) {
+        damage.withLock { if $0.count < Self.maxNotedDamage, !$0.contains(revision) { $0.append(revision) } }
+    }
+
+    /// The records that were found damaged since the last call.
+    package func takeDamage() -> [Revision] {
+        damage.withLock { noted in
+            defer { noted = [] }
+            return noted
+        }
+    }
+
+    /// The keys whose newest versions are these records. Reads the whole index. Not inside a batch.
+    package func keys(at revisions: Set<Revision>) -> [Revision: [UInt8]] {
+        var keys: [Revision: [UInt8]] = [:]
+        let all: [UInt8] = [0]
+        all.withUnsafeBytes { everything in
+            reading {
+                _ = index.walk(
+                    UnsafeRawBufferPointer(start: nil, count: 0), everything, after: nil, revision: .max,
+                    isCurrent: true, maximumEntries: .max
+                ) { place, revision in
+                    if revisions.contains(revision) { keys[revision] = place.key }
+                    return keys.count < revisions.count
+                }
+            }
+        }
+        return keys
+    }
+
+    /// A hash of all live keys with their values, revisions and leases. Each write updates it. Only the replica may read
+    /// it.
+    package var liveHash: UInt64 { index.liveHash }
 }
 
 // MARK: - Records for the backend (the replica)

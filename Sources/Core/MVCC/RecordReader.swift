@@ -6,21 +6,15 @@ package protocol RecordReader: AnyObject {
     /// Starts or renews a read transaction. Always called while the store's lock is held, so a record that has been
     /// released from the record buffer is visible here.
     func begin()
-    /// The record at exactly this revision; valid until `end()`.
+    /// The record at exactly this revision, valid until `end()`; nil when it is missing or damaged.
     func get(_ revision: Revision) -> UnsafeRawBufferPointer?
     /// Visits records with a revision >= `from` in ascending order, until `body` returns false.
+    ///
+    /// - Throws: `.corruptRecord` at the first record that is damaged or missing.
     func scan(
-        from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool)
+        from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) throws(MVCCError)
     /// Ends the current read transaction.
     func end()
-    /// Called when a record in the index is missing or does not decode: the storage has changed under a running
-    /// process. Ends the process with this reason, because no response could be trusted and further applying would make
-    /// members diverge.
-    func damaged(_ reason: String) -> Never
-}
-
-extension RecordReader {
-    package func damaged(_ reason: String) -> Never { fatalError(reason) }
 }
 
 /// A reader whose read transaction starts with the first record that is needed.

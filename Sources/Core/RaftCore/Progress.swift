@@ -34,6 +34,8 @@ package struct Progress: Sendable {
     private(set) var silentTicks = 0
     /// The latest heartbeat round that the member has acknowledged, for read requests.
     var acknowledgedRound: UInt64 = 0
+    /// Whether the member has reported that its state machine is damaged.
+    var isHalted = false
 
     init(
         id: NodeID, next: LogIndex, maxInflight: Int, maxInflightBytes: Int, isRecentlyActive: Bool

@@ -17,7 +17,8 @@ extension RaftCore {
             heartbeatElapsed = 0
             forwardReadsAgain()
         }
-        if electionElapsed >= randomizedElectionTicks {
+        let delay = isHalted ? Self.haltedElectionDelay * configuration.electionTicks : 0
+        if electionElapsed >= randomizedElectionTicks + delay {
             if isPromotable {
                 electionElapsed = 0
                 campaign()

@@ -32,11 +32,11 @@ extension RaftCore {
     /// longest log, and among equals the one with the lowest id. Nil on a follower and when there is no candidate.
     ///
     /// Excludes voters that are about to leave a joint configuration, because they would have to transfer
-    /// leadership again, and members that are receiving a snapshot, because they cannot lead.
+    /// leadership again, and members that are halted or receiving a snapshot, because they cannot lead.
     package var bestTransferTarget: NodeID? {
         guard role == .leader else { return nil }
         var best: Progress?
-        for peer in progress where peer.id != id && peer.isRecentlyActive {
+        for peer in progress where peer.id != id && peer.isRecentlyActive && !peer.isHalted {
             if case .snapshot = peer.state { continue }
             guard confState.voters.contains(peer.id) else { continue }
             if let best, peer.match <= best.match { continue }

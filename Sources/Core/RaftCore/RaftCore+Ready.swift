@@ -63,7 +63,7 @@ extension RaftCore {
     private var isBatchDue: Bool { durability.isBatchOwed || (hasUnwrittenState && !isGathering) }
 
     private var hasDeliverableEntries: Bool {
-        pendingInstall == nil && min(commitIndex, log.stableIndex) > deliveredIndex
+        pendingInstall == nil && !isHalted && min(commitIndex, log.stableIndex) > deliveredIndex
     }
 
     private mutating func takeBatch() -> PersistBatch? {

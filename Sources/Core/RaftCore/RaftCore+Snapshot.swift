@@ -7,6 +7,7 @@ extension RaftCore {
             pendingInstall == snapshot,
             "installed \(snapshot.index), pending \(String(describing: pendingInstall?.index))")
         pendingInstall = nil
+        isHalted = false
         appliedIndex = snapshot.index
         deliveredIndex = snapshot.index
     }
@@ -30,6 +31,10 @@ extension RaftCore {
     /// Accepts the leader's snapshot, unless the log already has all of its entries.
     mutating func acceptSnapshot(_ snapshot: SnapshotMetadata) throws(StepError) {
         guard let leader else { return }
+        if repairs(snapshot) {
+            beginRepair(with: snapshot)
+            return respond(.accepted(match: snapshot.index), to: leader)
+        }
         guard snapshot.index > commitIndex else {
             return respond(.accepted(match: commitIndex), to: leader)
         }

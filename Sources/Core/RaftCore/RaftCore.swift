@@ -71,6 +71,8 @@ package struct RaftCore: Sendable {
     var unappliedConfigChanges: Deque<LogIndex> = []
     /// A snapshot that has replaced the log but is not in the state machine yet.
     var pendingInstall: SnapshotMetadata?
+    /// Whether the state machine is damaged and waits for a snapshot (RaftCore+Repair.swift).
+    package internal(set) var isHalted = false
 
     // Time, in ticks.
     var electionElapsed = 0
@@ -189,7 +191,7 @@ package struct RaftCore: Sendable {
         case .heartbeatResponse(let round):
             try handleHeartbeatResponse(round: round, from: from)
         case .timeoutNow:
-            if role == .follower, leader == nil || leader == from {
+            if role == .follower, !isHalted, leader == nil || leader == from {
                 if hasUnappliedCommittedChange { postponedCampaign = .transfer }
                 campaign(.transfer)
             }

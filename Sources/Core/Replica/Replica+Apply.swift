@@ -12,17 +12,20 @@ extension Replica {
         effects.applied.reserveCapacity(effects.applied.count + entries.count)
         effects.responses.reserveCapacity(effects.responses.count + entries.count)
         var position = 0
-        while position < entries.count {
-            let end = min(position + configuration.maxEntriesPerApplyBatch, entries.count)
+        var count = entries.count
+        while position < count {
+            let end = min(position + configuration.maxEntriesPerApplyBatch, count)
             machine.store.beginBatch()
-            while position < end {
-                apply(entries[position], time, now)
+            while position < min(end, count) {
+                if !apply(entries[position], time, now) { count = position + 1 }
                 position += 1
             }
             machine.store.endBatch()
         }
-        guard let last = entries.last else { return }
+        guard count > 0 else { return }
+        let last = entries[count - 1]
         raft.applied(to: last.index)
+        if machine.hasReadDamage, !isSoleVoter { return found(.records(machine.store.takeDamage()), now: now) }
         // The log on disk keeps everything that the backend has not committed. The log in memory keeps entries only
         // for followers, and Raft knows how many.
         raft.compactLog(through: last.index)
@@ -40,22 +43,29 @@ extension Replica {
         if statistics.leasesRevoked != revokedBefore { revokeExpiredLeases(now: now) }
     }
 
-    private func apply(_ entry: Entry, _ time: LeaseTime, _ now: UInt64) {
+    /// - Returns: false when no further entry may be applied. This one has read a damaged record, so it may have had
+    ///   another effect on the other members.
+    private func apply(_ entry: Entry, _ time: LeaseTime, _ now: UInt64) -> Bool {
         if entry.term > waiting.appliedTerm { laterTermApplied(entry.term) }
         switch entry.kind {
         case .normal:
             // An entry without a command also advances the applied index.
             let result = machine.apply(
                 index: entry.index, term: entry.term, data: entry.data, now: time)
+            if machine.hasReadDamage, !isSoleVoter { return false }
+            if entry.index == integrity.hashRequest?.index { reportRunningHash(now) }
             let queued = takeProposal(entry)
-            if entry.data.isEmpty { return }
+            if entry.data.isEmpty { return true }
             note(result)
             respond(queued, entry, result, now)
             effects.applied.append(
                 AppliedEntry(
                     index: entry.index, term: entry.term, kind: Command.kind(of: entry.data), result: result))
-        case .configChange: applyChange(entry)
+        case .configChange:
+            applyChange(entry)
+            if entry.index == integrity.hashRequest?.index { reportRunningHash(now) }
         }
+        return true
     }
 
     /// The proposal of this member that became this entry.
@@ -110,6 +120,7 @@ extension Replica {
         case .memberUpdated:
             effects.peers = machine.members
             notePublished()
+            saveMembership()
         case .importEnded: effects.restoredRevision = machine.store.currentRevision
         default: break
         }
@@ -157,6 +168,7 @@ extension Replica {
         effects.removedPeers = departedMembers
         handshakes.peerInfo.membershipIndex = machine.appliedIndex
         effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
+        saveMembership()
         let ids = machine.members.map(\.id)
         snapshotRetries.keep(ids)
         hurriedSnapshots.removeAll { !ids.contains($0) }

@@ -26,10 +26,14 @@ extension Replica {
         return machine.pendingDeletions >= max(configuration.compactionBatch, 2 * written)
     }
 
+    /// Whether a snapshot will replace the state. Compacting or committing it would be useless. After damage it would be
+    /// wrong too, because the last entry may have had no effect here.
+    var awaitsSnapshot: Bool { installing != nil || isRepairing }
+
     var backendWake: UInt64 {
         var wake = UInt64.max
-        // Backend work pauses during an installation. Reporting it as due would keep the host awake.
-        if installing != nil { return wake }
+        // Backend work is paused. Reporting it as due would keep the host awake.
+        if awaitsSnapshot { return wake }
         if hasBatchOfDeletions { return backend.isCommitting ? wake : 0 }
         if backend.isCompacting { wake = backend.nextCompactionStep }
         if !backend.isCommitting, backend.unfrozenEntries > 0 || !backend.commitWaiters.isEmpty {
@@ -41,6 +45,7 @@ extension Replica {
     /// Responds once everything applied so far is committed. Makes the next commit due at once, because the commit in
     /// progress may not hold all of it.
     func commitToBackend(_ waiter: any ResponseWaiter) {
+        if isRepairing { return respond(waiter, .rejected(.stopped)) }
         guard backend.commitWaiters.count < configuration.maxCommitWaiters else {
             return respond(waiter, .rejected(.tooManyRequests))
         }
@@ -50,8 +55,7 @@ extension Replica {
 
     /// Continues a compaction and starts a commit when they are due.
     func advanceBackend(_ now: UInt64) {
-        // The snapshot is about to replace this state, so compacting or committing it would be useless.
-        if installing != nil { return }
+        if awaitsSnapshot { return }
         if backend.isCompacting, now >= backend.nextCompactionStep, !hasBatchOfDeletions {
             backend.nextCompactionStep =
                 now &+ configuration.compactionPauseMilliseconds &* 1_000_000
@@ -118,6 +122,6 @@ extension Replica {
     ///
     /// - Returns: nil when everything is committed.
     package func lastCommit() -> PendingCommit? {
-        installing == nil ? machine.freeze() : nil
+        awaitsSnapshot ? nil : machine.freeze()
     }
 }

@@ -13,7 +13,7 @@ extension Replica {
     }
 
     var mayDefragment: Bool {
-        !defragmentation.waiting.isEmpty && defragmentation.underWay == nil && installing == nil
+        !defragmentation.waiting.isEmpty && defragmentation.underWay == nil && !awaitsSnapshot
             && !backend.isCompacting && !backend.isCommitting
     }
 

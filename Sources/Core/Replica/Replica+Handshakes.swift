@@ -138,7 +138,7 @@ extension Replica {
     /// new command is therefore only proposed when all members have reported that they support it. Once it is in the
     /// log, no older member may participate.
     var newestCommandInUse: UInt8 {
-        if !machine.plugins.isUnused { return Command.Kind.newest }
+        if !machine.plugins.isUnused { return Command.Kind.importData.rawValue }
         let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
         return max(known, machine.newestCommand)
     }
@@ -147,12 +147,14 @@ extension Replica {
     func isKnownToAll(_ entry: [UInt8]) -> Bool {
         let needed = Command.knowledge(for: entry)
         if needed <= Command.Kind.newestKnownToAll || needed <= newestCommandInUse { return true }
-        return machine.members.allSatisfy { member in
-            // A member that is down counts with what it reported in its last handshake. With an older release it can no
-            // longer rejoin.
-            let met = peerInfo.incarnations.entries.first { $0.id == member.id }?.newestCommand
-            return member.id == raft.id || handshakes.newestCommands[member.id] ?? met ?? 0 >= needed
-        }
+        return machine.members.allSatisfy { newestCommand(of: $0.id) >= needed }
+    }
+
+    /// The newest command that a member supports; 0 when it has never been met. A member that is down counts with what it
+    /// reported in its last handshake. With an older release it can no longer rejoin.
+    func newestCommand(of id: NodeID) -> UInt8 {
+        if id == raft.id { return Command.Kind.newest }
+        return handshakes.newestCommands[id] ?? peerInfo.incarnations.entries.first { $0.id == id }?.newestCommand ?? 0
     }
 
     // MARK: Meeting

@@ -9,7 +9,8 @@ extension Replica {
     /// Queues a change if this member is the leader. Otherwise forwards it to the leader.
     func changeMembership(_ changes: [MembershipChange], _ requester: RequestOrigin, since: UInt64) {
         let list = ChangeList(changes)
-        guard let encoded = list.encoded else {
+        // A new member could not get a snapshot of damaged data.
+        guard let encoded = list.encoded, !integrity.isUnrepairable else {
             return respond(requester, .rejected(.unhealthyCluster))
         }
         if raft.role == .leader {

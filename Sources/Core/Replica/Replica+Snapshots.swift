@@ -16,12 +16,21 @@ import MoonraftStateMachine
 extension Replica {
     // MARK: Sending
 
+    /// Queues a snapshot for the receiver of this message.
+    func oweSnapshot(_ message: Message) {
+        let next = raft.progress.first { $0.id == message.to }?.next ?? 1
+        var request = SnapshotRequest(
+            to: message.to, name: name(message.to), entriesBehind: raft.lastIndex &+ 1 &- next, message: message)
+        request.readsChecksums = supportsRepairs(message.to)
+        owedSnapshots.append(request)
+    }
+
     /// Whether there are snapshots to send and no commit is in progress.
     var mayCopy: Bool { !owedSnapshots.isEmpty && !backend.isCommitting }
 
     /// Requests the snapshots to send, together with a commit of everything applied.
     func copyWhenReady(now: UInt64) {
-        guard installing == nil, raft.role == .leader else {
+        guard installing == nil, !isRepairing, raft.role == .leader else {
             for request in owedSnapshots { raft.snapshotReported(to: request.to, succeeded: false) }
             owedSnapshots.removeAll()
             return
@@ -36,6 +45,7 @@ extension Replica {
     /// Handles the end of a transfer. Raft learns of a failure only when the next attempt is due, because it then asks
     /// for a new snapshot at the peer's next message.
     func snapshotSent(to peer: NodeID, succeeded: Bool, now: UInt64) {
+        repairTransferEnded(to: peer, succeeded: succeeded, now: now)
         hurriedSnapshots.removeAll { $0 == peer }
         if succeeded {
             snapshotRetries.succeeded(peer)
@@ -70,7 +80,8 @@ extension Replica {
         if installing == nil {
             step(message)
             if raft.snapshotBeingInstalled == metadata {
-                installing = Installation(metadata: metadata)
+                installing = Installation(metadata: metadata, stage: raft.installRestartsLog ? .accepted : .marked)
+                saveMembership(metadata)
                 if defragmentation.underWay != nil { effects.interruptDefragmentation = true }
                 return
             }
@@ -86,9 +97,11 @@ extension Replica {
         installing?.stage = .marking(sequence)
     }
 
-    /// Whether the marker is durable and neither a commit nor a rebuild of the backend's file is in progress.
+    /// Whether the log is durable up to the snapshot, and neither a commit nor a rebuild of the backend's file is in progress.
     var mayInstall: Bool {
-        guard case .marked? = installing?.stage else { return false }
+        guard let installing, case .marked = installing.stage, raft.log.stableIndex >= installing.metadata.index else {
+            return false
+        }
         return !backend.isCommitting && defragmentation.underWay == nil
     }
 
@@ -119,6 +132,7 @@ extension Replica {
         raft.installed(snapshot: installing.metadata)
         self.installing = nil
         statistics.snapshotsInstalled &+= 1
+        stateReplaced(now)
         effects.restoredRevision = machine.store.currentRevision
         // Entries covered by the snapshot will not be applied here, so their waiters cannot learn the outcome.
         var unseen: [QueuedProposal] = []

@@ -31,6 +31,7 @@ extension Replica {
         }
         retrySnapshots(now)
         hurrySnapshots()
+        tendIntegrity(now)
         expire(now)
         checkTransfer(now)
         giveUpOverStalledDisk(now)
@@ -175,7 +176,7 @@ extension Replica {
     /// until it is applied.
     func publish(_ now: UInt64) {
         notePublished()
-        guard !isPublished, raft.leader != nil, now >= publishAt,
+        guard !isPublished, !isRepairing, raft.leader != nil, now >= publishAt,
             let known = machine.member(raft.id)
         else { return }
         publishAt = now &+ configuration.electionNanoseconds
@@ -201,6 +202,15 @@ extension Replica {
 
     /// Rejects all waiting requests. The host calls this once before it stops.
     package func rejectAll(_ error: NodeError) {
+        rejectRequests(error)
+        for waiter in defragmentation.waiting + (defragmentation.underWay ?? []) {
+            respond(waiter, .rejected(error))
+        }
+        defragmentation = Defragmentation()
+    }
+
+    /// Rejects all waiting requests except those for a defragmentation.
+    func rejectRequests(_ error: NodeError) {
         reject(proposals, error)
         proposals.removeAll()
         waiting.entries.removeAll { reject([$0.proposal], error) }
@@ -216,10 +226,6 @@ extension Replica {
         for item in waiting.parked { reject(item, error) }
         waiting.parked.removeAll()
         for queued in changes.removeAll() { respond(queued.requester, .rejected(error)) }
-        for waiter in defragmentation.waiting + (defragmentation.underWay ?? []) {
-            respond(waiter, .rejected(error))
-        }
-        defragmentation = Defragmentation()
         if let transfer { respond(transfer.waiter, .rejected(error)) }
         transfer = nil
         for pending in backend.committingWaiters + backend.compactionWaiters + backend.commitWaiters {

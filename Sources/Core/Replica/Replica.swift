@@ -7,7 +7,7 @@
 // Files: +Apply (log to state), +Proposals (commands into the log), +Forwarded (requests of followers), +Reads (read
 // index and lease renewals), +Leases (expiry), +Handshakes (who may participate), +Membership, +Snapshots, +Backend
 // (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Timers (everything triggered by time),
-// +Divergence, +Lag and +LogEvents (reports for the operator). Interface holds the inputs, responses and effects, State
+// +Divergence and +Repair (damaged data), +Lag and +LogEvents (reports for the operator). Interface holds the inputs, responses and effects, State
 // the parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.
 
 import MoonraftMVCC
@@ -90,6 +90,7 @@ package final class Replica {
     var installing: Installation?
     var defragmentation = Defragmentation()
     var divergence: DivergenceCheck
+    var integrity: Integrity
     var activation: ActivationWatch?
     /// The hash of this member's newest compaction, and when to send it again.
     var ownReport: (revision: Int64, hash: UInt32)?
@@ -102,7 +103,7 @@ package final class Replica {
 
     package init(
         raft: RaftCore, machine: StateMachine, member: Member, run: UInt64, peerInfo: PeerInfo,
-        configuration: ReplicaConfiguration, now: UInt64
+        savedMembership: SavedMembership? = nil, configuration: ReplicaConfiguration, now: UInt64
     ) {
         self.raft = raft
         self.machine = machine
@@ -114,7 +115,7 @@ package final class Replica {
         reportedMembers = machine.members
         var peerInfo = peerInfo
         peerInfo.newestCommand = Command.Kind.newest
-        peerInfo.membershipIndex = machine.appliedIndex
+        peerInfo.membershipIndex = raft.appliedIndex
         handshakes = Handshakes(peerInfo: peerInfo, waitingSince: now)
         nextTick = now &+ configuration.tickNanoseconds
         lastTick = now
@@ -125,11 +126,13 @@ package final class Replica {
         // Continue a compaction that a crash interrupted. If there is none, the first step finds that out.
         backend.isCompacting = machine.store.compactRevision > 0
         divergence = DivergenceCheck(limit: configuration.maxComparedCompactions)
+        integrity = Integrity(savedMembership: savedMembership, runningHashes: divergence)
         effects.peers = machine.members
         effects.removedPeers = departedMembers
         waiting.appliedTerm = machine.appliedTerm
         if hasLeft { removedAt = now }
         beginBootstrapWait()
+        if machine.appliedIndex == raft.appliedIndex { saveMembership() }
     }
 
     // MARK: Inputs
@@ -183,6 +186,8 @@ package final class Replica {
         case .defragmented(let outcome): defragmented(outcome)
         case .compactionHashed(let revision, let hash):
             compactionHashed(revision, hash, now: now)
+        case .damaged(let damage): found(damage, now: now)
+        case .scrubbed: foundNoDamage()
         case .stop: beginStop(now)
         }
     }
@@ -198,11 +203,13 @@ package final class Replica {
                 effects.complaint = "member \(String(message.from, radix: 16)) sent a snapshot message without its data"
                 return
             }
+            if case .append = message.body, isHaltedLogFull { return }
             step(message)
         case .request(let request): take(request, now: now)
         case .response(let response): take(response, now: now)
         case .report(let report):
-            compare(report.from, report.compactRevision, report.hash)
+            compare(report.from, report.compactRevision, report.hash, now: now)
+        case .integrity(let message): take(message, now: now)
         }
     }
 
@@ -271,11 +278,7 @@ package final class Replica {
         if let soft = ready.softState { roleChanged(soft, now: now) }
         for message in ready.messages {
             if case .snapshot = message.body {
-                let next = raft.progress.first { $0.id == message.to }?.next ?? 1
-                owedSnapshots.append(
-                    SnapshotRequest(
-                        to: message.to, name: name(message.to),
-                        entriesBehind: raft.lastIndex &+ 1 &- next, message: message))
+                oweSnapshot(message)
             } else {
                 effects.messages.append(.raft(message))
             }
@@ -300,6 +303,7 @@ package final class Replica {
         effects.logEvents += leadership.changed(
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
             electionNanoseconds: configuration.electionNanoseconds, heard: heard, name: name)
+        integrity.leaderChanged()
         snapshotRetries.removeAll()
         hurriedSnapshots.removeAll()
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
@@ -340,7 +344,7 @@ extension Replica {
 
     /// Whether this member is the only voter.
     package var isSoleVoter: Bool {
-        raft.confState.voters == [raft.id] && raft.confState.votersOutgoing.isEmpty
+        raft.confState.voters.count == 1 && raft.confState.voters[0] == raft.id && raft.confState.votersOutgoing.isEmpty
     }
 
     /// Requests that wait for an entry, for a leader or for the leader's response.

@@ -49,8 +49,12 @@ package struct ReplicaConfiguration: Sendable {
     package var maxQueuedChanges = 16
     /// Runs of other members whose request numbers are remembered, to detect repeated requests.
     package var maxKnownRuns = 1024
-    /// Compactions whose hashes the leader remembers for comparison.
+    /// Compactions whose hashes the leader remembers for comparison. The same for rounds of running hashes.
     package var maxComparedCompactions = 10
+    /// Time between two comparisons of the members' running hashes, in milliseconds.
+    package var hashComparisonMilliseconds: UInt64 = 1_000
+    /// Wait before a damaged member gets another snapshot after a failed transfer, in milliseconds.
+    package var repairRetryMilliseconds: UInt64 = 3_000
     /// Reject membership changes that would risk the quorum (`strict-reconfig-check`).
     package var strictReconfiguration = true
     /// Requests that wait for a commit to the backend (Hash, Snapshot); further ones are rejected.

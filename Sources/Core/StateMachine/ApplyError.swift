@@ -16,6 +16,8 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case leaseTTLTooLarge
     case noSpace
     case corrupt
+    /// The request has read a record that is damaged on this member.
+    case dataLoss
     /// A plugin's requirement is not met. `ApplyResult.unmet` says which one.
     case requirementNotMet
     // The request conflicts with the membership.
@@ -86,6 +88,7 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .leaseTTLTooLarge: "etcdserver: too large lease TTL"
         case .noSpace: "etcdserver: mvcc: database space exceeded"
         case .corrupt: "etcdserver: corrupt cluster"
+        case .dataLoss: "moonraft: a stored record is damaged; the log of the member names its key"
         case .requirementNotMet: "moonraft: a plugin's requirement is not met"
         case .memberNotFound: "etcdserver: member not found"
         case .memberExists: "etcdserver: member ID already exist"

@@ -26,6 +26,10 @@ extension StateMachine {
                 put(request.key, request.value, lease: request.lease)
                 return finishPut(response, origin, fits)
             }
+            if request.ignoreValue, keyValue(of: previous) == nil {
+                _ = store.commit(reason: .client)
+                throw .dataLoss
+            }
             var writer = ByteWriter(reusing: response)
             put(request, over: previous, into: &writer)
             response = writer.bytes
@@ -93,22 +97,25 @@ extension StateMachine {
         _ request: PutRequestView, over previous: KeyMetadata, into writer: inout ByteWriter
     ) {
         // The record stays valid until the commit, even if the transaction writes the key again.
-        let record = store.record(of: previous)
-        if request.prevKV { writer.message(2, record) }
+        if request.prevKV {
+            if let record = store.record(of: previous) { writer.message(2, record) } else { hasReadDamage = true }
+        }
         var value = request.value
         if request.ignoreValue {
-            value = keyValue(record, at: previous.revision).value
+            guard let kept = keyValue(of: previous) else {
+                preconditionFailure("the record at \(previous.revision) was damaged in the middle of a transaction")
+            }
+            value = kept.value
         }
         put(request.key, value, lease: request.ignoreLease ? previous.lease : request.lease)
     }
 
-    /// Decodes a stored record. The store only holds records that decode, so a failure means damaged data.
-    func keyValue(_ record: UnsafeRawBufferPointer, at revision: Revision) -> KeyValueView {
-        do throws(DecodeError) {
-            return try KeyValueView(record)
-        } catch {
-            reader.damaged("record at \(revision) does not decode: \(error)")
-        }
+    /// Reads and decodes the record of a version; nil when it is damaged.
+    func keyValue(of metadata: KeyMetadata) -> KeyValueView? {
+        if let record = store.record(of: metadata), let view = try? KeyValueView(record) { return view }
+        store.noteDamage(at: metadata.revision)
+        hasReadDamage = true
+        return nil
     }
 
     /// Deletes a range and detaches its keys from their leases. Writes fields 2 and 3 of DeleteRangeResponse.
@@ -134,9 +141,16 @@ extension StateMachine {
                 inTransaction: RangeQuery(key: request.key, rangeEnd: request.rangeEnd),
                 into: &writer)
         } catch {
-            reader.damaged("range at the latest revision failed: \(error)")
+            return readFailed(error)
         }
         writer.retag(from: 2, to: 3)
+    }
+
+    /// Handles a failed read for a response. Its revision has been checked, so only damage can cause this.
+    func readFailed(_ error: MVCCError) {
+        guard case .corruptRecord(let revision) = error else { preconditionFailure("a checked range failed: \(error)") }
+        store.noteDamage(at: revision)
+        hasReadDamage = true
     }
 }
 
@@ -151,7 +165,7 @@ extension ApplyError {
         case .compacted: self = .compacted
         case .futureRevision: self = .futureRevision
         case .sealed: self = .importing
-        case .corruptRecord: self = .corrupt
+        case .corruptRecord: self = .dataLoss
         }
     }
 }

@@ -2,8 +2,8 @@ import MoonraftMVCC
 
 /// The effect of one log entry, and the response to its request.
 package struct ApplyResult: Sendable {
-    /// Set when the command was rejected. With `noSpace` and `responseTooLarge` the change may still have happened
-    /// (etcd server/etcdserver/apply/quota.go); `events` and `effect` are then set as well.
+    /// Set when the command was rejected. With `noSpace`, `responseTooLarge` and `dataLoss` the change may still have
+    /// happened (etcd server/etcdserver/apply/quota.go); `events` and `effect` are then set as well.
     package var error: ApplyError?
     /// The positions of the requirements that were not met. With the error `requirementNotMet` at least one of them was
     /// binding, without it all were advisory.

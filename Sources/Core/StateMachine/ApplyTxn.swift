@@ -28,6 +28,7 @@ extension StateMachine {
         var path: [Bool] = []
         evaluate(request, &path)
         do throws(ApplyError) {
+            if hasReadDamage { throw .dataLoss }
             var check = PathCheck(path: path[...])
             try checkTaken(request, &check)
         } catch {
@@ -78,8 +79,7 @@ extension StateMachine {
 
     private func holds(_ compare: CompareView, _ metadata: KeyMetadata) -> Bool {
         if compare.target != CompareTarget.value { return Comparison.holds(compare, metadata) }
-        let record = keyValue(store.record(of: metadata), at: metadata.revision)
-        return Comparison.holds(compare, record)
+        return keyValue(of: metadata).map { Comparison.holds(compare, $0) } ?? false
     }
 
     // MARK: Second pass
@@ -113,7 +113,8 @@ extension StateMachine {
     private func checkPut(_ request: PutRequestView, _ check: PathCheck) throws(ApplyError) {
         if request.lease != 0 && !lessor.contains(request.lease) { throw .leaseNotFound }
         guard request.ignoreValue || request.ignoreLease else { return }
-        if store.metadata(inTransaction: request.key) == nil { throw .keyNotFound }
+        guard let previous = store.metadata(inTransaction: request.key) else { throw .keyNotFound }
+        if request.ignoreValue, keyValue(of: previous) == nil { throw .dataLoss }
         // A key that this transaction has deleted has nothing left to keep.
         if let first = check.deletedFrom, first <= KeySlice(request.key) { throw .keyNotFound }
     }
@@ -166,7 +167,7 @@ extension StateMachine {
             writer.bool(3, result.more)
             writer.int64(4, result.count)
         } catch {
-            reader.damaged("range in a checked transaction failed: \(error)")
+            readFailed(error)
         }
     }
 

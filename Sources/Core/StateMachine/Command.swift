@@ -47,6 +47,7 @@
 //   28    {1 activation, 2 member, 3 rejection}: a member has checked a set of plugins
 //   29    {1 activation, 2 absent*, 3 member, 4 rejection}: the leader ends an activation
 //   30    data imported from etcd (Import/ImportStep.swift)
+//   31    no command. A member that knows this number reads databases with checksums, and takes part in repairs
 //
 // The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -103,8 +104,10 @@ package enum Command {
 
         /// Represents requirements when members report which commands they support. No command has this number.
         package static let requirements: UInt8 = 24
+        /// Represents checksums in the database, comparisons of running hashes, and repairs. No command has this number.
+        package static let repairs: UInt8 = 31
         /// The number of the newest command that this version supports. Members report it to each other.
-        package static var newest: UInt8 { importData.rawValue }
+        package static var newest: UInt8 { repairs }
         /// The newest command that all compatible versions support.
         package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
     }

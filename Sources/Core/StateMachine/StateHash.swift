@@ -1,7 +1,22 @@
+import CMoonraftSupport
 import MoonraftKVCodec
 import MoonraftMVCC
 
 extension StateMachine {
+    /// A hash that members compare at equal log indexes. It takes no time that grows with the number of keys. It covers
+    /// the live keys with their values, the revisions, users and roles, the members, and the number of leases.
+    package var runningHash: UInt32 {
+        var writer = ByteWriter(capacity: 256)
+        writer.uint64(1, store.liveHash)
+        writer.int64(2, store.currentRevision)
+        writer.int64(3, store.compactRevision)
+        writer.int64(4, Int64(leaseCount))
+        writer.nested(5) { auth.encode(into: &$0) }
+        for member in members { writer.uint64(6, member.id) }
+        writer.uint64(7, plugins.activation)
+        return writer.bytes.withUnsafeBytes { moonraft_crc32c(0, $0.baseAddress, $0.count) }
+    }
+
     /// A hash of all replicated state. It is equal on members that have applied the same entries. For tests and the
     /// simulator, because it reads every record. Do not call it inside a batch.
     package func stateHash() -> UInt32 {

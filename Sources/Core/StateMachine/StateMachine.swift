@@ -57,6 +57,9 @@ package final class StateMachine {
     package internal(set) var operations = OperationStatistics()
 
     var persistence = PersistenceState()
+    /// Whether the last entry has read a damaged record. If its outcome depends on that record, it
+    /// changes nothing. Otherwise it is carried out, and only its response is lost.
+    package internal(set) var hasReadDamage = false
 
     /// - Parameter reader: the replica's own reader of committed records.
     package init(
@@ -77,13 +80,14 @@ package final class StateMachine {
         if data.isEmpty { return ApplyResult(revision: store.currentRevision) }
         let operationsBefore = operations.total
         defer { if operations.total &- operationsBefore > 1 { operations.transactions &+= 1 } }
-        return data.withUnsafeBytes { entry in
+        let result = data.withUnsafeBytes { entry in
             do throws(ApplyError) {
                 return try apply(entry, now: now)
             } catch {
                 return ApplyResult(error: error, revision: store.currentRevision)
             }
         }
+        return hasReadDamage ? ApplyResult(error: .dataLoss, revision: result.revision, events: result.events) : result
     }
 
     /// Records an entry as applied.
@@ -91,6 +95,7 @@ package final class StateMachine {
         precondition(
             index > appliedIndex && term >= appliedTerm,
             "entry \(index) of term \(term) applied after \(appliedIndex) of term \(appliedTerm)")
+        hasReadDamage = false
         appliedIndex = index
         appliedTerm = term
     }
@@ -105,6 +110,7 @@ package final class StateMachine {
         if command.requirements.isEmpty { return try carryOut(command, requester, now) }
         newestCommand = max(newestCommand, Command.Kind.requirements)
         let (unmet, forbids) = try evaluate(command.requirements, of: command.kind, command.body)
+        if hasReadDamage { throw .dataLoss }
         if forbids {
             return ApplyResult(error: .requirementNotMet, unmet: unmet, revision: store.currentRevision)
         }

@@ -27,7 +27,7 @@ package enum TxnReader {
     ///
     /// `request` must have passed `RequestCheck.txn` and be read-only (`isReadOnly`).
     /// - Returns: the revision for the header of the response.
-    /// - Throws: `importing`, `compacted`, `futureRevision`, `responseTooLarge`, `corrupt`. The writer is then
+    /// - Throws: `importing`, `compacted`, `futureRevision`, `responseTooLarge`, `dataLoss`. The writer is then
     ///   unchanged.
     package static func execute(
         _ request: TxnRequestView, store: MVCCStore, reader: RecordReader,
@@ -38,7 +38,7 @@ package enum TxnReader {
             let look = try store.withSnapshot(reader: reader) { (snapshot) throws(ApplyError) in
                 // Comparisons alone would reveal something about the data, too.
                 if snapshot.isSealed { throw .importing }
-                return Self.look(request, &snapshot)
+                return try Self.look(request, &snapshot)
             }
             do throws(ApplyError) {
                 try respond(
@@ -55,7 +55,7 @@ package enum TxnReader {
         }
         do throws(ApplyError) {
             return try store.withSnapshot(reader: reader) { (snapshot) throws(ApplyError) in
-                let look = Self.look(request, &snapshot)
+                let look = try Self.look(request, &snapshot)
                 try respond(
                     request, look, compactRevision: snapshot.compactRevision, into: &writer
                 ) { (query, writer) throws(MVCCError) in
@@ -70,25 +70,25 @@ package enum TxnReader {
     }
 
     /// Evaluates the comparisons of single keys under one short hold of the lock.
-    private static func look(_ request: TxnRequestView, _ snapshot: inout StoreSnapshot) -> PinnedRead {
+    private static func look(_ request: TxnRequestView, _ snapshot: inout StoreSnapshot) throws(ApplyError)
+        -> PinnedRead
+    {
         var holds = true
         for compare in request.compare where holds && compare.rangeEnd.isEmpty {
-            holds = Self.holds(compare, in: &snapshot)
+            holds = try Self.holds(compare, in: &snapshot)
         }
         return PinnedRead(revision: snapshot.revision, holds: holds)
     }
 
-    private static func holds(_ compare: CompareView, in snapshot: inout StoreSnapshot) -> Bool {
+    private static func holds(_ compare: CompareView, in snapshot: inout StoreSnapshot) throws(ApplyError) -> Bool {
         guard let metadata = snapshot.metadata(of: compare.key) else {
             return Comparison.holdsForNothing(compare)
         }
         if compare.target != CompareTarget.value { return Comparison.holds(compare, metadata) }
-        do throws(DecodeError) {
-            let record = snapshot.record(at: metadata.revision)
-            return Comparison.holds(compare, try KeyValueView(record))
-        } catch {
-            snapshot.damaged("record at \(metadata.revision) does not decode: \(error)")
+        guard let record = snapshot.record(at: metadata.revision), let view = try? KeyValueView(record) else {
+            throw .dataLoss
         }
+        return Comparison.holds(compare, view)
     }
 
     /// Evaluates comparisons over ranges and reads the ranges, all at the pinned revision.
@@ -142,7 +142,7 @@ package enum TxnReader {
                     throw ApplyError(error)
                 }
             }
-            guard let (holds, last) = evaluate(compare, chunk.bytes) else { throw .corrupt }
+            guard let (holds, last) = evaluate(compare, chunk.bytes) else { throw .dataLoss }
             if !holds { return false }
             if let last {
                 found = true

@@ -313,7 +313,7 @@ package final class PluginThread: Sendable {
     private func saveTimes(isLast: Bool = false) {
         let now = Double(wallClockNanoseconds()) / 1e9
         // The watchdog notes the time once a second, but the file must not lag behind it.
-        times.note(node.store.currentRevision, now: now)
+        if let revision = node.trustedRevision { times.note(revision, now: now) }
         do throws(SinkError) {
             try times.save(now: now, isLast: isLast)
         } catch {

@@ -79,7 +79,7 @@ package final class PolicyEngine: Sendable {
         try worker.start(holder.current, node, times)
         // Request hooks depend on both, so a stalled disk must not stop them.
         thread.watchdog.start { [times, node, environment] in
-            times.note(node.store.currentRevision, now: Double(wallClockNanoseconds()) / 1e9)
+            if let revision = node.trustedRevision { times.note(revision, now: Double(wallClockNanoseconds()) / 1e9) }
             environment.rates.share()
         }
     }

@@ -151,6 +151,7 @@ extension Simulation {
         case .request(let request): return "t\(request.term) request \(request.number)"
         case .response(let response): return "response \(response.number) × \(response.count) \(response.body)"
         case .report(let report): return "hash of compaction \(report.compactRevision)"
+        case .integrity(let message): return "\(message.body)"
         }
     }
 }

@@ -50,6 +50,9 @@ extension NodeOptions {
             percent: settings.compaction.quotaPercent, retention: Int64(settings.compaction.quotaRetention))
 
         wal.segmentBytes = settings.storage.walSegmentBytes
+        backend.checksums = settings.storage.checksums
+        let scrubInterval = settings.storage.corruptCheckTime.milliseconds
+        scrubIntervalNanoseconds = scrubInterval == 0 ? nil : scrubInterval * 1_000_000
         backend.mapBytes = UInt64(settings.storage.mapBytes)
         store.rangeChunkKeys = settings.limits.rangeChunkKeys
         machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)

@@ -24,6 +24,11 @@ extension BackendThread {
     /// The maximum number of deletions recorded during a rebuild (64 MB).
     private static let maxNotedDeletions = 4_000_000
 
+    /// The format for the next rebuild. Checksums are added only when all members can read them in a snapshot.
+    var wantsChecksums: Bool {
+        backend.configuration.checksums && (backend.hasChecksums || status.allSupportRepairs.load(ordering: .relaxed))
+    }
+
     /// Rebuilds the file. The new file holds every commit queued before this call and every commit made during the
     /// rebuild.
     ///
@@ -34,10 +39,12 @@ extension BackendThread {
         performSurely { [self] backend in
             do {
                 let before = try backend.sizes()
-                guard before.freePages > 0 else { return done(.done) }
+                let checksums = wantsChecksums
+                let converts = checksums != backend.hasChecksums
+                guard before.freePages > 0 || converts else { return done(.done) }
                 let directory = backend.path
                 try DiskSpace.check(directory, for: before.inUseBytes)
-                let rebuild = try BackendRebuild(of: backend)
+                let rebuild = try BackendRebuild(of: backend, checksums: checksums)
                 rebuildNotes.withLock { $0 = RebuildState() }
                 let start = monotonicNanoseconds()
                 status.defragmentedBytes.store(0, ordering: .relaxed)
@@ -52,6 +59,7 @@ extension BackendThread {
                             status.defragmentations.observe(nanoseconds: took)
                             let after = status.backendBytes.load(ordering: .relaxed)
                             report(.defragmented(from: before.allocatedBytes, to: after, took: took))
+                            if converts { report(.databaseConverted(hasChecksums: checksums)) }
                         }
                         done(outcome)
                     }
@@ -98,8 +106,13 @@ extension BackendThread {
                 usleep(UInt32(clamping: (monotonicNanoseconds() &- start) / 1000))
             }
         } catch {
-            return .failed("\(error)")
+            return failure(error)
         }
+    }
+
+    private func failure(_ error: any Error) -> DefragmentationOutcome {
+        if let error = error as? BackendError, error.isDamage { onDamage(Damage(error)) }
+        return .failed("\(error)")
     }
 
     /// Brings the new file up to the last commit and puts it in place. Runs on the backend thread.
@@ -122,7 +135,7 @@ extension BackendThread {
             try rebuild.copyState()
         } catch {
             rebuild.abandon()
-            return .failed("\(error)")
+            return self.failure(error)
         }
         do throws(BackendError) { try rebuild.takePlace() } catch { fatal("\(error)") }
         backend.releaseReplaced()

@@ -21,6 +21,11 @@ extension BackendThread {
                 let snapshot = try backend.snapshot()
                 let metadata = try ReceivedSnapshots.metadata(of: snapshot)
                 for request in requests {
+                    guard request.readsChecksums || !backend.hasChecksums else {
+                        report(.note(.warning, Self.oldReleaseAdvice(request.name)))
+                        ended(request.to, false)
+                        continue
+                    }
                     var message = request.message
                     message.body = .snapshot(metadata)
                     let begun = monotonicNanoseconds()
@@ -44,15 +49,22 @@ extension BackendThread {
         for request in requests { ended(request.to, false) }
     }
 
+    private static func oldReleaseAdvice(_ member: MemberName) -> String {
+        "member \(String(member.id, radix: 16)) needs a snapshot, but its release cannot read a database with checksums; "
+            + "upgrade it, or set storage.checksums to false on the other members"
+    }
+
     /// Replaces the backend's file by a received one. Readers keep the old state until the replica activates the
     /// new one, so records and index change together.
     func installNow(
-        _ file: String, _ store: MVCCConfiguration, _ done: @escaping @Sendable (InstalledSnapshot) -> Void
+        _ file: String, keepingOldAs keptPath: String? = nil, _ store: MVCCConfiguration,
+        _ done: @escaping @Sendable (InstalledSnapshot) -> Void
     ) {
         // Reading a million records takes a second of CPU time, so this runs at low priority.
         OwnedThread(name: "install", nice: OwnedThread.bulkNice) { [self] in
             do {
-                let replacement = try backend.replace(withFile: file)
+                if let keptPath { try Backend.setAside(directory: backend.path, as: keptPath) }
+                let replacement = try backend.replace(withFile: file, isVerified: true)
                 let state = try replacement.makeReader()
                 try state.renew()
                 let records = LMDBRecordReader(bulk: try replacement.makeReader(), fatal: fatal)

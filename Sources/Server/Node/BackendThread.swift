@@ -15,7 +15,7 @@ import Synchronization
 final class BackendThread: Sendable {
     private enum Job: Sendable {
         case commit(PendingCommit)
-        case install(file: String, MVCCConfiguration, @Sendable (InstalledSnapshot) -> Void)
+        case install(file: String, keepingOldAs: String?, MVCCConfiguration, @Sendable (InstalledSnapshot) -> Void)
         case perform(@Sendable (Backend) -> Void)
         case stop
     }
@@ -29,6 +29,7 @@ final class BackendThread: Sendable {
     let status: NodeStatus
     private let slowNanoseconds: UInt64
     private let onCommitted: @Sendable (PendingCommit) -> Void
+    let onDamage: @Sendable (Damage) -> Void
     private let onSlow: @Sendable (UInt64) -> Void
     let commitDurations: DurationHistogram
     private let thread = Mutex<OwnedThread?>(nil)
@@ -40,6 +41,7 @@ final class BackendThread: Sendable {
         backend: Backend, slowNanoseconds: UInt64, status: NodeStatus,
         fatal: @escaping FatalHandler,
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
+        onDamage: @escaping @Sendable (Damage) -> Void = { _ in },
         onSlow: @escaping @Sendable (UInt64) -> Void
     ) {
         self.backend = backend
@@ -47,6 +49,7 @@ final class BackendThread: Sendable {
         self.slowNanoseconds = slowNanoseconds
         self.fatal = fatal
         self.onCommitted = onCommitted
+        self.onDamage = onDamage
         self.onSlow = onSlow
         commitDurations = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 14))
         publishSizes()
@@ -61,10 +64,13 @@ final class BackendThread: Sendable {
 
     /// Replaces the backend's file by the file of a checked snapshot and passes the new state to `done`. Runs after
     /// all queued commits; the replica makes no new commit until it has adopted that state.
+    ///
+    /// - Parameter keptPath: where to keep the old file, because it is damaged.
     func install(
-        file: String, store: MVCCConfiguration, _ done: @escaping @Sendable (InstalledSnapshot) -> Void
+        file: String, keepingOldAs keptPath: String? = nil, store: MVCCConfiguration,
+        _ done: @escaping @Sendable (InstalledSnapshot) -> Void
     ) {
-        jobs.post(.install(file: file, store, done))
+        jobs.post(.install(file: file, keepingOldAs: keptPath, store, done))
     }
 
     /// Runs `body` on this thread between commits. Returns false when the queue is full.
@@ -106,8 +112,8 @@ final class BackendThread: Sendable {
                 case .commit(let pending):
                     write(pending)
                     writtenBytes += pending.records?.recordBytes ?? 0
-                    onCommitted(pending)
-                case .install(let file, let store, let done): installNow(file, store, done)
+                case .install(let file, let keptPath, let store, let done):
+                    installNow(file, keepingOldAs: keptPath, store, done)
                 case .perform(let body): body(backend)
                 case .stop: return
                 }
@@ -122,7 +128,8 @@ final class BackendThread: Sendable {
                 try transaction.write(pending)
             }
         } catch {
-            fatal("\(error)")
+            guard error.isDamage else { fatal("\(error)") }
+            return onDamage(.failedCommit("\(error)"))
         }
         noteDeletions(pending.deletedRevisions)
         status.compactedRecords.add(UInt64(pending.deletedRevisions.count), ordering: .relaxed)
@@ -132,12 +139,25 @@ final class BackendThread: Sendable {
         backend.releaseReplaced()
         if elapsed > slowNanoseconds { onSlow(elapsed) }
         publishSizes()
+        onCommitted(pending)
     }
 
     func publishSizes() {
+        status.hasChecksums.store(backend.hasChecksums, ordering: .relaxed)
         guard let sizes = try? backend.sizes() else { return }
         status.backendBytes.store(sizes.allocatedBytes, ordering: .relaxed)
         status.measuredBytesInUse.store(sizes.inUseBytes, ordering: .relaxed)
+    }
+}
+
+extension Damage {
+    /// The damage that an error describes.
+    init(_ error: BackendError) {
+        if case .damagedRecord(_, let revision) = error {
+            self = .records([Revision(revision)])
+        } else {
+            self = .file("\(error)")
+        }
     }
 }
 

@@ -4,13 +4,16 @@ import Glibc
 import MoonraftMVCC
 import MoonraftStorage
 
-/// Reads records for one thread. A read error stops the process: the mapping is then damaged, and no response from it
-/// can be trusted.
+/// Reads records for one thread. The store learns of damage from the results. Any other error stops the process.
 package final class LMDBRecordReader: RecordReader {
     private let reader: BackendReader
     private let fatal: FatalHandler
     /// Records after which a scan yields the CPU; 0: never.
     private let recordsPerTurn: Int
+    /// If it is set, scans pass damaged records on as far as their keys are known, and report them here.
+    var salvaged: ((RevisionKey) -> Void)?
+    /// Why the last scan has failed.
+    private(set) var failure: BackendError?
 
     package init(_ backend: Backend, fatal: @escaping FatalHandler) throws(BackendError) {
         reader = try backend.makeReader()
@@ -36,38 +39,47 @@ package final class LMDBRecordReader: RecordReader {
                 key throws(BackendError) in try reader.get(.key, key: key)
             }
         } catch {
+            if error.isDamage { return nil }
             fatal("\(error)")
         }
     }
 
     package func scan(
         from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool
-    ) {
+    ) throws(MVCCError) {
+        // Keys are compared as unsigned numbers, so a negative start would sort after every record.
+        var position = RevisionKey(main: max(0, from.main), sub: max(0, from.sub))
+        var isSound = true
+        var turn = recordsPerTurn
         do throws(BackendError) {
-            // Keys are compared as unsigned numbers, so a negative start would sort after every record.
-            let start = RevisionKey(main: max(0, from.main), sub: max(0, from.sub))
-            var turn = recordsPerTurn
+            let start = position
             try start.withBytes { start throws(BackendError) in
-                try reader.scan(.key, from: start) { key, value in
+                try reader.scan(.key, from: from.main > 0 ? start : nil, salvaged: salvaged) { key, value in
                     guard let revision = RevisionKey(key) else {
-                        fatal("backend: bucket key holds a key of \(key.count) bytes")
+                        isSound = false
+                        return false
                     }
+                    position = revision
                     turn -= 1
                     if turn == 0 {
                         turn = recordsPerTurn
                         sched_yield()
                     }
-                    return body(
-                        Revision(main: revision.main, sub: revision.sub), revision.isTombstone,
-                        value)
+                    return body(Revision(revision), revision.isTombstone, value)
                 }
             }
         } catch {
-            fatal("\(error)")
+            guard error.isDamage else { fatal("\(error)") }
+            if case .damagedRecord(_, let revision) = error { position = revision }
+            failure = error
+            isSound = false
         }
+        if !isSound { throw .corruptRecord(Revision(position)) }
     }
 
     package func end() { reader.reset() }
+}
 
-    package func damaged(_ reason: String) -> Never { fatal("backend: \(reason)") }
+extension Revision {
+    init(_ key: RevisionKey) { self.init(main: key.main, sub: key.sub) }
 }

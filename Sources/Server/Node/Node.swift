@@ -40,7 +40,7 @@ package final class Node: Sendable {
     private let writer: LogWriter
     private let backend: BackendThread
     private let hashes: HashThread
-    private let recordCheck: RecordCheck?
+    private let scrubber: Scrubber
     private let files: ReceivedSnapshots
     private let fatal: FatalHandler
     private let disk: OpenDirectory
@@ -52,6 +52,7 @@ package final class Node: Sendable {
         // Unchecked: the opening thread hands it to the replica thread, so only one of them uses it at a time.
         let replica: Replica
         let incarnations: IncarnationStore
+        let membership: MembershipStore
         let knownPeers: [Member]
     }
 
@@ -98,8 +99,7 @@ package final class Node: Sendable {
             peerInfo = opened.recovered.replica.peerInfo
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             usesSavedIndex = opened.usesSavedIndex
-            recordCheck =
-                usesSavedIndex ? try RecordCheck(opened.backend, through: store.currentRevision, fatal: fatal) : nil
+            status.publishIntegrity(opened.recovered.replica)
             disk = OpenDirectory(opened)
             files = opened.files
             let slow = options.slowDiskNanoseconds
@@ -119,12 +119,16 @@ package final class Node: Sendable {
             backend = BackendThread(
                 backend: opened.backend, slowNanoseconds: slow, status: status, fatal: fatal,
                 onCommitted: { mailbox.post(.backendCommitted($0)) },
+                onDamage: { mailbox.post(.damaged($0)) },
                 onSlow: { nanoseconds in
                     report(.slowCommit(took: nanoseconds, limit: slow))
                     bus.publish([
                         .slowDisk(operation: .backendCommit, microseconds: nanoseconds / 1000)
                     ])
                 })
+            scrubber = Scrubber(backend, replica: mailbox, interval: options.scrubIntervalNanoseconds)
+            // A start from a saved index has read neither the records nor their pages.
+            if usesSavedIndex { scrubber.hurry() }
             hashes = HashThread(
                 backend: opened.backend, store: opened.machine.store, fatal: fatal, mailbox: mailbox)
             log = LogStatistics(
@@ -133,7 +137,7 @@ package final class Node: Sendable {
             self.opened = Mutex(
                 OpenedReplica(
                     replica: opened.recovered.replica, incarnations: opened.recovered.incarnationStore,
-                    knownPeers: opened.knownPeers))
+                    membership: opened.recovered.membershipStore, knownPeers: opened.knownPeers))
             if let cut = opened.recovered.tornTail { report(.unfinishedWriteCut(at: "\(cut)")) }
             let took = monotonicNanoseconds() &- begun
             if took > Self.slowRecoveryNanoseconds {
@@ -168,12 +172,15 @@ package final class Node: Sendable {
         writer.start()
         backend.start()
         hashes.start()
+        scrubber.start()
         let thread = OwnedThread(name: "replica") { [self] in
             let parts = ReplicaParts(
-                mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes,
+                mailbox: mailbox, turns: turns, log: writer, backend: backend, hashes: hashes, scrubber: scrubber,
+                damagedDatabase: disk.damagedDatabase,
                 files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
                 slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
-                incarnations: opened.incarnations, evicted: evicted, pluginsChanged: pluginsChanged)
+                incarnations: opened.incarnations, membership: opened.membership, evicted: evicted,
+                pluginsChanged: pluginsChanged)
             turns.run(ReplicaDriver(replica: opened.replica, parts: parts))
         }
         self.thread.withLock { $0 = thread }
@@ -209,11 +216,11 @@ package final class Node: Sendable {
     package func stop() {
         turns.postReserved(.stop)
         thread.withLock { $0 }?.join()
-        recordCheck?.stop()
+        scrubber.stop()
         hashes.stop()
         backend.stop()
         writer.stop()
-        disk.close()
+        disk.close(isDamaged: status.isDamaged.load(ordering: .relaxed))
     }
 
     // MARK: Input from the transport
@@ -245,6 +252,22 @@ package final class Node: Sendable {
         precondition(file == expected, "a snapshot arrived as \(file), expected \(expected)")
         mailbox.post(.snapshotArrived(message))
     }
+
+    /// Verifies a snapshot that has arrived, which takes about as long as reading it. Returns what is wrong with it; nil
+    /// when it may be passed to `snapshotArrived`.
+    package func verifySnapshot(_ message: Message, file: String) -> String? {
+        guard case .snapshot(let metadata) = message.body else { return "the message is not a snapshot" }
+        do { try ReceivedSnapshots.verify(file, is: metadata) } catch { return "the snapshot is damaged: \(error)" }
+        return nil
+    }
+
+    /// The store's revision; nil during a repair, because the store may be empty until then.
+    package var trustedRevision: Int64? {
+        status.isRepairing.load(ordering: .acquiring) ? nil : store.currentRevision
+    }
+
+    /// Verifies the whole database at once, because a copy of it was found damaged.
+    package func scrubNow() { scrubber.hurry() }
 
     /// The directory for snapshots that the transport receives.
     package var snapshotDirectory: String { files.directory }
@@ -367,8 +390,11 @@ private final class OpenDirectory: @unchecked Sendable {
 
     init(_ opened: OpenedData) { (directory, machine, index) = (opened.directory, opened.machine, opened.savedIndex) }
 
-    func close() {
-        index.save(machine)
+    var damagedDatabase: String { directory.damagedDatabase }
+
+    /// - Parameter isDamaged: the next start then reads all records, so it knows of the damage before it serves.
+    func close(isDamaged: Bool) {
+        if !isDamaged { index.save(machine) }
         try? directory.close()
     }
 }

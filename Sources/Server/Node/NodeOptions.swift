@@ -27,6 +27,8 @@ package struct NodeOptions: Sendable {
     package var mailboxCapacity = 16_384
     /// A store with this many records saves its key index at a clean stop. A smaller one starts in half a second anyway.
     package var savedIndexRecords = 500_000
+    /// Every record is verified once in this time, in nanoseconds; nil for a constant low rate (`corrupt-check-time`).
+    package var scrubIntervalNanoseconds: UInt64?
     /// Syncs and commits longer than this are reported, in nanoseconds; `.max` means never (`log.slow-disk`).
     package var slowDiskNanoseconds: UInt64 = 1_000_000_000
     /// Applying a batch for longer than this is reported, in nanoseconds; `.max` means never (`log.slow-apply`).

@@ -68,6 +68,22 @@ import Synchronization
     package let stallResignations = Atomic<UInt64>(0)
     /// How far the followers are behind, while this member is the leader.
     package let followerLag = Mutex<[FollowerLag]>([])
+    /// True while this member waits for a good copy of its database. It serves no clients meanwhile.
+    package let isRepairing = Atomic<Bool>(false)
+    /// True during a repair, and while a sole voter's database is damaged.
+    package let isDamaged = Atomic<Bool>(false)
+    package let isSoleVoter = Atomic<Bool>(false)
+    /// See `ReplicaStatistics`.
+    package let damageFindings = Atomic<UInt64>(0)
+    package let repairsStarted = Atomic<UInt64>(0)
+    package let repairs = Atomic<UInt64>(0)
+    package let hashComparisons = Atomic<UInt64>(0)
+    /// Complete passes of the scrub, and the bytes of records that it has verified.
+    package let scrubs = Atomic<UInt64>(0)
+    package let scrubbedBytes = Atomic<UInt64>(0)
+    /// Whether the records in the database have checksums, and whether all members could read them.
+    package let hasChecksums = Atomic<Bool>(false)
+    let allSupportRepairs = Atomic<Bool>(false)
     /// True while a received snapshot is being installed.
     package let isInstalling = Atomic<Bool>(false)
     /// Bytes of records that the present defragmentation has copied, or the last one.
@@ -113,6 +129,20 @@ import Synchronization
         snapshotsInstalled.store(statistics.snapshotsInstalled, ordering: .relaxed)
         stallResignations.store(statistics.stallResignations, ordering: .relaxed)
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
+        publishIntegrity(replica)
+    }
+
+    func publishIntegrity(_ replica: Replica) {
+        let statistics = replica.statistics
+        damageFindings.store(statistics.damageFindings, ordering: .relaxed)
+        repairsStarted.store(statistics.repairsStarted, ordering: .relaxed)
+        repairs.store(statistics.repairs, ordering: .relaxed)
+        hashComparisons.store(statistics.hashComparisons, ordering: .relaxed)
+        allSupportRepairs.store(replica.allSupportRepairs, ordering: .relaxed)
+        isSoleVoter.store(replica.isSoleVoter, ordering: .relaxed)
+        isDamaged.store(replica.isDamaged, ordering: .relaxed)
+        // A client that is served again must find the users and plugins of the new state.
+        isRepairing.store(replica.isRepairing, ordering: .releasing)
     }
 
     /// Users and roles. They are at least as new as every response that this member has given. Read them again when

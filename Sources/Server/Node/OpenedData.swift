@@ -6,8 +6,6 @@ import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 
-import enum MoonraftStateMachine.RestoreError
-
 /// The opened and consistent contents of a data directory.
 struct OpenedData {
     let directory: DataDirectory
@@ -26,27 +24,36 @@ struct OpenedData {
         let disk = PosixDisk()
         directory = try DataDirectory(root: options.dataDirectory, disk: disk)
         savedIndex = SavedIndex(directory, options)
-        let contents: StoreContents?
-        (backend, contents) = try savedIndex.load { [directory] checksRecords in
-            try Backend(path: directory.database, configuration: options.backend, checksRecords: checksRecords)
+        let isNew = try !WAL.exists(disk: disk, directory: directory.wal)
+        let membership = isNew ? nil : MembershipStore(disk: disk, directory: directory.member).load()
+        let database: OpenedDatabase
+        var damage: String?
+        do {
+            database = try OpenedDatabase(directory, savedIndex, options, fatal)
+        } catch let error as BackendError where error.isDamage && membership != nil {
+            // The other members have a good copy.
+            damage = "\(error)"
+            try Backend.setAside(directory: directory.database, as: directory.damagedDatabase)
+            database = try OpenedDatabase(directory, savedIndex, options, fatal)
         }
-        usesSavedIndex = contents != nil
+        backend = database.backend
+        usesSavedIndex = database.usesSavedIndex
         files = ReceivedSnapshots(directory: directory.snapshots)
         machine = StateMachine(
             store: MVCCStore(configuration: options.store),
             reader: try LMDBRecordReader(backend, fatal: fatal), configuration: options.machine)
-        let isNew = try !WAL.exists(disk: disk, directory: directory.wal)
         let place = try isNew ? Place(options) : Place.known
-        do {
-            recovered = try Recovered(
-                machine: machine, host: NodeRecovery(backend: backend, files: files, fatal: fatal),
-                disk: disk, options: Self.recovery(options, place, directory), contents: contents)
-        } catch RestoreError.badRecord(let revision) {
-            throw NodeStartError(description: RecordCheck.message(backend, damagedAt: revision))
+        var recovery = Self.recovery(options, place, directory)
+        recovery.damage = damage
+        recovered = try Recovered(
+            machine: machine, host: NodeRecovery(backend: backend, files: files, fatal: fatal), disk: disk,
+            options: recovery, contents: database.contents)
+        if !database.damagedRecords.isEmpty {
+            recovered.replica.handle(.damaged(.records(database.damagedRecords)), now: recovery.now)
         }
         files.removeAll()
-        knownPeers = try Self.knownPeers(
-            options, isNew ? place.others : nil, recovered, machine)
+        let saved = membership.flatMap { $0.members.isEmpty ? nil : $0.members }
+        knownPeers = try Self.knownPeers(options, isNew ? place.others : saved, recovered, machine)
         recovered.replica.join(knownPeers)
         if recovered.replica.hasLeft {
             throw NodeStartError(
@@ -97,6 +104,40 @@ struct OpenedData {
         recovery.wal = options.wal
         recovery.replica = options.replica
         return recovery
+    }
+}
+
+/// A backend whose state buckets are verified, and the index of its records.
+private struct OpenedDatabase {
+    let backend: Backend
+    let contents: StoreContents
+    let usesSavedIndex: Bool
+    /// Records whose values are damaged. They are in the index, so a read of their keys fails.
+    private(set) var damagedRecords: [Revision] = []
+
+    /// - Throws: a `BackendError` that `isDamage` for any other damage.
+    init(
+        _ directory: DataDirectory, _ savedIndex: SavedIndex, _ options: NodeOptions, _ fatal: @escaping FatalHandler
+    ) throws {
+        let (backend, saved) = try savedIndex.load { checksRecords in
+            try Backend(path: directory.database, configuration: options.backend, checksRecords: checksRecords)
+        }
+        self.backend = backend
+        usesSavedIndex = saved != nil
+        let state = try backend.makeReader()
+        try state.renew()
+        defer { state.reset() }
+        try state.verifyState()
+        var damaged: [Revision] = []
+        let reader = try LMDBRecordReader(backend, fatal: fatal)
+        reader.salvaged = { damaged.append(Revision($0)) }
+        do {
+            contents = try saved ?? StoreContents(of: reader, configuration: options.store)
+        } catch MVCCError.corruptRecord(let revision) {
+            throw reader.failure
+                ?? .damagedRecord(path: backend.path, RevisionKey(main: revision.main, sub: revision.sub))
+        }
+        damagedRecords = damaged
     }
 }
 

@@ -4,6 +4,7 @@
 // (Storage/Backend/BackendReplacement.swift). The next start removes files that a crash left behind, after recovery
 // has used them.
 
+import MoonraftMVCC
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -27,6 +28,44 @@ struct ReceivedSnapshots: Sendable {
     func removeAll() {
         let disk = PosixDisk()
         for name in (try? disk.list(directory)) ?? [] { try? disk.remove("\(directory)/\(name)") }
+    }
+
+    /// Verifies every page and record of a file that has arrived, before it may replace anything.
+    ///
+    /// - Throws: the first error.
+    static func verify(_ path: String, is metadata: SnapshotMetadata) throws {
+        let disk = PosixDisk()
+        let file = try disk.open(path, .read)
+        defer { try? disk.close(file) }
+        var meta = StoredMeta()
+        var format: UInt32?
+        let records = Array(BackendBucket.key.name.utf8)
+        let data = try BackendFile(disk: disk, file: file, byteCount: try disk.size(file), isLive: true)
+        try data.walk { bucket, key, value throws(BackendFileError) in
+            // A file without checksums must at least decode.
+            let isSound: Bool
+            if bucket == records {
+                isSound =
+                    RevisionKey(key).flatMap {
+                        StoreContents.decode(value, at: Revision($0), isTombstone: $0.isTombstone)
+                    } != nil
+            } else if let state = StateBucket(rawValue: String(decoding: bucket, as: UTF8.self)), state != .meta {
+                isSound = StoredState.isSound(state, key, value)
+            } else {
+                if key.elementsEqual(Backend.formatKey.utf8) { format = value.reduce(0) { $0 &<< 8 | UInt32($1) } }
+                isSound = meta.read(key, value)
+            }
+            guard isSound else {
+                throw BackendFileError(
+                    "bucket \(String(decoding: bucket, as: UTF8.self))", "a record cannot be decoded")
+            }
+        }
+        guard let format, (Backend.plainFormatVersion...Backend.formatVersion).contains(format) else {
+            throw BackendError.unsupportedFormat(path: path, found: format, supported: Backend.formatVersion)
+        }
+        guard meta.appliedIndex == metadata.index, meta.appliedTerm == metadata.term else {
+            throw BackendFileError("bucket meta", "is at entry \(meta.appliedIndex), not \(metadata.index)")
+        }
     }
 
     /// The index, term and membership of a backend snapshot.

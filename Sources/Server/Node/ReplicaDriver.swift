@@ -18,6 +18,9 @@ struct ReplicaParts {
     let log: LogWriter
     let backend: BackendThread
     let hashes: HashThread
+    let scrubber: Scrubber
+    /// The path under which a damaged database is kept.
+    let damagedDatabase: String
     let files: ReceivedSnapshots
     let loops: TurnLoops
     let peers: any PeerLinks
@@ -29,6 +32,7 @@ struct ReplicaParts {
     let report: LogEventHandler
     let fatal: FatalHandler
     let incarnations: IncarnationStore
+    let membership: MembershipStore
     /// Called once with the reason when this member no longer belongs to the cluster.
     let evicted: @Sendable (String) -> Void
     let pluginsChanged: PluginsHandler
@@ -171,6 +175,8 @@ final class ReplicaDriver {
             } catch {
                 parts.fatal("\(error)")
             }
+        case .saveMembership(let membership):
+            do throws(DiskError) { try parts.membership.save(membership) } catch { parts.fatal("\(error)") }
         case .sendHelloAs(let peerInfo): parts.peers.sendHello(as: peerInfo)
         case .response(let handshake, let rejection): parts.peers.respond(handshake: handshake, rejection)
         case .leave(let reason): evict(reason)
@@ -199,8 +205,10 @@ final class ReplicaDriver {
 
     /// Queued behind the commit in progress, so the snapshot includes it.
     private func sendSnapshots(_ requests: [SnapshotRequest]) {
-        let mailbox = parts.mailbox
+        let (mailbox, scrubber) = (parts.mailbox, parts.scrubber)
         parts.backend.send(requests, to: parts.peers, report: parts.report) { peer, succeeded in
+            // The receiver may have found damage in the file.
+            if !succeeded { scrubber.hurry() }
             mailbox.post(.snapshotSent(to: peer, succeeded: succeeded))
         }
     }
@@ -216,6 +224,8 @@ final class ReplicaDriver {
         parts.status.isInstalling.store(true, ordering: .relaxed)
         parts.backend.install(
             file: parts.files.path(index: metadata.index, term: metadata.term),
+            // An empty database has taken the place of one that was set aside at the start.
+            keepingOldAs: replica.isRepairing && replica.machine.appliedIndex > 0 ? parts.damagedDatabase : nil,
             store: replica.machine.store.configuration
         ) { turns.postReserved(.snapshotInstalled($0)) }
     }

@@ -44,8 +44,8 @@ final class SavedIndex: Sendable {
     ///
     /// - Parameter open: is passed whether it must check the pages of the records. If no program has written the
     ///   database since the stop, that can wait.
-    /// - Returns: the backend, and the index of its records if that was saved. With an index, the caller must start a
-    ///   ``RecordCheck``.
+    /// - Returns: the backend, and the index of its records if that was saved. With an index, the caller must
+    ///   scrub the file at once.
     func load(while open: (_ checksRecords: Bool) throws -> Backend) throws -> (Backend, StoreContents?) {
         guard let stamp = stamp(), (try? BlockFile(path, .read).read(atMost: stamp.count)) == stamp else {
             try? PosixDisk().remove(path)
@@ -93,7 +93,7 @@ final class SavedIndex: Sendable {
         var status = stat()
         guard stat(databaseFile, &status) == 0 else { return nil }
         let time = status.st_mtim
-        return Array("moonraft index 1 \(status.st_ino) \(status.st_size) \(time.tv_sec) \(time.tv_nsec)".utf8)
+        return Array("moonraft index 2 \(status.st_ino) \(status.st_size) \(time.tv_sec) \(time.tv_nsec)".utf8)
     }
 }
 

@@ -94,8 +94,6 @@ extension EtcdFlags {
         // Checks.
         Rule(names: ["experimental-initial-corrupt-check"], isBoolean: true, otherwise: startCheck),
         Rule(
-            names: ["corrupt-check-time", "experimental-corrupt-check-time"], accepted: ["0", "0s"], otherwise: hashes),
-        Rule(
             names: ["compact-hash-check-time", "experimental-compact-hash-check-time"], accepted: ["1m", "1m0s"],
             otherwise: hashes),
         Rule(names: ["experimental-compact-hash-check-enabled"], isBoolean: true, otherwise: hashes),

@@ -36,6 +36,7 @@ package enum EtcdFlags {
     static let renamed: [String: String] = [
         "experimental-compaction-batch-limit": "compaction-batch-limit",
         "experimental-compaction-sleep-interval": "compaction-sleep-interval",
+        "experimental-corrupt-check-time": "corrupt-check-time",
         "experimental-max-learners": "max-learners",
         "experimental-peer-skip-client-san-verification": "peer-skip-client-san-verification",
         "experimental-snapshot-catchup-entries": "snapshot-catchup-entries",

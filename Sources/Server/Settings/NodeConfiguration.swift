@@ -109,6 +109,8 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var walSegmentBytes = 64 << 20
         package var backendBatchInterval = Duration.milliseconds(100)
         package var backendBatchLimit = 10_000
+        package var checksums = true
+        package var corruptCheckTime = Duration.zero
         package var mapBytes = 64 << 30
         /// Nil switches the quota off.
         package var quotaBytes: Int? = NodeConfiguration.defaultQuotaBytes

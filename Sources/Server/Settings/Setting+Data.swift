@@ -22,6 +22,19 @@ extension Setting {
             Applied records after which the database commits without waiting for the interval. Bounds the memory for \
             uncommitted records.
             """),
+        .boolean(
+            "storage.checksums", \.storage.checksums,
+            """
+            Whether the records in the database have checksums. A member converts its database in the background. Switch \
+            this off only to go back to a release that cannot read them.
+            """),
+        .duration(
+            "storage.corrupt-check-time", \.storage.corruptCheckTime, in: .zero...(.seconds(365 * 86_400)),
+            flag: "corrupt-check-time",
+            """
+            Time in which the member verifies every record of its database once. 0 means continuously, at 4MiB per \
+            second. Members compare their data every second in any case.
+            """),
         .size(
             "storage.map-size", \.storage.mapBytes, in: (16 << 20)...(16 << 40),
             """

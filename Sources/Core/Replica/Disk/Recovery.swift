@@ -4,7 +4,8 @@
 // The backend holds the state after some entry, and the log holds at least the entries after it. Replay is not enough
 // after two kinds of crash. If the crash came before the bootstrap state reached the backend, the log holds only its
 // base entry. If it came between a received snapshot's marker in the log and its state in the backend, the snapshot's
-// file still holds that state.
+// file still holds that state. If the backend has lost its state in another way, the member starts halted, and the leader
+// repairs it (Replica+Repair.swift).
 
 import DequeModule
 import MoonraftMVCC
@@ -48,6 +49,8 @@ package struct RecoveryOptions {
     package var randomSeed: UInt64
     package var run: UInt64
     package var now: UInt64
+    /// Why the host has replaced the backend by an empty one; nil if it has not.
+    package var damage: String?
 
     package init(
         beginning: StartMode, clusterID: UInt64, memberID: NodeID, member: Member,
@@ -72,6 +75,7 @@ package struct Recovered {
     package let replica: Replica
     package let wal: WAL
     package let incarnationStore: IncarnationStore
+    package let membershipStore: MembershipStore
     /// Where an incomplete last write was cut off the log.
     package let tornTail: WALPosition?
     package let replayedEntries: Int
@@ -84,6 +88,9 @@ package struct Recovered {
         contents: StoreContents? = nil
     ) throws {
         incarnationStore = IncarnationStore(disk: disk, directory: options.memberDirectory)
+        membershipStore = MembershipStore(disk: disk, directory: options.memberDirectory)
+        let membership = membershipStore.load()
+        var isStateLost = false
         try machine.restore(from: try host.stateReader(), contents: contents)
         var kept = KeptEntries(options)
         if try WAL.exists(disk: disk, directory: options.walDirectory) {
@@ -91,13 +98,14 @@ package struct Recovered {
             let keep = UInt64(max(0, options.raft.maxRetainedEntries))
             let opened = try WAL.open(
                 disk: disk, directory: options.walDirectory, configuration: options.wal,
-                replayFrom: applied + 1, keepFrom: applied > keep ? applied - keep : 1
+                replayFrom: applied == 0 ? 0 : applied + 1, keepFrom: applied > keep ? applied - keep : 1
             ) { step in kept.take(step, applied: applied) }
             wal = opened.wal
             tornTail = opened.replay.tornTail
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
             if wal.snapshot.index > applied {
-                try Self.catchUp(machine, with: wal.snapshot, host: host, options: options)
+                isStateLost = try !Self.catchUp(
+                    machine, with: wal.snapshot, host: host, options: options, mayRepair: membership != nil)
             }
         } else {
             wal = try Self.begin(machine, host: host, disk: disk, options: options)
@@ -108,16 +116,24 @@ package struct Recovered {
         peerInfo.incarnation = PeerInfo.incarnation(ofLog: wal.metadata.salt)
         peerInfo.incarnations = try incarnationStore.load()
         replica = try Self.makeReplica(
-            machine, wal: wal, kept: kept, peerInfo: peerInfo, options: options)
+            machine, wal: wal, kept: kept, peerInfo: peerInfo, membership: membership, isStateLost: isStateLost,
+            options: options)
+        if isStateLost {
+            let reason =
+                "the log needs the state at entry \(wal.snapshot.index), but the database is at \(machine.appliedIndex)"
+            replica.handle(.damaged(.file(options.damage ?? reason)), now: options.now)
+        }
     }
 
     /// Handles a log that begins after the state in the backend.
+    ///
+    /// - Returns: false when only another member can provide that state.
     private static func catchUp(
         _ machine: StateMachine, with marker: WALSnapshot, host: some RecoveryHost,
-        options: RecoveryOptions
-    ) throws {
+        options: RecoveryOptions, mayRepair: Bool
+    ) throws -> Bool {
         let base = RaftLog.bootstrap
-        if machine.appliedIndex == 0, marker.index == base.snapshotIndex,
+        if machine.appliedIndex == 0, marker.index == base.snapshotIndex, !mayRepair,
             case .found(let members) = options.beginning
         {
             // Without a list of members this one would bootstrap a cluster of its own.
@@ -128,9 +144,11 @@ package struct Recovered {
                         empty; remove the data directory and add the member again
                         """)
             }
-            return try found(machine, members, host: host)
+            try found(machine, members, host: host)
+            return true
         }
         guard try host.installSnapshot(index: marker.index, term: marker.term) else {
+            if mayRepair { return false }
             throw RecoveryError(
                 description: """
                     the log starts after a snapshot at entry \(marker.index) of term \(marker.term), but the \
@@ -145,6 +163,7 @@ package struct Recovered {
                     the snapshot at entry \(marker.index) contains the state at entry \(machine.appliedIndex)
                     """)
         }
+        return true
     }
 
     /// Starts a data directory that never ran. Ignores what an incomplete earlier start left in the backend.
@@ -195,12 +214,15 @@ package struct Recovered {
     }
 
     private static func makeReplica(
-        _ machine: StateMachine, wal: WAL, kept: KeptEntries, peerInfo: PeerInfo,
-        options: RecoveryOptions
+        _ machine: StateMachine, wal: WAL, kept: KeptEntries, peerInfo: PeerInfo, membership: SavedMembership?,
+        isStateLost: Bool, options: RecoveryOptions
     ) throws -> Replica {
         let id = wal.metadata.memberID
+        var applied = WALSnapshot(index: machine.appliedIndex, term: machine.appliedTerm)
         let confState: ConfState
-        if !machine.confState.isEmpty {
+        if isStateLost, let membership {
+            (applied, confState) = kept.committedPoint(after: wal.snapshot, membership)
+        } else if !machine.confState.isEmpty {
             guard let stored = ConfState(stored: machine.confState) else {
                 throw RecoveryError(description: "the backend's membership cannot be read")
             }
@@ -223,12 +245,13 @@ package struct Recovered {
             hardState: HardState(term: state.term, vote: state.vote, commit: state.commit),
             confState: confState,
             log: try kept.log(
-                applied: machine.appliedIndex, term: machine.appliedTerm, of: options.walDirectory),
-            appliedIndex: machine.appliedIndex, randomSeed: options.randomSeed)
+                applied: applied.index, term: applied.term, of: options.walDirectory),
+            appliedIndex: applied.index, randomSeed: options.randomSeed)
         var member = options.member
         member.id = id
         return Replica(
             raft: raft, machine: machine, member: member, run: options.run, peerInfo: peerInfo,
+            savedMembership: membership,
             configuration: options.replica, now: options.now)
     }
 }
@@ -270,6 +293,16 @@ private struct KeptEntries {
             entries[position].kind = .normal
             entries[position].data = []
         }
+    }
+
+    /// For a member without state: a committed entry, and the membership there. The membership is empty if it belongs to a
+    /// snapshot that never reached the log. The member then follows and votes, but does not campaign.
+    func committedPoint(after marker: WALSnapshot, _ saved: SavedMembership) -> (WALSnapshot, ConfState) {
+        if saved.index <= marker.index { return (marker, saved.confState) }
+        guard entries.contains(where: { $0.index == saved.index && $0.term == saved.term }) else {
+            return (marker, ConfState())
+        }
+        return (WALSnapshot(index: saved.index, term: saved.term), saved.confState)
     }
 
     /// The Raft log around the applied entry. The oldest kept entry becomes its compaction point.

@@ -38,6 +38,17 @@ package enum NodeLogEvent: Sendable, Equatable {
     case snapshotSent(to: MemberName, index: LogIndex, bytes: UInt64, entriesBehind: UInt64, took: UInt64)
     case snapshotReceived(from: MemberName, index: LogIndex, bytes: UInt64, took: UInt64)
 
+    // Damaged data. `isRepairable` is false on a sole voter.
+    /// `key` is nil for a record that only belongs to the history.
+    case recordDamaged(revision: Int64, key: [UInt8]?, isRepairable: Bool)
+    case databaseDamaged(reason: String, isRepairable: Bool)
+    case damageGone
+    case repairStarted
+    case repairRequested(MemberName)
+    case repairFinished(revision: Int64, took: UInt64)
+    /// The database was rebuilt in the format with checksums, or in the one without.
+    case databaseConverted(hasChecksums: Bool)
+
     // Scheduled backups.
     /// `removed`: how many old backups were deleted.
     case backupSaved(file: String, revision: Int64, bytes: UInt64, took: UInt64, removed: Int)
@@ -74,7 +85,7 @@ extension NodeLogEvent {
     package struct Topic: Hashable, Sendable {
         package enum Kind: Sendable {
             case leadership, pause, alarm, membership, compaction, snapshot, slowSync, slowCommit, slowApply,
-                slowRequest, rejection, peer, start, users, plugins, backup, note
+                slowRequest, rejection, peer, start, users, plugins, backup, damage, repair, note
         }
 
         package var kind: Kind
@@ -96,6 +107,11 @@ extension NodeLogEvent {
         case .compacted, .defragmented: Topic(kind: .compaction)
         case .snapshotSent(let member, _, _, _, _): Topic(kind: .snapshot, subject: member.id)
         case .snapshotReceived: Topic(kind: .snapshot)
+        case .recordDamaged(let revision, let key, _):
+            Topic(kind: .damage, subject: UInt64(truncatingIfNeeded: revision &+ Int64(key.hashValue)))
+        case .databaseDamaged, .damageGone, .databaseConverted: Topic(kind: .damage)
+        case .repairStarted, .repairFinished: Topic(kind: .repair)
+        case .repairRequested(let member): Topic(kind: .repair, subject: member.id)
         case .backupSaved, .backupFailed: Topic(kind: .backup)
         case .backupsOfOtherData: Topic(kind: .backup, subject: 1)
         case .slowSync: Topic(kind: .slowSync)

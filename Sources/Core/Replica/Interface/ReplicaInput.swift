@@ -50,8 +50,24 @@ package enum ReplicaInput: Sendable {
     case defragmented(DefragmentationOutcome)
     /// The hash requested by `Effects.hashCompaction`.
     case compactionHashed(compactRevision: Int64, hash: UInt32)
+    /// The host has found damage in the backend. Reads through the store report theirs to the store instead.
+    case damaged(Damage)
+    /// The host has verified the whole backend and found no damage.
+    case scrubbed
     /// Transfer leadership, then report `Effects.isStopped`.
     case stop
+}
+
+/// What is wrong with a member's backend.
+package enum Damage: Sendable, Equatable {
+    /// These records fail their checksums or are missing.
+    case records([Revision])
+    /// Any other damage, in words.
+    case file(String)
+    /// The commit in progress has failed because of damage. It takes the place of `backendCommitted`.
+    case failedCommit(String)
+
+    static let diverged = Damage.file("its hash differs from that of the majority of the members")
 }
 
 /// The state of a received snapshot, ready to be loaded.

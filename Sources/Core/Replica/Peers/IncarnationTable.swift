@@ -155,6 +155,8 @@ package struct HandshakeRejection: Equatable, Sendable {
 package enum HandshakeEffect: Sendable {
     /// Make this table durable before anything else.
     case record(IncarnationTable)
+    /// Make this membership durable (`MembershipStore`) before anything else.
+    case saveMembership(SavedMembership?)
     /// Send this peer information in every Hello from now on.
     case sendHelloAs(PeerInfo)
     /// Respond to a Hello. Unless it is rejected, the peer may send messages.

@@ -38,6 +38,11 @@
 //   26 lease time to live b isKnown; when known: n granted, b isPrimary, n remaining when primary, data* keys
 //
 //   32 compaction report  n compact revision, n hash
+//
+//   40 hash request       n round, n index
+//   41 hash               n round, n hash
+//   42 diverged
+//   43 repair request     n index
 
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -69,7 +74,7 @@ extension PeerMessage {
             }
         case .response(let response):
             if case .leaseTimeToLive(let status?) = response.body { bound += Self.bound(status.keys) }
-        case .report: break
+        case .report, .integrity: break
         }
         return bound
     }
@@ -95,6 +100,7 @@ extension PeerMessage {
         case .report(let report):
             writer.signed(report.compactRevision)
             writer.varint(UInt64(report.hash))
+        case .integrity(let message): message.body.encode(&writer)
         }
         return writer.count
     }
@@ -126,13 +132,14 @@ extension PeerMessage {
             guard let hash = UInt32(exactly: try reader.varint()) else { throw .numberTooLarge }
             self = .report(
                 CompactionReport(from: from, to: to, compactRevision: revision, hash: hash))
+        case .integrity: self = .integrity(IntegrityMessage(from: from, to: to, body: try .init(kind, &reader)))
         }
         guard reader.remaining == 0 else { throw .trailingBytes(reader.remaining) }
     }
 
     // MARK: Kinds
 
-    enum Family { case raft, request, response, report }
+    enum Family { case raft, request, response, report, integrity }
 
     enum Kind: UInt8 {
         case voteRequest = 1, voteResponse, append, appendAccepted, appendRejected, heartbeat
@@ -140,6 +147,7 @@ extension PeerMessage {
         case propose = 16, changeMembership, renewLease, leaseTimeToLive
         case rejected = 24, leaseRenewed, leaseStatus
         case report = 32
+        case hashRequest = 40, hash, diverged, repairRequest
 
         var family: Family {
             switch self {
@@ -149,6 +157,7 @@ extension PeerMessage {
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
             case .report: .report
+            case .hashRequest, .hash, .diverged, .repairRequest: .integrity
             }
         }
     }
@@ -184,6 +193,7 @@ extension PeerMessage {
             case .leaseTimeToLive: .leaseStatus
             }
         case .report: .report
+        case .integrity(let message): message.body.kind
         }
     }
 }

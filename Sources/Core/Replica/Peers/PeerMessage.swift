@@ -14,6 +14,7 @@ package enum PeerMessage: Sendable, Equatable {
     case request(PeerRequest)
     case response(PeerResponse)
     case report(CompactionReport)
+    case integrity(IntegrityMessage)
 
     package var from: NodeID {
         switch self {
@@ -21,6 +22,7 @@ package enum PeerMessage: Sendable, Equatable {
         case .request(let request): request.from
         case .response(let response): response.from
         case .report(let report): report.from
+        case .integrity(let message): message.from
         }
     }
 
@@ -30,6 +32,7 @@ package enum PeerMessage: Sendable, Equatable {
         case .request(let request): request.to
         case .response(let response): response.to
         case .report(let report): report.to
+        case .integrity(let message): message.to
         }
     }
 }

@@ -1,10 +1,10 @@
-// Detects members whose data differ. Every member hashes its records after each compaction, at a revision that all
-// members reach at the same log index. The leader compares the hashes.
+// Detects members whose data differ. The leader compares hashes that all members have computed at the same point: a
+// compaction revision, or the entry that a round of running hashes has named.
 
 import DequeModule
 import MoonraftRaftCore
 
-/// The hashes that the leader has received, by compaction. A pure value.
+/// The hashes that the leader has received, by compaction revision or by round. A pure value.
 struct DivergenceCheck {
     private struct Compaction {
         var revision: Int64

@@ -7,6 +7,7 @@ struct Installation {
         case accepted
         /// The batch with this sequence is making the marker durable.
         case marking(UInt64)
+        /// The marker is durable, or the snapshot needs none because it repairs a member that keeps its log.
         case marked
         /// The host is putting the file in the backend's place and reading it.
         case loading

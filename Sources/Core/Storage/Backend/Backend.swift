@@ -1,7 +1,6 @@
 import CMoonraftLMDB
 import CMoonraftSupport
 import Glibc
-import Synchronization
 
 /// Space statistics of a backend.
 package struct BackendSizes: Equatable, Sendable {
@@ -19,19 +18,23 @@ package struct BackendSizes: Equatable, Sendable {
 /// the last commit before its `renew`, and the pages of that state cannot be reused until `reset`. Callers must
 /// therefore limit the time between `renew` and `reset`.
 package final class Backend: Sendable {
-    /// The format version of the buckets' contents, stored in `meta` under `formatKey`.
-    package static let formatVersion: UInt32 = 1
+    /// The newest format version of the buckets' contents, stored in `meta` under `formatKey`. Its records have
+    /// checksums.
+    package static let formatVersion: UInt32 = 2
+    /// The format without checksums.
+    package static let plainFormatVersion: UInt32 = 1
     /// The value is the version as a big-endian u32.
     package static let formatKey = "moonraftFormat"
 
     let environments: BackendEnvironments
     /// The directory of the current environment.
     package let path: String
-    let configuration: BackendConfiguration
-    /// The error of the failed commit; nil while all commits have succeeded.
-    private let poison = Mutex<String?>(nil)
+    package let configuration: BackendConfiguration
 
     var environment: BackendEnvironment { environments.current }
+
+    /// Whether the records of the current file have checksums.
+    package var hasChecksums: Bool { environment.hasChecksums }
 
     /// Opens the backend in a directory, and creates that directory with mode 0700 if it is missing. Rejects a
     /// directory that any user can write to.
@@ -47,19 +50,10 @@ package final class Backend: Sendable {
         BackendFiles.removeRebuild(path)
         self.path = path
         self.configuration = configuration
-        environments = BackendEnvironments(try Self.open(path, configuration))
+        environments = BackendEnvironments(try BackendEnvironment(path: path, configuration: configuration))
         // LMDB does not sync its directory. After a power failure a new data file could therefore be gone, although
         // the log has already deleted the entries that it held.
         try onBackendDisk { () throws(DiskError) in try PosixDisk().synchronizeDirectory(path) }
-    }
-
-    /// Opens a directory whose file has been checked.
-    static func open(
-        _ path: String, _ configuration: BackendConfiguration
-    ) throws(BackendError) -> BackendEnvironment {
-        let environment = try BackendEnvironment(path: path, configuration: configuration)
-        try environment.openBuckets { transaction throws(BackendError) in try checkFormat(environment, transaction) }
-        return environment
     }
 
     /// Checks the structure of a data file. LMDB maps the file and trusts it, so a page number beyond the end would
@@ -94,26 +88,7 @@ package final class Backend: Sendable {
     package func update<Result>(
         _ body: (BackendTransaction) throws(BackendError) -> Result
     ) throws(BackendError) -> Result {
-        if let text = poison.withLock({ $0 }) {
-            throw .poisoned(text)
-        }
-        let environment = environment
-        let transaction = BackendTransaction(
-            environment, try environment.begin(writing: true))
-        let result: Result
-        do throws(BackendError) {
-            result = try body(transaction)
-        } catch {
-            transaction.abort()
-            throw error
-        }
-        do throws(BackendError) {
-            try transaction.commit()
-        } catch {
-            poison.withLock { $0 = error.description }
-            throw error
-        }
-        return result
+        try BackendTransaction.run(on: environment, body)
     }
 
     // MARK: - Reading
@@ -212,58 +187,5 @@ package final class Backend: Sendable {
             throw error
         }
         try onBackendDisk { () throws(DiskError) in try disk.close(file) }
-    }
-
-    // MARK: - Format
-
-    private static func checkFormat(
-        _ environment: BackendEnvironment, _ transaction: OpaquePointer
-    ) throws(BackendError) {
-        let meta = environment.handles[BackendBucket.meta.rawValue]
-        var name = Array(formatKey.utf8)
-        var found: UInt32?
-        let code = name.withUnsafeMutableBytes { bytes -> Int32 in
-            var key = MDB_val(UnsafeRawBufferPointer(bytes))
-            var value = MDB_val()
-            let code = mdb_get(transaction, meta, &key, &value)
-            if code == 0, value.mv_size == 4 {
-                found = UInt32(bigEndian: value.bytes.loadUnaligned(as: UInt32.self))
-            }
-            return code
-        }
-        if code == MDB_NOTFOUND {
-            guard try isEmpty(environment, transaction) else {
-                throw .unsupportedFormat(
-                    path: environment.path, found: nil, supported: formatVersion)
-            }
-            var version = formatVersion.bigEndian
-            let code = name.withUnsafeMutableBytes { bytes -> Int32 in
-                var key = MDB_val(UnsafeRawBufferPointer(bytes))
-                return withUnsafeBytes(of: &version) { raw in
-                    var value = MDB_val(raw)
-                    return mdb_put(transaction, meta, &key, &value, 0)
-                }
-            }
-            try environment.check(code, "write the format version of")
-            return
-        }
-        try environment.check(code, "read the format version of")
-        guard let found, found >= 1, found <= formatVersion else {
-            throw .unsupportedFormat(
-                path: environment.path, found: found, supported: formatVersion)
-        }
-    }
-
-    private static func isEmpty(
-        _ environment: BackendEnvironment, _ transaction: OpaquePointer
-    ) throws(BackendError) -> Bool {
-        for handle in environment.handles {
-            var statistics = MDB_stat()
-            try environment.check(mdb_stat(transaction, handle, &statistics), "inspect")
-            if statistics.ms_entries > 0 {
-                return false
-            }
-        }
-        return true
     }
 }

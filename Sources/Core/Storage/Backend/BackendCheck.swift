@@ -7,8 +7,10 @@ package final class BackendCheck: @unchecked Sendable {
     private static let pagesPerStep = 256
 
     private let snapshot: BackendSnapshot
-    private let file: BackendFile
-    private let path: String
+    let file: BackendFile
+    let path: String
+    /// Differs for each file that this process has opened.
+    let fileNumber: UInt64
 
     /// Call it on the writer's thread between two updates.
     ///
@@ -26,6 +28,7 @@ package final class BackendCheck: @unchecked Sendable {
         }
         self.snapshot = snapshot
         self.path = path
+        fileNumber = backend.environment.number
     }
 
     /// Reads all pages. It ends early if `isWanted` returns false, or if the file has grown too much.

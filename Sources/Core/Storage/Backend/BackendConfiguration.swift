@@ -10,6 +10,8 @@ package struct BackendConfiguration: Sendable {
     /// in that time. Above this limit, and in any case before the map is full, reading the snapshot fails. Nil: a
     /// quarter of the map.
     package var maxGrowthUnderSnapshot: UInt64?
+    /// Whether a new file has checksums. An existing file keeps its format until it is rebuilt.
+    package var checksums = true
 
     package init(mapBytes: UInt64 = 64 << 30, maxReaders: UInt32 = 126) {
         self.mapBytes = mapBytes

@@ -1,16 +1,30 @@
 import CMoonraftLMDB
+import Glibc
+import Synchronization
 
 /// An open LMDB environment with its buckets. It closes when the backend and all readers have been released.
 ///
 /// Unchecked: any thread may use an LMDB environment and its database handles. Two threads must not use one
 /// transaction at the same time; `Backend` and `BackendReader` ensure that.
 final class BackendEnvironment: @unchecked Sendable {
+    private static let numbers = Atomic<UInt64>(0)
+
+    /// Differs for each environment of this process.
+    let number = numbers.add(1, ordering: .relaxed).newValue
     let path: String
     let mapBytes: UInt64
     let maxReaders: UInt32
     let pointer: OpaquePointer
     /// Database handles by bucket. Written once, before the environment is shared.
     private(set) var handles: [MDB_dbi] = []
+    /// Whether the file has format 2. Written once, like `handles`.
+    private(set) var hasChecksums = false
+    /// The summary of the last commit; nil without checksums. The writer trusts this copy, not the one in the file.
+    let summary = Mutex<BackendSummary?>(nil)
+    /// The error of a failed commit; nil while all commits have succeeded.
+    let poison = Mutex<String?>(nil)
+    /// The size of a page if pages are aligned to it in memory, otherwise 0.
+    private var alignedPageBytes = 0
 
     init(path: String, configuration: BackendConfiguration) throws(BackendError) {
         self.path = path
@@ -32,6 +46,10 @@ final class BackendEnvironment: @unchecked Sendable {
         // Free the slots of killed processes; they would pin their pages forever.
         var stale: Int32 = 0
         try check(mdb_reader_check(pointer, &stale), "check readers of")
+        var statistics = MDB_stat()
+        try check(mdb_env_stat(pointer, &statistics), "inspect")
+        if statistics.ms_psize <= getpagesize() { alignedPageBytes = Int(statistics.ms_psize) }
+        try openBuckets(checksums: configuration.checksums)
     }
 
     deinit {
@@ -63,11 +81,10 @@ final class BackendEnvironment: @unchecked Sendable {
         return transaction
     }
 
-    /// Opens or creates all buckets. Called once, before the environment is used.
+    /// Opens or creates all buckets, and reads the format.
     ///
-    /// - Parameter prepare: runs afterwards, in the same transaction.
-    func openBuckets(prepare: (OpaquePointer) throws(BackendError) -> Void = { _ in }) throws(BackendError) {
-        precondition(handles.isEmpty, "buckets are opened once")
+    /// - Parameter checksums: the format of a new file.
+    private func openBuckets(checksums: Bool) throws(BackendError) {
         let transaction = try begin(writing: true)
         do throws(BackendError) {
             for bucket in BackendBucket.allCases {
@@ -77,17 +94,53 @@ final class BackendEnvironment: @unchecked Sendable {
                     "open bucket \(bucket.name) of")
                 handles.append(handle)
             }
-            try prepare(transaction)
+            if try isEmpty(transaction) { try writeFormat(transaction, checksums: checksums) }
+            switch try format(transaction) {
+            case .plain: break
+            case .checksummed(let found):
+                hasChecksums = true
+                summary.withLock { $0 = found }
+            case .damaged: throw .corrupt(path: path, detail: BackendFormat.damage)
+            case .unsupported(let found):
+                throw .unsupportedFormat(path: path, found: found, supported: Backend.formatVersion)
+            }
         } catch {
             mdb_txn_abort(transaction)
             throw error
         }
         try check(mdb_txn_commit(transaction), "commit to")
     }
+
+    private func isEmpty(_ transaction: OpaquePointer) throws(BackendError) -> Bool {
+        for handle in handles {
+            var statistics = MDB_stat()
+            try check(mdb_stat(transaction, handle, &statistics), "inspect")
+            if statistics.ms_entries > 0 { return false }
+        }
+        return true
+    }
+
+    private func format(_ transaction: OpaquePointer) throws(BackendError) -> BackendFormat {
+        BackendFormat(
+            version: try storedMeta(transaction, Array(Backend.formatKey.utf8)),
+            summary: try storedMeta(transaction, BackendSummary.key))
+    }
+
+    private func writeFormat(_ transaction: OpaquePointer, checksums: Bool) throws(BackendError) {
+        let version = checksums ? Backend.formatVersion : Backend.plainFormatVersion
+        try Array(Backend.formatKey.utf8).withUnsafeBufferPointer { key throws(BackendError) in
+            try reserve(transaction, .meta, UnsafeRawBufferPointer(key), byteCount: 4)
+                .storeBytes(of: version.bigEndian, as: UInt32.self)
+        }
+        if checksums { try write(BackendSummary(), transaction) }
+    }
 }
 
+// MARK: - Values as they are stored
+
 extension BackendEnvironment {
-    func get(
+    /// A value with its trailer, not verified.
+    @inline(__always) func stored(
         _ transaction: OpaquePointer, _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
         guard key.count >= 1, key.count <= BackendBucket.maxKeyBytes else {
@@ -104,10 +157,19 @@ extension BackendEnvironment {
         return value.bytes
     }
 
-    func scan(
+    func storedMeta(_ transaction: OpaquePointer, _ key: [UInt8]) throws(BackendError) -> UnsafeRawBufferPointer? {
+        try key.withUnsafeBufferPointer { key throws(BackendError) in
+            try stored(transaction, .meta, UnsafeRawBufferPointer(key))
+        }
+    }
+
+    /// Visits keys and stored values in key order until `body` returns false.
+    ///
+    /// - Returns: whether the scan has reached the end of the bucket.
+    @inline(__always) func scanStored(
         _ transaction: OpaquePointer, _ bucket: BackendBucket, from start: UnsafeRawBufferPointer?,
-        _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
-    ) throws(BackendError) {
+        _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(BackendError) -> Bool
+    ) throws(BackendError) -> Bool {
         var cursor: OpaquePointer?
         try check(mdb_cursor_open(transaction, handles[bucket.rawValue], &cursor), "read bucket \(bucket.name) of")
         defer { mdb_cursor_close(cursor) }
@@ -121,14 +183,71 @@ extension BackendEnvironment {
         while true {
             let code = mdb_cursor_get(cursor, &key, &value, operation)
             if code == MDB_NOTFOUND {
-                return
+                return true
             }
             try check(code, "read bucket \(bucket.name) of")
-            guard body(key.bytes, value.bytes) else {
-                return
+            guard key.mv_size <= BackendBucket.maxKeyBytes, isInsideItsPages(value.bytes) else {
+                throw .corrupt(path: path, detail: "bucket \(bucket.name): a record runs over the end of its page")
+            }
+            guard try body(key.bytes, value.bytes) else {
+                return false
             }
             operation = MDB_NEXT
         }
+    }
+
+    /// Makes room for a value, which the caller must write before the transaction's next change.
+    func reserve(
+        _ transaction: OpaquePointer, _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, byteCount: Int,
+        append: Bool = false
+    ) throws(BackendError) -> UnsafeMutableRawBufferPointer {
+        var key = MDB_val(key)
+        var value = MDB_val(mv_size: byteCount, mv_data: nil)
+        let flags = UInt32(MDB_RESERVE) | (append ? UInt32(MDB_APPEND) : 0)
+        let code = mdb_put(transaction, handles[bucket.rawValue], &key, &value, flags)
+        if code == MDB_KEYEXIST { throw .outOfOrder(bucket: bucket) }
+        try check(code, "write bucket \(bucket.name) of")
+        return UnsafeMutableRawBufferPointer(start: value.mv_data, count: byteCount)
+    }
+
+    func write(_ summary: BackendSummary, _ transaction: OpaquePointer) throws(BackendError) {
+        let value = summary.encoded
+        try BackendSummary.key.withUnsafeBufferPointer { key throws(BackendError) in
+            let key = UnsafeRawBufferPointer(key)
+            let stored = try reserve(
+                transaction, .meta, key, byteCount: value.count + RecordChecksum.trailerBytes(.meta))
+            value.withUnsafeBytes { RecordChecksum.write($0, .meta, seed: RecordChecksum.seed(.meta, key), to: stored) }
+        }
+    }
+
+    /// Whether a value in the mapped file ends where its pages end. LMDB trusts the stored length, and reading beyond
+    /// the end of the file would crash the process. See BackendFile.swift for the format.
+    @inline(__always) func isInsideItsPages(_ value: UnsafeRawBufferPointer) -> Bool {
+        guard alignedPageBytes > 0, let start = value.baseAddress else { return true }
+        let offset = Int(bitPattern: start) & (alignedPageBytes &- 1)
+        if offset &+ value.count <= alignedPageBytes { return true }
+        // A long value follows the header of its first overflow page, which ends with the number of pages.
+        return offset == 16 && (start - 6).loadUnaligned(as: UInt16.self) == 4
+            && offset &+ value.count <= Int((start - 4).loadUnaligned(as: UInt32.self)) &* alignedPageBytes
+    }
+
+    /// A stored value without its trailer.
+    ///
+    /// - Throws: `.damagedRecord` or `.corrupt` when it fails its checksum.
+    @inline(__always) func verified(
+        _ stored: UnsafeRawBufferPointer, _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer
+    ) throws(BackendError) -> UnsafeRawBufferPointer {
+        if !hasChecksums || BackendSummary.describesFile(bucket, key) { return stored }
+        guard let value = RecordChecksum.verified(stored, bucket, seed: RecordChecksum.seed(bucket, key)) else {
+            throw damage(bucket, key)
+        }
+        return value
+    }
+
+    /// The error for a record that fails its checksum.
+    func damage(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer) -> BackendError {
+        if bucket == .key, let revision = RevisionKey(key) { return .damagedRecord(path: path, revision) }
+        return .corrupt(path: path, detail: BackendFileError(damaged: bucket, key).description)
     }
 }
 
@@ -140,7 +259,8 @@ extension BackendError {
         case MDB_MAP_FULL: self = .mapFull(limit: environment.mapBytes)
         case MDB_TXN_FULL: self = .transactionFull
         case MDB_READERS_FULL: self = .readersFull(limit: environment.maxReaders)
-        case MDB_CORRUPTED, MDB_PAGE_NOTFOUND, MDB_INVALID, MDB_VERSION_MISMATCH, MDB_PANIC:
+        case MDB_CORRUPTED, MDB_PAGE_NOTFOUND, MDB_INVALID, MDB_VERSION_MISMATCH, MDB_PANIC, MDB_CURSOR_FULL,
+            MDB_PAGE_FULL, MDB_INCOMPATIBLE, MDB_BAD_TXN, MDB_BAD_DBI:
             self = .corrupt(path: environment.path, detail: "\(operation): \(text)")
         default:
             self = .failed(

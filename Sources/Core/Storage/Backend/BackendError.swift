@@ -13,6 +13,8 @@ package enum BackendError: Error, Equatable, Sendable {
     case keySize(bytes: Int)
     /// The file is damaged.
     case corrupt(path: String, detail: String)
+    /// A record of bucket `key` fails its checksum, or is missing.
+    case damagedRecord(path: String, RevisionKey)
     /// The file was written by a newer release, or not by this program (`found` is nil).
     case unsupportedFormat(path: String, found: UInt32?, supported: UInt32)
     /// A file operation outside of LMDB failed.
@@ -22,6 +24,14 @@ package enum BackendError: Error, Equatable, Sendable {
     case failed(operation: String, path: String, code: Int32, text: String)
     /// An earlier commit failed with this message, so nothing more can be written.
     case poisoned(String)
+
+    /// Whether the contents of the file are at fault, so that a good copy would help.
+    package var isDamage: Bool {
+        switch self {
+        case .corrupt, .damagedRecord, .outOfOrder: true
+        default: false
+        }
+    }
 }
 
 extension BackendError: CustomStringConvertible {
@@ -40,6 +50,8 @@ extension BackendError: CustomStringConvertible {
             return "backend: key of \(bytes) bytes; keys must have 1 to 511 bytes"
         case .corrupt(let path, let detail):
             return "backend: \"\(path)\" is damaged: \(detail)"
+        case .damagedRecord(let path, let revision):
+            return "backend: the record of revision \(revision.main) in \"\(BackendFiles.data(path))\" is damaged"
         case .unsupportedFormat(let path, let found, let supported):
             let what = found.map { "has format version \($0)" } ?? "has no format version"
             return "backend: \"\(path)\" \(what); this release reads up to \(supported)"

@@ -27,6 +27,14 @@ package struct BackendFileError: Error, Equatable, Sendable, CustomStringConvert
         self.reason = reason
     }
 
+    /// The error for a record that fails its checksum.
+    init(damaged bucket: BackendBucket, _ key: UnsafeRawBufferPointer) {
+        // Names of users and roles are the only keys that mean something to an operator.
+        let name = bucket == .authUsers || bucket == .authRoles ? ", \(String(decoding: key, as: UTF8.self))" : ""
+        let revision = RevisionKey(key).flatMap { bucket == .key ? ", revision \($0.main)_\($0.sub)" : nil }
+        self.init("bucket \(bucket.name)\(revision ?? name)", "the record fails its checksum")
+    }
+
     package var description: String { "\(place): \(reason)" }
 }
 
@@ -121,7 +129,7 @@ package struct BackendFile {
     }
 
     /// Visits every page that is in use or on the free list. Yields the key-value pairs of all buckets: buckets in the
-    /// order of their names, pairs in key order.
+    /// order of their names, pairs in key order. Verifies their checksums and the summary, if the file has these.
     ///
     /// - Throws: the first error. Do not use the pairs that were yielded before it.
     package func walk(
@@ -129,9 +137,48 @@ package struct BackendFile {
             _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
         ) throws(BackendFileError) -> Void
     ) throws(BackendFileError) {
+        let summary = try summary()
+        let names = BackendBucket.allCases.map { Array($0.name.utf8) }
+        var found = BackendSummary()
         let walker = BackendFileWalker(self)
         try walker.walkFree()
-        try walker.walkMain(body)
+        try walker.checkEnd()
+        try walker.walkMain { bucket, key, stored throws(BackendFileError) in
+            if summary == nil { return try body(names[bucket.rawValue], key, stored) }
+            if bucket == .meta, key.elementsEqual(BackendSummary.key) { return }
+            guard let value = found.count(bucket, key, stored) else { throw BackendFileError(damaged: bucket, key) }
+            try body(names[bucket.rawValue], key, value)
+        }
+        try summary?.check(BackendBucket.allCases, against: found)
+    }
+
+    /// The summary of the file; nil when it has no checksums, or a format that this version does not know.
+    func summary() throws(BackendFileError) -> BackendSummary? {
+        // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
+        try checkLength()
+        var (version, summary): ([UInt8]?, [UInt8]?)
+        let walker = BackendFileWalker(self)
+        walker.buckets = [.meta]
+        try walker.walkMain { _, key, stored in
+            if key.elementsEqual(Backend.formatKey.utf8) { version = [UInt8](stored) }
+            if key.elementsEqual(BackendSummary.key) { summary = [UInt8](stored) }
+        }
+        let format = (version ?? []).withUnsafeBytes { version in
+            summary?.withUnsafeBytes { BackendFormat(version: version, summary: $0) }
+                ?? BackendFormat(version: version, summary: nil)
+        }
+        switch format {
+        case .checksummed(let summary): return summary
+        case .damaged: throw BackendFileError("bucket meta", BackendFormat.damage)
+        case .plain, .unsupported: return nil
+        }
+    }
+
+    private func checkLength() throws(BackendFileError) {
+        guard lastPage < filePages &+ Self.maxMissingPages else {
+            throw BackendFileError(
+                "file", "is cut short: it holds \(filePages) pages, but the last page is page \(lastPage)")
+        }
     }
 
     /// Checks everything that LMDB trusts: the free list, the buckets, their branch pages and the positions of the
@@ -141,21 +188,17 @@ package struct BackendFile {
     /// - Parameter includesRecords: called before each page of the bucket of records. Once it returns false, the check
     ///   skips the rest of that bucket.
     package func checkStructure(includesRecords: @escaping () -> Bool = { true }) throws(BackendFileError) {
-        // The walk keeps one bit per page in memory, so limit the claimed number of pages first.
-        guard lastPage < filePages &+ Self.maxMissingPages else {
-            throw BackendFileError(
-                "file", "is cut short: it holds \(filePages) pages, but the last page is page \(lastPage)")
-        }
+        try checkLength()
         let walker = BackendFileWalker(self, includesRecords: includesRecords)
         try walker.walkFree()
         try walker.checkEnd()
         try walker.walkMain(skippingValues: true) { _, _, _ in }
     }
 
-    /// Reads `count` pages starting at page `number`. The caller must have checked that they exist.
-    func read(_ number: UInt64, count: Int = 1) throws(BackendFileError) -> PageBytes {
+    /// Reads one page, or `byteCount` bytes from its start. The caller must have checked that the pages exist.
+    func read(_ number: UInt64, byteCount: Int? = nil) throws(BackendFileError) -> PageBytes {
         try Self.read(
-            disk, file, at: number * UInt64(pageBytes), count: count * pageBytes,
+            disk, file, at: number * UInt64(pageBytes), count: byteCount ?? pageBytes,
             limit: (lastPage + 1) * UInt64(pageBytes), page: number)
     }
 

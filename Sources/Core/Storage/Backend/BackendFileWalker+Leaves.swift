@@ -9,9 +9,9 @@ extension BackendFileWalker {
         let dataBytes: UInt64
     }
 
-    /// Checks a leaf page without reading its values. All keys must be in `from ..< below`.
+    /// Checks a leaf page, and yields its pairs unless the tree skips values. All keys must be in `from ..< below`.
     func checkLeaf(
-        _ tree: Tree, page number: UInt64, from: ArraySlice<UInt8>?, below: ArraySlice<UInt8>?
+        _ tree: Tree, page number: UInt64, from: ArraySlice<UInt8>?, below: ArraySlice<UInt8>?, _ leaf: Leaf
     ) throws(BackendFileError) {
         func fault(_ reason: String) -> BackendFileError {
             BackendFileError("page \(number) (\(tree.name))", reason)
@@ -41,8 +41,15 @@ extension BackendFileWalker {
             }
             last = node.key
             tree.entries += 1
+            let (key, data) = (UnsafeRawBufferPointer(rebasing: page[node.key]), node.key.upperBound)
             if node.flags == Self.bigData {
-                try checkLongValue(tree, first: Self.u64(page, node.key.upperBound), byteCount: node.dataBytes, fault)
+                let value = try longValue(tree, first: Self.u64(page, data), byteCount: node.dataBytes, fault)
+                if tree.skipsValues { continue }
+                try value.withUnsafeBufferPointer { value throws(BackendFileError) in
+                    try leaf(key, node.flags, UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(value)[16...]))
+                }
+            } else if !tree.skipsValues {
+                try leaf(key, node.flags, UnsafeRawBufferPointer(rebasing: page[data..<data + Int(node.dataBytes)]))
             }
         }
         if let last, let below, !page[last].lexicographicallyPrecedes(below) {
@@ -63,25 +70,26 @@ extension BackendFileWalker {
     }
 
     /// Checks the pages of a value that is too long for a leaf page.
-    private func checkLongValue(
+    ///
+    /// - Returns: the 16 bytes of the page header, followed by the value unless the tree skips values.
+    func longValue(
         _ tree: Tree, first: UInt64, byteCount: UInt64, _ fault: (String) -> BackendFileError
-    ) throws(BackendFileError) {
+    ) throws(BackendFileError) -> [UInt8] {
         let needed = (byteCount + 15) / UInt64(file.pageBytes) + 1
         guard first <= file.lastPage, needed <= file.lastPage - first + 1 else {
             throw fault("a value of \(byteCount) bytes lies beyond the last page")
         }
         for number in first..<(first + needed) { try visit(number, from: tree.name) }
-        var head: (UInt64, UInt64) = (0, 0)
-        try withUnsafeMutableBytes(of: &head) { head throws(BackendFileError) in try file.read(first, into: head) }
-        // The page number; then the flags in bytes 2 and 3 and the number of pages in bytes 4 to 7.
-        guard head.0.littleEndian == first, head.1.littleEndian >> 16 & 0xFFFF == 4,
-            head.1.littleEndian >> 32 == needed
-        else { throw BackendFileError("page \(first) (\(tree.name))", "does not begin a long value") }
-        tree.overflowPages += needed
         // The file must also contain the last page of the value.
         if first + needed > file.filePages {
             throw BackendFileError("page \(first + needed - 1) (\(tree.name))", "lies beyond the end of the file")
         }
+        let pages = try file.read(first, byteCount: 16 + (tree.skipsValues ? 0 : Int(byteCount)))
+        guard pages.u64(0) == first, pages.u16(10) == 4, pages.u32(12) == needed else {
+            throw BackendFileError("page \(first) (\(tree.name))", "does not begin a long value")
+        }
+        tree.overflowPages += needed
+        return pages.bytes
     }
 
     // MARK: Bytes

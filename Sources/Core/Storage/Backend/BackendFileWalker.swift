@@ -3,7 +3,7 @@
 /// One walk. It remembers the visited pages, because each page may be used only once.
 final class BackendFileWalker {
     typealias Leaf = (
-        _ key: ArraySlice<UInt8>, _ flags: Int, _ value: UnsafeRawBufferPointer
+        _ key: UnsafeRawBufferPointer, _ flags: Int, _ value: UnsafeRawBufferPointer
     ) throws(BackendFileError) -> Void
 
     /// LMDB's own limit on the depth of a tree.
@@ -20,6 +20,10 @@ final class BackendFileWalker {
 
     /// Whether the walk continues in the bucket of records.
     private let includesRecords: () -> Bool
+    /// The walk skips the pages of records below this key.
+    var firstRecord: [UInt8] = []
+    /// The buckets to walk.
+    var buckets = BackendBucket.allCases
 
     init(_ file: BackendFile, includesRecords: @escaping () -> Bool = { true }) {
         self.file = file
@@ -76,7 +80,7 @@ final class BackendFileWalker {
     func walkMain(
         skippingValues: Bool = false,
         _ body: (
-            _ bucket: [UInt8], _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+            _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer
         ) throws(BackendFileError) -> Void
     ) throws(BackendFileError) {
         guard file.main.flags == 0 else {
@@ -88,20 +92,21 @@ final class BackendFileWalker {
             guard flags == Self.namedDatabase, value.count == BackendFile.Database.byteCount else {
                 throw BackendFileError("bucket list", "contains an entry that is not a bucket")
             }
-            guard BackendBucket.allCases.contains(where: { $0.name.utf8.elementsEqual(name) }) else {
+            guard let bucket = BackendBucket.allCases.first(where: { $0.name.utf8.elementsEqual(name) }) else {
                 throw BackendFileError(label, "is not known to this version")
             }
+            guard buckets.contains(bucket) else { return }
             let database = BackendFile.Database(PageBytes(bytes: [UInt8](value)), at: 0)
             guard database.flags == 0 else {
                 throw BackendFileError(label, "has flags \(database.flags)")
             }
             let tree = Tree(database, name: label, skipsValues: skippingValues)
-            tree.holdsRecords = BackendBucket.key.name.utf8.elementsEqual(name)
+            tree.holdsRecords = bucket == .key
             try walk(tree) { key, flags, value throws(BackendFileError) in
                 guard flags & Self.namedDatabase == 0 else {
                     throw BackendFileError(label, "holds a bucket")
                 }
-                try Self.with(key) { key throws(BackendFileError) in try body(name, key, value) }
+                try body(bucket, key, value)
             }
         }
     }
@@ -154,7 +159,7 @@ final class BackendFileWalker {
             }
             try walk(tree, page: claimed.root, level: 1, from: nil, below: nil, leaf)
         }
-        if tree.isLeft { return }
+        if tree.isLeft || (tree.holdsRecords && !firstRecord.isEmpty) { return }
         let pairs: [(String, UInt64, UInt64)] = [
             ("branch pages", claimed.branchPages, tree.branchPages),
             ("leaf pages", claimed.leafPages, tree.leafPages),
@@ -175,7 +180,9 @@ final class BackendFileWalker {
         if tree.isLeft { return }
         try visit(number, from: tree.name)
         let isLeaf = level == tree.claimed.depth
-        if isLeaf && tree.skipsValues { return try checkLeaf(tree, page: number, from: from, below: below) }
+        if isLeaf && (tree.skipsValues || tree.holdsRecords) {
+            return try checkLeaf(tree, page: number, from: from, below: below, leaf)
+        }
         let place = "page \(number) (\(tree.name))"
         let page = try file.read(number)
         guard page.u64(0) == number, page.u16(10) == (isLeaf ? 2 : 1) else {
@@ -206,9 +213,10 @@ final class BackendFileWalker {
         }
         guard isLeaf else {
             for (position, node) in nodes.enumerated() {
+                let end = position + 1 < nodes.count ? nodes[position + 1].key : below
+                if tree.holdsRecords, let end, !firstRecord.lexicographicallyPrecedes(end) { continue }
                 try walk(
-                    tree, page: node.word, level: level + 1, from: position == 0 ? from : node.key,
-                    below: position + 1 < nodes.count ? nodes[position + 1].key : below, leaf)
+                    tree, page: node.word, level: level + 1, from: position == 0 ? from : node.key, below: end, leaf)
             }
             return
         }
@@ -262,25 +270,19 @@ final class BackendFileWalker {
     private func give(
         _ node: Node, _ page: PageBytes, _ tree: Tree, _ place: String, _ leaf: Leaf
     ) throws(BackendFileError) {
-        guard node.flags == Self.bigData else {
-            let end = node.dataOffset + Int(node.word)
-            return try Self.with(page.bytes[node.dataOffset..<end]) { value throws(BackendFileError) in
-                try leaf(node.key, node.flags, value)
+        try Self.with(node.key) { key throws(BackendFileError) in
+            guard node.flags == Self.bigData else {
+                let end = node.dataOffset + Int(node.word)
+                return try Self.with(page.bytes[node.dataOffset..<end]) { value throws(BackendFileError) in
+                    try leaf(key, node.flags, value)
+                }
             }
-        }
-        let first = page.u64(node.dataOffset)
-        let needed = (node.word + 15) / UInt64(file.pageBytes) + 1
-        guard first <= file.lastPage, needed <= file.lastPage - first + 1 else {
-            throw BackendFileError(place, "a value of \(node.word) bytes lies beyond the last page")
-        }
-        for number in first..<(first + needed) { try visit(number, from: tree.name) }
-        let pages = try file.read(first, count: Int(needed))
-        guard pages.u64(0) == first, pages.u16(10) == 4, pages.u32(12) == needed else {
-            throw BackendFileError("page \(first) (\(tree.name))", "does not begin a long value")
-        }
-        tree.overflowPages += needed
-        try Self.with(pages.bytes[16..<(16 + Int(node.word))]) { value throws(BackendFileError) in
-            try leaf(node.key, node.flags, value)
+            let value = try longValue(tree, first: page.u64(node.dataOffset), byteCount: node.word) {
+                BackendFileError(place, $0)
+            }
+            try value.withUnsafeBufferPointer { value throws(BackendFileError) in
+                try leaf(key, node.flags, UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(value)[16...]))
+            }
         }
     }
 

@@ -2,9 +2,12 @@ import Glibc
 
 /// The files in a backend's directory.
 package enum BackendFiles {
-    package static func data(_ directory: String) -> String { directory + "/data.mdb" }
+    static let dataName = "data.mdb"
+    static let lockName = "lock.mdb"
 
-    static func lock(_ directory: String) -> String { directory + "/lock.mdb" }
+    package static func data(_ directory: String) -> String { directory + "/" + dataName }
+
+    static func lock(_ directory: String) -> String { directory + "/" + lockName }
 
     /// The directory of a rebuild. The new file needs a directory of its own: LMDB records in a file whether it was
     /// opened without one, and the check at start does not know such files.

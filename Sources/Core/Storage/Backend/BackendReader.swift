@@ -123,21 +123,68 @@ package final class BackendReader: @unchecked Sendable {
     }
 
     /// The value of a key, valid until `reset`; nil when the key does not exist.
+    ///
+    /// - Throws: an error that `isDamage` when the record fails its checksum.
     package func get(
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
         let (environment, transaction) = used
-        return try environment.get(transaction, bucket, key)
+        guard let stored = try environment.stored(transaction, bucket, key) else { return nil }
+        guard environment.isInsideItsPages(stored) else { throw environment.damage(bucket, key) }
+        return try environment.verified(stored, bucket, key)
     }
 
     /// Calls `body` with keys and values in key order, starting at `start`, until it returns false or the bucket
     /// ends. The pointers are valid until `reset`.
+    ///
+    /// - Parameter salvaged: if it is set, a damaged record of bucket `key` does not end the scan, as long as it is known
+    ///   to which key it belongs. This closure gets its revision. `body` gets it with a value that may be wrong, and
+    ///   valid only during the call.
+    /// - Throws: an error that `isDamage` at the first record that fails its checksum or follows a missing one, and at
+    ///   the end of a whole bucket that does not match the summary.
     package func scan(
-        _ bucket: BackendBucket, from start: UnsafeRawBufferPointer? = nil,
+        _ bucket: BackendBucket, from start: UnsafeRawBufferPointer? = nil, salvaged: ((RevisionKey) -> Void)? = nil,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) {
         let (environment, transaction) = used
-        try environment.scan(transaction, bucket, from: start, body)
+        guard environment.hasChecksums else {
+            _ = try environment.scanStored(transaction, bucket, from: start) { body($0, $1) }
+            return
+        }
+        let stored = try environment.storedMeta(transaction, BackendSummary.key)
+        guard let stored, environment.isInsideItsPages(stored), let summary = BackendSummary(stored: stored) else {
+            throw .corrupt(path: environment.path, detail: BackendFormat.damage)
+        }
+        var sequence = RecordSequence(summary, from: bucket == .key ? start.flatMap(RevisionKey.init) : nil)
+        var found = BucketTally()
+        let hasEnded = try environment.scanStored(transaction, bucket, from: start) {
+            key, stored throws(BackendError) in
+            if BackendSummary.describesFile(bucket, key) {
+                return key.elementsEqual(BackendSummary.key) || body(key, stored)
+            }
+            let seed = RecordChecksum.seed(bucket, key)
+            let revision = bucket == .key ? RevisionKey(key) : nil
+            if let revision, let missing = sequence.missing(before: revision) {
+                throw .damagedRecord(path: environment.path, missing)
+            }
+            found.add(BucketTally.weight(bucket, seed: seed, stored: stored))
+            if let value = RecordChecksum.verified(stored, bucket, seed: seed) { return body(key, value) }
+            guard let salvaged, let revision, let record = RecordChecksum.salvage(stored, seed: seed) else {
+                throw environment.damage(bucket, key)
+            }
+            salvaged(revision)
+            return record.withUnsafeBytes { body(key, $0) }
+        }
+        guard hasEnded else { return }
+        if let missing = sequence.missingAtEnd { throw .damagedRecord(path: environment.path, missing) }
+        if start?.isEmpty != false, let difference = summary[bucket].difference(from: found) {
+            throw .corrupt(path: environment.path, detail: "bucket \(bucket.name) \(difference)")
+        }
+    }
+
+    /// Verifies all buckets except `key`.
+    package func verifyState() throws(BackendError) {
+        for bucket in BackendBucket.allCases where bucket != .key { try scan(bucket) { _, _ in true } }
     }
 
     /// The number of keys in a bucket.

@@ -19,16 +19,18 @@ package final class BackendRebuild: @unchecked Sendable {
     private var next: [UInt8] = []
 
     /// Creates an empty file. A backend can only have one rebuild at a time.
-    package init(of backend: Backend) throws(BackendError) {
+    ///
+    /// - Parameter checksums: the format of the new file; nil for that of the old one.
+    package init(of backend: Backend, checksums: Bool? = nil) throws(BackendError) {
         self.backend = backend
         directory = BackendFiles.rebuild(backend.path)
         reader = try backend.makeReader()
         BackendFiles.removeRebuild(backend.path)
         let directory = directory
         try onBackendDisk { () throws(DiskError) in try PosixDisk().createDirectory(directory) }
-        let environment = try BackendEnvironment(path: directory, configuration: backend.configuration)
-        try environment.openBuckets()
-        self.environment = environment
+        var configuration = backend.configuration
+        configuration.checksums = checksums ?? backend.hasChecksums
+        environment = try BackendEnvironment(path: directory, configuration: configuration)
     }
 
     /// Copies up to about `maxBytes` of records.
@@ -51,10 +53,18 @@ package final class BackendRebuild: @unchecked Sendable {
         return bytes
     }
 
-    /// Copies all other buckets as of the last commit.
+    /// Copies all other buckets as of the last commit. All records must have been copied.
+    ///
+    /// - Throws: `.corrupt` if the old file lacked records. The new summary would hide that.
     package func copyState() throws(BackendError) {
         try reader.renew()
         defer { reader.reset() }
+        if let expected = backend.environment.summary.withLock({ $0 }),
+            let found = environment?.summary.withLock({ $0 }),
+            let difference = expected[.key].difference(from: found[.key])
+        {
+            throw .corrupt(path: backend.path, detail: "bucket key \(difference)")
+        }
         try update { transaction throws(BackendError) in
             for bucket in BackendBucket.allCases where bucket != .key {
                 try copy(bucket, from: [], to: transaction) { _, _ in true }
@@ -70,7 +80,7 @@ package final class BackendRebuild: @unchecked Sendable {
         try start.withUnsafeBufferPointer { start throws(BackendError) in
             try reader.scan(bucket, from: UnsafeRawBufferPointer(start)) { key, value in
                 do throws(BackendError) {
-                    try transaction.put(bucket, key: key, value: value, append: true)
+                    try transaction.put(bucket, key: key, value: value, append: bucket != .meta)
                 } catch {
                     failure = error
                     return false
@@ -84,14 +94,7 @@ package final class BackendRebuild: @unchecked Sendable {
     /// Changes the new file in one durable transaction.
     package func update(_ body: (BackendTransaction) throws(BackendError) -> Void) throws(BackendError) {
         guard let environment else { preconditionFailure("a rebuild was changed after its end") }
-        let transaction = BackendTransaction(environment, try environment.begin(writing: true))
-        do throws(BackendError) {
-            try body(transaction)
-        } catch {
-            transaction.abort()
-            throw error
-        }
-        try transaction.commit()
+        try BackendTransaction.run(on: environment, body)
     }
 
     /// Cancels the rebuild and removes the new file.
@@ -105,7 +108,7 @@ package final class BackendRebuild: @unchecked Sendable {
     /// - Throws: either file may then be in place, so the caller must stop the process.
     package func takePlace() throws(BackendError) {
         environment = nil
-        try backend.replace(withOwnFile: BackendFiles.data(directory)).activate()
+        try backend.replace(withFile: BackendFiles.data(directory), isVerified: true).activate()
         BackendFiles.removeRebuild(backend.path)
     }
 }

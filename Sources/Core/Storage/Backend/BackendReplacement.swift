@@ -22,19 +22,15 @@ package final class BackendReplacement: Sendable {
 }
 
 extension Backend {
-    /// Replaces this backend's data file. The new file must be durable, on the same file system, and written by
-    /// this version; the caller must have compared its checksum. Its structure is checked again here.
+    /// Replaces this backend's data file. The new file must be durable and on the same file system.
     ///
-    /// - Parameter file: the path of the new file. The file is moved away from there.
+    /// - Parameters:
+    ///   - file: the path of the new file. The file is moved away from there.
+    ///   - isVerified: whether this process has written or verified the file. Otherwise its structure is checked here.
     /// - Throws: either before anything has changed, or with the new file in place. The caller must stop the
     ///   process.
-    package func replace(withFile file: String) throws(BackendError) -> BackendReplacement {
-        try Self.checkFile(file)
-        return try replace(withOwnFile: file)
-    }
-
-    /// Like `replace(withFile:)`, for a file that this process has just written.
-    func replace(withOwnFile file: String) throws(BackendError) -> BackendReplacement {
+    package func replace(withFile file: String, isVerified: Bool = false) throws(BackendError) -> BackendReplacement {
+        if !isVerified { try Self.checkFile(file) }
         let disk = PosixDisk()
         let directory = file.lastIndex(of: "/").map { String(file[..<$0]) } ?? "."
         try onBackendDisk { () throws(DiskError) in
@@ -42,9 +38,21 @@ extension Backend {
             try disk.synchronizeDirectory(path)
             try disk.synchronizeDirectory(directory)
             // The new environment creates its own lock file (BackendEnvironments.swift).
-            try disk.remove(BackendFiles.lock(path))
+            if try disk.list(path).contains(BackendFiles.lockName) { try disk.remove(BackendFiles.lock(path)) }
         }
-        return BackendReplacement(environments, try Self.open(path, configuration))
+        return BackendReplacement(environments, try BackendEnvironment(path: path, configuration: configuration))
+    }
+
+    /// Moves the data file of a backend's directory to `path`, for inspection, and replaces an older file there. The
+    /// backend may be open, but must not be written any more.
+    package static func setAside(directory: String, as path: String) throws(BackendError) {
+        let disk = PosixDisk()
+        try onBackendDisk { () throws(DiskError) in
+            guard try disk.list(directory).contains(BackendFiles.dataName) else { return }
+            try disk.rename(BackendFiles.data(directory), to: path)
+            try disk.synchronizeDirectory(parentDirectory(of: path))
+            try disk.synchronizeDirectory(directory)
+        }
     }
 
     /// Closes replaced files that no active reader uses. Call it after `BackendReplacement.activate` and again from

@@ -5,13 +5,43 @@ package final class BackendTransaction {
     private let environment: BackendEnvironment
     private var transaction: OpaquePointer?
 
-    init(_ environment: BackendEnvironment, _ transaction: OpaquePointer) {
+    /// Nil for a file without checksums.
+    private var summary: BackendSummary?
+
+    /// Begins a transaction, runs `body` and commits. If `body` throws, nothing changes.
+    static func run<Result>(
+        on environment: BackendEnvironment, _ body: (BackendTransaction) throws(BackendError) -> Result
+    ) throws(BackendError) -> Result {
+        if let text = environment.poison.withLock({ $0 }) { throw .poisoned(text) }
+        let transaction = try BackendTransaction(environment)
+        let result: Result
+        do throws(BackendError) {
+            result = try body(transaction)
+            try transaction.writeSummary()
+        } catch {
+            mdb_txn_abort(transaction.end())
+            throw error
+        }
+        // The next writer may begin as soon as the commit ends, and must find the new summary.
+        environment.summary.withLock { [summary = transaction.summary] in $0 = summary }
+        do throws(BackendError) {
+            try environment.check(mdb_txn_commit(transaction.end()), "commit to")
+        } catch {
+            environment.poison.withLock { $0 = error.description }
+            throw error
+        }
+        return result
+    }
+
+    private init(_ environment: BackendEnvironment) throws(BackendError) {
         self.environment = environment
-        self.transaction = transaction
+        transaction = try environment.begin(writing: true)
+        summary = environment.summary.withLock { $0 }
     }
 
     /// Stores a value. With `append` the key must be greater than all keys of the bucket; this is cheaper and fills
-    /// pages completely. Without it an existing value is replaced.
+    /// pages completely. Without it an existing value is replaced. The records that describe the file itself, such as
+    /// its format version, are not changed.
     ///
     /// - Throws: `.outOfOrder`, `.keySize`, `.mapFull`, `.transactionFull`. The body must then throw too, so that
     ///   the transaction is dropped.
@@ -20,11 +50,18 @@ package final class BackendTransaction {
         append: Bool = false
     ) throws(BackendError) {
         try check(key)
-        var key = MDB_val(key)
-        var value = MDB_val(value)
-        let code = mdb_put(pointer, handle(bucket), &key, &value, append ? UInt32(MDB_APPEND) : 0)
-        if code == MDB_KEYEXIST { throw .outOfOrder(bucket: bucket) }
-        try environment.check(code, "write bucket \(bucket.name) of")
+        if BackendSummary.describesFile(bucket, key) { return }
+        guard summary != nil else {
+            return try environment.reserve(pointer, bucket, key, byteCount: value.count, append: append)
+                .copyMemory(from: value)
+        }
+        let seed = RecordChecksum.seed(bucket, key)
+        if !append { try uncount(bucket, key, seed) }
+        let stored = try environment.reserve(
+            pointer, bucket, key, byteCount: value.count + RecordChecksum.trailerBytes(bucket), append: append)
+        RecordChecksum.write(value, bucket, seed: seed, to: stored)
+        summary?[bucket].add(BucketTally.weight(bucket, seed: seed, stored: UnsafeRawBufferPointer(stored)))
+        if bucket == .key, let revision = RevisionKey(key) { summary?.wrote(revision) }
     }
 
     /// Removes a key. Returns false when the key did not exist.
@@ -33,38 +70,54 @@ package final class BackendTransaction {
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> Bool {
         try check(key)
-        var key = MDB_val(key)
-        let code = mdb_del(pointer, handle(bucket), &key, nil)
+        if BackendSummary.describesFile(bucket, key) { return false }
+        let seed = RecordChecksum.seed(bucket, key)
+        if summary != nil, bucket != .key { try uncount(bucket, key, seed) }
+        var removed = MDB_val(key)
+        let code = mdb_del(pointer, handle(bucket), &removed, nil)
         if code == MDB_NOTFOUND {
             return false
         }
         try environment.check(code, "write bucket \(bucket.name) of")
+        if bucket == .key {
+            summary?[.key].remove(seed)
+            summary?.deleted(RevisionKey(key))
+        }
         return true
     }
 
-    /// Removes all keys of a bucket.
+    /// Removes all keys of a bucket other than `meta`.
     package func clear(_ bucket: BackendBucket) throws(BackendError) {
+        precondition(bucket != .meta, "bucket meta describes the file")
         try environment.check(
             mdb_drop(pointer, handle(bucket), 0), "clear bucket \(bucket.name) of")
+        summary?[bucket] = BucketTally()
+        if bucket == .key { summary?.deleted(nil) }
     }
 
     /// The value as this transaction sees it, valid until its next change.
     package func get(
         _ bucket: BackendBucket, key: UnsafeRawBufferPointer
     ) throws(BackendError) -> UnsafeRawBufferPointer? {
-        try environment.get(pointer, bucket, key)
+        try environment.stored(pointer, bucket, key).map { stored throws(BackendError) in
+            try environment.verified(stored, bucket, key)
+        }
+    }
+
+    // MARK: - Summary
+
+    /// Takes the record that is about to be replaced or deleted out of the summary, if there is one.
+    private func uncount(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ seed: UInt32) throws(BackendError) {
+        guard let old = try environment.stored(pointer, bucket, key) else { return }
+        summary?[bucket].remove(BucketTally.weight(bucket, seed: seed, stored: old))
+    }
+
+    private func writeSummary() throws(BackendError) {
+        guard let summary, summary != environment.summary.withLock({ $0 }) else { return }
+        try environment.write(summary, pointer)
     }
 
     // MARK: - End
-
-    func commit() throws(BackendError) {
-        let ended = end()
-        try environment.check(mdb_txn_commit(ended), "commit to")
-    }
-
-    func abort() {
-        mdb_txn_abort(end())
-    }
 
     private func end() -> OpaquePointer {
         let ended = pointer

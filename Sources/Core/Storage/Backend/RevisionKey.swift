@@ -37,6 +37,13 @@ package struct RevisionKey: Equatable, Sendable {
         sub = Int64(bigEndian: bytes.loadUnaligned(fromByteOffset: 9, as: Int64.self))
     }
 
+    func precedes(_ other: RevisionKey) -> Bool { (main, sub) < (other.main, other.sub) }
+
+    /// Whether this is the next record of the same transaction as `previous`, or the first one of the next.
+    func follows(_ previous: RevisionKey) -> Bool {
+        main == previous.main ? sub == previous.sub &+ 1 : main == previous.main &+ 1 && sub == 0
+    }
+
     /// Calls `body` with the 17 or 18 bytes of the key. They are on the stack.
     package func withBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result

@@ -5,6 +5,8 @@
 /// DATA/member/lock      locked while the process lives
 /// DATA/member/wal/      the write-ahead log
 /// DATA/member/db/       the backend
+/// DATA/member/damaged.mdb  the last database that was replaced because it was damaged
+/// DATA/member/membership   the members, for a start without a database
 /// DATA/member/index     the key index of a large store, from a clean stop to the next start
 /// DATA/member/snap/     received snapshots
 /// DATA/member/roster    identifies the other members' data directories
@@ -16,6 +18,7 @@ package struct DataDirectory {
     package var wal: String { root + "/member/wal" }
     package var database: String { root + "/member/db" }
     package var index: String { root + "/member/index" }
+    package var damagedDatabase: String { root + "/member/damaged.mdb" }
     package var snapshots: String { root + "/member/snap" }
 
     private let disk: any Disk

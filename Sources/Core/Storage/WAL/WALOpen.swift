@@ -55,7 +55,7 @@ extension WAL {
     /// - Parameters:
     ///   - replayFrom: one above the last entry that the state machine has durably applied. If the log ends before
     ///     this index, or begins after it without a snapshot marker that covers the gap, entries are lost and the log
-    ///     is rejected.
+    ///     is rejected. With 0, the log may begin anywhere.
     ///   - keepFrom: entries between this index and `replayFrom` are replayed too if the log still has them, for
     ///     followers that lag.
     ///   - step: called in log order while the log is read. If `open` throws, drop what it received. When `open`

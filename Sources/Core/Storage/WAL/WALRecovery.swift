@@ -284,7 +284,7 @@ struct WALRecovery {
                 "the log ends at index \(state.lastIndex), "
                     + "but the state machine contains entries up to \(applied)")
         }
-        guard firstIndex <= max(replayFrom, 1) || firstIndex == state.snapshot.index &+ 1 else {
+        guard replayFrom == 0 || firstIndex <= replayFrom || firstIndex == state.snapshot.index &+ 1 else {
             throw .corrupt(
                 segment: segments.first?.name ?? directory, offset: 0,
                 reason: "the log begins at index \(firstIndex), but the state machine needs "

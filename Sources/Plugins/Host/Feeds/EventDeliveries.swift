@@ -59,7 +59,8 @@ final class EventDeliveries {
                 metadata: ["error": "\(error.message)"])
             isStoreBroken = true
         }
-        moveBack(to: node.store.currentRevision + 1)
+        // A member that starts without its database gets all of it back.
+        if let revision = node.trustedRevision { moveBack(to: revision + 1) }
     }
 
     /// A position ahead of the store may come from data that was removed, and the feed would miss the changes up to
@@ -218,8 +219,12 @@ final class EventDeliveries {
         }
         let batch = source.read(from: feed.position, limit: feed.pace.events) { plugins.wants($0, feed.index) }
         if let gap = batch.gap {
-            let record = source.gap(gap, "compacted")
-            log(feed, "events were compacted before a plugin received them", record)
+            let record = source.gap(gap, batch.isGapDamaged ? "damaged" : "compacted")
+            if batch.isGapDamaged {
+                log(feed, "skipped events because a record is damaged", record)
+            } else {
+                log(feed, "events were compacted before a plugin received them", record)
+            }
             feed.statistics.gaps += 1
             feed.record = record
         } else if !batch.events.isEmpty {

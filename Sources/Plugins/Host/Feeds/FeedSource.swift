@@ -18,8 +18,9 @@ struct FeedPosition: Equatable {
 struct FeedBatch {
     var events: [HookEvent] = []
     var next: FeedPosition
-    /// Revisions that have been compacted. If this is set, `events` is empty.
+    /// Revisions that have been compacted or are damaged. If this is set, `events` is empty.
     var gap: ClosedRange<Int64>?
+    var isGapDamaged = false
     fileprivate var bytes = 0
 }
 
@@ -76,7 +77,7 @@ final class FeedSource {
     /// Returns the next wanted events: at most `limit`, and about ``FeedPacer/mostBytes``. The batch can be empty
     /// although more events follow, because one call reads only a part of the history.
     func read(
-        from position: FeedPosition, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
+        from position: FeedPosition, through last: Int64 = .max, limit: Int, wants: (UnsafeRawBufferPointer) -> Bool
     ) -> FeedBatch {
         var batch = FeedBatch(next: position)
         if position.revision > published { return batch }
@@ -91,10 +92,20 @@ final class FeedSource {
         do throws(MVCCError) {
             var isWhole = true
             let next = try node.store.history(
-                from: position.revision, through: published, maxEvents: Self.maxHistoryEvents,
+                from: position.revision, through: min(published, last), maxEvents: Self.maxHistoryEvents,
                 maxBytes: Self.maxHistoryBytes, reader: reader
             ) { if isWhole { isWhole = add($0, to: &batch, limit, wants) } }
             if isWhole { batch.next = FeedPosition(revision: max(next, position.revision)) }
+        } catch .corruptRecord(let damaged) {
+            // Any other member gets the record back with its repair.
+            guard node.status.isSoleVoter.load(ordering: .relaxed) else { return FeedBatch(next: position) }
+            // A read looks one record ahead, so it cannot deliver the revision directly before the damage either.
+            if damaged.main - 2 >= position.revision, damaged.main - 2 < last {
+                return read(from: position, through: damaged.main - 2, limit: limit, wants: wants)
+            }
+            let end = min(max(position.revision, damaged.main), position.revision + 1, published)
+            batch = FeedBatch(next: FeedPosition(revision: end + 1))
+            (batch.gap, batch.isGapDamaged) = (position.revision...end, true)
         } catch {
             guard case .compacted(let compactRevision) = error else { fatal("history: \(error)") }
             // A snapshot from another member was installed during the read. The next read will see its data.
@@ -140,7 +151,7 @@ final class FeedSource {
         return hook
     }
 
-    /// A notice about events that a feed will not get, because they were compacted or its hook fails on them.
+    /// A notice about events that a feed will not get, because they were compacted or damaged, or its hook fails on them.
     ///
     /// - Parameter sub: the position of a single event in its revision; nil for whole revisions.
     func gap(_ revisions: ClosedRange<Int64>, sub: Int64? = nil, _ reason: String) -> HookEvent {

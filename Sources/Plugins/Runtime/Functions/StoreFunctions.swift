@@ -65,6 +65,14 @@ enum StoreFunctions {
     static func kv(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         guard let store = context.scope.storeView else { throw HostError("the store cannot be read here") }
         context.scope.hasRead = true
+        try read(store, function, call, context)
+        // A hook must not take a damaged key for a missing one.
+        if store.takeDamage() { throw HostError("a stored record is damaged") }
+    }
+
+    private static func read(
+        _ store: any PluginStoreView, _ function: HostFunction, _ call: HostCall, _ context: VMContext
+    ) throws(HostError) {
         switch function {
         case .kvRevision: call.push(store.revision)
         case .kvGet:

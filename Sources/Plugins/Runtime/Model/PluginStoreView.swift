@@ -41,6 +41,12 @@ package protocol PluginStoreView: AnyObject {
     func written(_ revision: Int64) -> (after: Double?, before: Double)
     /// A lease, if it is known without asking the leader.
     func lease(_ id: Int64) -> PluginLease.Lookup
+    /// Whether a read since the last call has needed a damaged record. Its result is then incomplete.
+    func takeDamage() -> Bool
+}
+
+extension PluginStoreView {
+    package func takeDamage() -> Bool { false }
 }
 
 /// Orders of pairs other than by key.

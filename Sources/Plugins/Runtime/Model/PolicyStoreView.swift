@@ -8,6 +8,7 @@ package class PolicyStoreView: PluginStoreView {
     private let store: MVCCStore
     private let reader: any RecordReader
     private let times: (Int64) -> (after: Double?, before: Double)
+    private var hasReadDamage = false
 
     /// - Parameter written: when a revision was written, as in ``written(_:)``.
     package init(
@@ -19,6 +20,11 @@ package class PolicyStoreView: PluginStoreView {
     }
 
     package var revision: Int64 { store.currentRevision }
+
+    package func takeDamage() -> Bool {
+        defer { hasReadDamage = false }
+        return hasReadDamage
+    }
 
     package func get(_ key: [UInt8]) -> PluginKeyValue? {
         range(key, [], limit: 1, maximumBytes: .max, keysOnly: false).keys.first
@@ -106,7 +112,12 @@ package class PolicyStoreView: PluginStoreView {
             rangeEnd.withUnsafeBytes { rangeEnd in
                 var query = RangeQuery(key: key, rangeEnd: rangeEnd)
                 adjust(&query)
-                return try? store.range(query, reader: reader, into: &writer)
+                do throws(MVCCError) {
+                    return try store.range(query, reader: reader, into: &writer)
+                } catch {
+                    if case .corruptRecord = error { hasReadDamage = true }
+                    return nil
+                }
             }
         }
     }

@@ -29,7 +29,7 @@ extension RPCStatus {
             code = .failedPrecondition
         case .importing: code = .unavailable
         case .noSpace, .tooManyAlarms, .tooManyMembers, .responseTooLarge: code = .resourceExhausted
-        case .corrupt: code = .dataLoss
+        case .corrupt, .dataLoss: code = .dataLoss
         // Clients may send the request again.
         case .pluginsChanged: code = .unavailable
         case .pluginsTooLarge: code = .resourceExhausted
@@ -133,6 +133,7 @@ extension RPCStatus {
     static let authenticationFailed = RPCStatus(ApplyError.authenticationFailed)
     static let authNotEnabled = RPCStatus(ApplyError.authNotEnabled)
     static let requestTooLarge = RPCStatus(.requestTooLarge as NodeError)
+    static let repairing = RPCStatus(.unavailable, "moonraft: this member is repairing its database; use another one")
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }

@@ -111,6 +111,7 @@ final class HTTPEndpoints {
         if query.first("serializable") == "true" {
             return respondToHealthCheck(responder, reason: readLocally())
         }
+        if context.isRepairing { return respondToHealthCheck(responder, reason: "REPAIRING") }
         if !status.hasLeader { return respondToHealthCheck(responder, reason: "RAFT NO LEADER") }
         confirmRead { [self] error in
             respondToHealthCheck(responder, reason: error.map { "RANGE ERROR:\($0)" } ?? readLocally())
@@ -127,8 +128,8 @@ final class HTTPEndpoints {
                 _ = try context.node.store.range(
                     RangeQuery(key: key, rangeEnd: empty), reader: context.reader, into: &unused)
                 return ""
-            } catch .sealed {
-                // The member is healthy during an import from etcd.
+            } catch .sealed, .corruptRecord {
+                // The member is healthy during an import from etcd. A restart would not help against damage.
                 return ""
             } catch {
                 return "RANGE ERROR:\(RPCStatus(error).message)"
@@ -139,6 +140,7 @@ final class HTTPEndpoints {
     /// Calls `body` with nil if a linearizable read is possible, otherwise with an error message.
     private func confirmRead(_ body: @escaping (String?) -> Void) {
         if context.isReadable(serializable: false) { return body(nil) }
+        if context.isRepairing { return body(RPCStatus.repairing.message) }
         context.whenReadIndexIsApplied { body($0.map { RPCStatus($0).message }) }
     }
 
@@ -220,8 +222,7 @@ final class HTTPEndpoints {
             body(
                 names.map { name in
                     switch name {
-                    case "data_corruption":
-                        (name, context.node.status.hasCorruptAlarm ? "alarm activated: CORRUPT" : nil)
+                    case "data_corruption": (name, corruption)
                     case "serializable_read":
                         (name, readLocally().isEmpty ? nil : readLocally())
                     case "linearizable_read": (name, linearizable)
@@ -237,6 +238,13 @@ final class HTTPEndpoints {
         } else {
             collect(nil)
         }
+    }
+
+    /// Why the data cannot be trusted; nil when it can.
+    private var corruption: String? {
+        if context.isRepairing { return "the database is damaged, and this member is repairing it" }
+        if context.status.isDamaged.load(ordering: .relaxed) { return "the database is damaged; see the log" }
+        return context.status.hasCorruptAlarm ? "alarm activated: CORRUPT" : nil
     }
 
     // MARK: /version

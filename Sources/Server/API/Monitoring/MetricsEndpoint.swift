@@ -101,6 +101,28 @@ enum MetricsEndpoint {
             "etcd_server_is_learner", .gauge,
             "Whether or not this member is a learner. 1 if is, 0 otherwise.",
             status.isLearner.load(ordering: .relaxed) ? 1 : 0)
+        out.single(
+            "moonraft_database_checksums", .gauge, "Whether the records in the database have checksums.",
+            status.hasChecksums.load(ordering: .relaxed) ? 1 : 0)
+        out.single(
+            "moonraft_database_damaged", .gauge, "Whether the database is damaged and has not been repaired yet.",
+            status.isDamaged.load(ordering: .relaxed) ? 1 : 0)
+        out.single(
+            "moonraft_database_damage_found_total", .counter, "How often this member has found damage in its database.",
+            status.damageFindings.load(ordering: .relaxed))
+        out.single(
+            "moonraft_database_repairs_total", .counter, "Damaged databases that a good copy has replaced.",
+            status.repairs.load(ordering: .relaxed))
+        out.single(
+            "moonraft_database_scrubs_total", .counter, "Complete verifications of the database in the background.",
+            status.scrubs.load(ordering: .relaxed))
+        out.single(
+            "moonraft_database_scrubbed_bytes_total", .counter,
+            "Bytes of records that were verified in the background.",
+            status.scrubbedBytes.load(ordering: .relaxed))
+        out.single(
+            "moonraft_hash_comparisons_total", .counter, "Hashes of members that this member has compared as leader.",
+            status.hashComparisons.load(ordering: .relaxed))
         out.family("moonraft_alarms", .gauge, "Whether an alarm of this type is active on any member.")
         for (type, stands) in [
             (AlarmType.noSpace, status.hasNoSpaceAlarm), (.corrupt, status.hasCorruptAlarm),

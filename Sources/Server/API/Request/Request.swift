@@ -152,12 +152,14 @@ struct Request {
         _ status: RPCStatus, at position: LogPosition = LogPosition(),
         about: @autoclosure () -> SlowRequest = SlowRequest()
     ) {
+        let status = context.shown(status)
         call.finish(trail?.shown(status, on: call) ?? status)
         end(status, position, about())
     }
 
     /// Ends a stream with an error. A stream may have been open for any time, so this reports no slow request.
     func rejectStream(_ status: RPCStatus) {
+        let status = context.shown(status)
         call.finish(trail?.shown(status, on: call) ?? status)
         trail?.completed(status)
     }

@@ -32,11 +32,9 @@ final class RequestPath {
                 call.finish(status)
                 return nil
             }
-            // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
-            let isStream = Method(call)?.flow != .unary
             let handler =
                 call.isFromUnauthenticatedClient ? ScreenedStream(make(call), screen: screenAtOnce) : make(call)
-            return isStream ? leaderWatch.guarding(call, handler) : handler
+            return leaderWatch.guarding(call, handler)
         }
     }
 
@@ -58,11 +56,12 @@ final class RequestPath {
         return RPCStatus(ApplyError.tooManyOperations)
     }
 
-    /// Checks role and metadata. Rejects methods that a learner does not serve, calls that require a leader when none
+    /// Checks role and metadata. Rejects all calls during a repair, methods that a learner does not serve, calls that require a leader when none
     /// is known, and malformed client versions.
     func rejection(_ call: ServerCall) -> RPCStatus? {
         let method = Method(call)
         let isUnary = method?.flow == .unary
+        if context.isRepairing { return .repairing }
         if context.isLearner, method?.isServedByLearner != true { return .notForLearner }
         if context.node.store.isSealed, method?.isServedWhileImporting != true {
             return RPCStatus(ApplyError.importing)

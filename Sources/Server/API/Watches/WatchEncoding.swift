@@ -38,16 +38,16 @@ struct EventEncodings {
     /// Returns nil if the variant wants none of the events.
     mutating func payload(
         _ variant: EventVariant, batch: EventBatch, events: [Int], context: LoopContext
-    ) -> EventPayload? {
+    ) throws(MVCCError) -> EventPayload? {
         if let known = made.first(where: { $0.variant == variant }) { return known.payload }
-        let payload = Self.encode(variant, batch, events, context)
+        let payload = try Self.encode(variant, batch, events, context)
         made.append((variant, payload))
         return payload
     }
 
     private static func encode(
         _ variant: EventVariant, _ batch: EventBatch, _ events: [Int], _ context: LoopContext
-    ) -> EventPayload? {
+    ) throws(MVCCError) -> EventPayload? {
         if !variant.withPrevious, events.count == batch.events.count, batch.events.allSatisfy(variant.wants) {
             return EventPayload(shared: batch.bytes, ends: batch.events.map(\.field.upperBound))
         }
@@ -58,7 +58,7 @@ struct EventEncodings {
             guard variant.wants(event) else { continue }
             let previous =
                 variant.withPrevious
-                ? context.node.store.previousRecord(
+                ? try context.node.store.previousRecord(
                     of: event, at: batch.revision, reader: context.reader) : nil
             if let previous {
                 writer.nested(11) { inner in

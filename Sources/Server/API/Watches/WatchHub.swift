@@ -176,6 +176,13 @@ final class WatchHub {
         }
     }
 
+    /// Ends the stream of a watcher that needs a damaged record. A client can resume it on another member.
+    private func fail(_ watcher: Watcher, _ error: MVCCError) {
+        let stream = watcher.stream
+        remove(watcher)
+        stream.fail(context.shown(RPCStatus(error)))
+    }
+
     private func deliver(_ batch: EventBatch, to state: Watcher.State) {
         collectGroups(batch, state == .synced ? all : behind)
         if groups.isEmpty { return }
@@ -185,7 +192,14 @@ final class WatchHub {
             let watchers = group.watchers
             var encodings = EventEncodings()
             for watcher in watchers where watcher.state == state && watcher.nextRevision <= batch.revision {
-                if let payload = encodings.payload(watcher.variant, batch: batch, events: events, context: context) {
+                let payload: EventPayload?
+                do throws(MVCCError) {
+                    payload = try encodings.payload(watcher.variant, batch: batch, events: events, context: context)
+                } catch {
+                    fail(watcher, error)
+                    continue
+                }
+                if let payload {
                     guard watcher.stream.offer(watcher, &head, payload) else {
                         // The watcher has received everything before this batch.
                         watcher.nextRevision = batch.revision
@@ -240,11 +254,13 @@ final class WatchHub {
                 watcher.nextRevision = next
             }
         } catch {
-            guard case .compacted(let compactRevision) = error else {
-                context.reader.damaged("history from \(from): \(error)")
-            }
-            for watcher in sortedBehind where watcher.nextRevision < compactRevision {
-                watcher.stream.compacted(watcher, compactRevision)
+            if case .compacted(let compactRevision) = error {
+                for watcher in sortedBehind where watcher.nextRevision < compactRevision {
+                    watcher.stream.compacted(watcher, compactRevision)
+                }
+            } else {
+                // The key of a damaged record is not certain, so no watcher can skip it.
+                for watcher in sortedBehind where watcher.nextRevision == from { fail(watcher, error) }
             }
         }
         joinCaughtUp()

@@ -210,6 +210,8 @@ final class WatchStream: CallHandler, WatcherStream {
         }
     }
 
+    func fail(_ status: RPCStatus) { call.finish(status) }
+
     func rejected(_ watcher: Watcher, key: [UInt8], rangeEnd: [UInt8], _ status: RPCStatus) {
         watchers[watcher.id] = nil
         stalledWatchers.removeAll { $0 === watcher }

@@ -95,8 +95,10 @@ package final class StoredHistory {
         func begin() { reader.begin() }
         func end() { reader.end() }
         func get(_ revision: Revision) -> UnsafeRawBufferPointer? { reader.get(revision) }
-        func scan(from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool) {
-            reader.scan(from: from) { revision, isTombstone, record in
+        func scan(from: Revision, _ body: (Revision, _ isTombstone: Bool, UnsafeRawBufferPointer) -> Bool)
+            throws(MVCCError)
+        {
+            try reader.scan(from: from) { revision, isTombstone, record in
                 revision.main <= last && body(revision, isTombstone, record)
             }
         }

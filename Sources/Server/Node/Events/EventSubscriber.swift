@@ -78,7 +78,8 @@ package final class EventSubscriber: Sendable {
                 let before = state.lastPublished
                 switch event {
                 case .revision(let change): state.lastPublished = change.revision
-                case .restored(let revision): state.lastPublished = max(before, revision)
+                // The repair of a member that had diverged can lower the revision.
+                case .restored(let revision): state.lastPublished = revision
                 default: break
                 }
                 guard state.isActive else { continue }

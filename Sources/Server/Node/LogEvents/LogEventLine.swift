@@ -135,6 +135,34 @@ package struct LogEventLine: Sendable {
             add("took", time: took)
             add("reason", "this member is new, or was too far behind")
 
+        // Damaged data.
+        case .recordDamaged(let revision, let key, let isRepairable):
+            self.init(.error, "a record is damaged")
+            if let key { add("key", Self.escaped(key)) }
+            add("revision", count: revision)
+            if !isRepairable {
+                add("advice", "check the disk. Put the key again and compact, or restore a backup")
+            }
+        case .databaseDamaged(let reason, let isRepairable):
+            self.init(.error, "the database is damaged")
+            add("reason", reason)
+            if !isRepairable { add("advice", "check the disk, and restore a backup. This member may not start again") }
+        case .damageGone: self.init(.info, "the database is intact again")
+        case .repairStarted:
+            self.init(.warning, "repair started")
+            add("reason", "this member serves no clients until it has a good copy of the database; it still votes")
+        case .repairRequested(let member):
+            self.init(.warning, "sending a snapshot to a damaged member")
+            add("member", member)
+        case .repairFinished(let revision, let took):
+            self.init(.info, "repair finished")
+            add("revision", count: revision)
+            add("took", time: took)
+            add("advice", "check the disk. A damaged file is kept as member/damaged.mdb in the data directory")
+        case .databaseConverted(let hasChecksums):
+            self.init(.info, "converted the database")
+            add("checksums", hasChecksums ? "on" : "off")
+
         // Scheduled backups.
         case .backupSaved(let file, let revision, let bytes, let took, let removed):
             self.init(.info, "backup saved")

@@ -1,0 +1,91 @@
+// Verifies the file of an open backend in short steps, so that damage is found before a client or a snapshot needs the
+// record.
+//
+// Each step reads the commit that is current at its time, and pins it only for that long. The first one verifies the
+// free list and all buckets except `key`. Records never change, so the others can continue behind the last record that
+// was read. The steps read the file without LMDB, which may crash on a damaged page.
+
+import MoonraftKVCodec
+
+/// One pass over a file. Used by one thread.
+package struct BackendScrub {
+    /// The file that the pass began with, and its summary at that time.
+    private var origin: (file: UInt64, summary: BackendSummary?)?
+    private var lastKey: [UInt8] = []
+    private var found = BackendSummary()
+    package private(set) var isFinished = false
+    /// The bytes of the records that were verified.
+    package private(set) var byteCount: UInt64 = 0
+
+    package init() {}
+
+    /// Verifies about `maxBytes` of records. The pass starts again if the backend's file was replaced.
+    ///
+    /// - Returns: the records that fail their checksums.
+    /// - Throws: `.corrupt` for any other damage. The pass cannot continue then.
+    package mutating func step(_ check: BackendCheck, maxBytes: Int) throws(BackendError) -> [RevisionKey] {
+        do throws(BackendFileError) {
+            let summary = try check.file.summary()
+            if origin?.file != check.fileNumber {
+                self = BackendScrub()
+                origin = (check.fileNumber, summary)
+                try verifyState(check.file, summary)
+            }
+            let damaged = try verifyRecords(check.file, maxBytes: maxBytes)
+            // After a compaction, the pass has seen a mixture of two sets of records.
+            if isFinished, let first = origin?.summary, first.deletedRecords == summary?.deletedRecords {
+                try first.check([.key], against: found)
+            }
+            return damaged
+        } catch {
+            throw .corrupt(path: check.path, detail: error.description)
+        }
+    }
+
+    private mutating func verifyState(_ file: BackendFile, _ summary: BackendSummary?) throws(BackendFileError) {
+        let walker = BackendFileWalker(file)
+        walker.buckets.removeAll { $0 == .key }
+        try walker.walkFree()
+        try walker.checkEnd()
+        try walker.walkMain { bucket, key, stored throws(BackendFileError) in
+            if summary != nil, found.count(bucket, key, stored) == nil { throw BackendFileError(damaged: bucket, key) }
+        }
+        try summary?.check(walker.buckets, against: found)
+    }
+
+    private mutating func verifyRecords(_ file: BackendFile, maxBytes: Int) throws(BackendFileError) -> [RevisionKey] {
+        let (first, newest) = (lastKey, origin?.summary?.newest)
+        var damaged: [RevisionKey] = []
+        var last: RevisionKey?
+        var (bytes, isBeyondNewest, isPaused) = (0, false, false)
+        let walker = BackendFileWalker(file) {
+            isPaused = bytes >= maxBytes
+            return !isPaused && !isBeyondNewest
+        }
+        walker.buckets = [.key]
+        walker.firstRecord = first
+        try walker.walkMain { _, key, stored throws(BackendFileError) in
+            guard last != nil || first.lexicographicallyPrecedes(key) else { return }
+            guard let revision = RevisionKey(key) else {
+                throw BackendFileError("bucket key", "a key of \(key.count) bytes is not a revision")
+            }
+            // Later records were written during the pass, and the first summary does not count them.
+            isBeyondNewest = newest?.precedes(revision) == true
+            if isBeyondNewest { return }
+            let isSound = newest == nil ? Self.decodes(stored, at: revision) : found.count(.key, key, stored) != nil
+            if !isSound { damaged.append(revision) }
+            bytes += key.count + stored.count
+            last = revision
+        }
+        last?.withBytes { lastKey = [UInt8]($0) }
+        byteCount += UInt64(bytes)
+        isFinished = isBeyondNewest || !isPaused
+        return damaged
+    }
+
+    /// All that can be checked in a file without checksums.
+    private static func decodes(_ record: UnsafeRawBufferPointer, at revision: RevisionKey) -> Bool {
+        guard let view = try? KeyValueView(record) else { return false }
+        return revision.isTombstone || (view.version > 0 && view.modRevision == revision.main)
+    }
+}

@@ -1,0 +1,143 @@
+// What a file of format 2 must contain. A checksum cannot show that its record is missing, or that a lost write has left
+// an older version of it. Each transaction therefore updates this summary, which is a record of bucket `meta`:
+//
+//   format · deleted records · complete after · newest main · newest sub · for each bucket: count, sum
+//
+// All numbers have 8 bytes, little-endian. The buckets are in the order of their names.
+
+/// The number of records in a bucket, and a sum that identifies them.
+struct BucketTally: Equatable, Sendable {
+    var count: UInt64 = 0
+    var sum: UInt64 = 0
+
+    /// Records of bucket `key` never change, so their place identifies them. Others count with their checksum.
+    @inline(__always) static func weight(
+        _ bucket: BackendBucket, seed: UInt32, stored: UnsafeRawBufferPointer
+    ) -> UInt32 {
+        bucket == .key ? seed : RecordChecksum.checksum(in: stored)
+    }
+
+    @inline(__always) mutating func add(_ weight: UInt32) {
+        count &+= 1
+        sum &+= UInt64(weight)
+    }
+
+    @inline(__always) mutating func remove(_ weight: UInt32) {
+        count &-= 1
+        sum &-= UInt64(weight)
+    }
+
+    /// How the records that were `found` differ from these; nil when they are the same.
+    func difference(from found: BucketTally) -> String? {
+        if found == self { return nil }
+        return found.count == count
+            ? "holds other records than were written" : "should hold \(count) records, holds \(found.count)"
+    }
+}
+
+/// The summary of one commit.
+struct BackendSummary: Equatable, Sendable {
+    /// Its key in bucket `meta`. Readers of that bucket do not see it.
+    static let key = Array("moonraftSummary".utf8)
+    private static let formatKey = Array(Backend.formatKey.utf8)
+    private static let headWords = 5
+
+    /// Records that were deleted from bucket `key` since the file was created.
+    private(set) var deletedRecords: UInt64 = 0
+    /// Each main revision above this one, up to `newest`, has all of its records in the file.
+    private(set) var completeAfter: Int64 = 0
+    /// The highest revision that was written.
+    private(set) var newest = RevisionKey(main: 0, sub: 0)
+    private var tallies = [BucketTally](repeating: BucketTally(), count: BackendBucket.allCases.count)
+
+    init() {}
+
+    subscript(bucket: BackendBucket) -> BucketTally {
+        get { tallies[bucket.rawValue] }
+        _modify { yield &tallies[bucket.rawValue] }
+    }
+
+    /// Whether a record describes the file itself: its format or its summary. Transactions cannot write these.
+    @inline(__always) static func describesFile(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer) -> Bool {
+        bucket == .meta && (key.elementsEqual(Self.key) || key.elementsEqual(formatKey))
+    }
+
+    mutating func wrote(_ revision: RevisionKey) {
+        if !revision.follows(newest) { completeAfter = max(completeAfter, newest.main, revision.main) }
+        if newest.precedes(revision) { newest = RevisionKey(main: revision.main, sub: revision.sub) }
+    }
+
+    mutating func deleted(_ revision: RevisionKey?) {
+        deletedRecords &+= 1
+        completeAfter = max(completeAfter, revision?.main ?? newest.main)
+    }
+
+    // MARK: Checking a file
+
+    /// Counts a record that was found in a file. Returns its value; nil when it fails its checksum.
+    mutating func count(
+        _ bucket: BackendBucket, _ key: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer
+    ) -> UnsafeRawBufferPointer? {
+        if Self.describesFile(bucket, key) { return stored }
+        let seed = RecordChecksum.seed(bucket, key)
+        self[bucket].add(BucketTally.weight(bucket, seed: seed, stored: stored))
+        return RecordChecksum.verified(stored, bucket, seed: seed)
+    }
+
+    /// Compares some buckets with the records that `found` has counted.
+    func check(_ buckets: [BackendBucket], against found: BackendSummary) throws(BackendFileError) {
+        for bucket in buckets {
+            guard let difference = self[bucket].difference(from: found[bucket]) else { continue }
+            throw BackendFileError("bucket \(bucket.name)", difference)
+        }
+    }
+
+    // MARK: Bytes
+
+    var encoded: [UInt8] {
+        let head = [completeAfter, newest.main, newest.sub].map(UInt64.init(bitPattern:))
+        let words = [UInt64(Backend.formatVersion), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
+        return words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
+    }
+
+    /// Decodes the stored record; nil when it is damaged or belongs to another format.
+    init?(stored: UnsafeRawBufferPointer) {
+        let seed = Self.key.withUnsafeBytes { RecordChecksum.seed(.meta, $0) }
+        guard let value = RecordChecksum.verified(stored, .meta, seed: seed),
+            value.count == 8 * (Self.headWords + 2 * tallies.count)
+        else { return nil }
+        func word(_ position: Int) -> UInt64 {
+            value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
+        }
+        guard word(0) == Backend.formatVersion else { return nil }
+        deletedRecords = word(1)
+        completeAfter = Int64(bitPattern: word(2))
+        newest = RevisionKey(main: Int64(bitPattern: word(3)), sub: Int64(bitPattern: word(4)))
+        for position in tallies.indices {
+            let first = Self.headWords + 2 * position
+            tallies[position] = BucketTally(count: word(first), sum: word(first + 1))
+        }
+    }
+}
+
+/// The format of a file, according to the two records that describe it.
+enum BackendFormat {
+    case plain
+    case checksummed(BackendSummary)
+    /// The two records contradict each other.
+    case damaged
+    /// A newer format, or none.
+    case unsupported(UInt32?)
+
+    init(version: UnsafeRawBufferPointer?, summary stored: UnsafeRawBufferPointer?) {
+        let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
+        switch (version, stored.flatMap(BackendSummary.init)) {
+        case (Backend.formatVersion, let summary?): self = .checksummed(summary)
+        case (Backend.formatVersion, nil), (_, .some): self = .damaged
+        case (Backend.plainFormatVersion, nil): self = stored == nil ? .plain : .damaged
+        default: self = .unsupported(version)
+        }
+    }
+
+    static let damage = "the format version and the summary of the records do not match"
+}

@@ -1,0 +1,91 @@
+// The checksums of stored records (docs/internals/storage-format.md, section 2.4).
+//
+// LMDB has no checksums, so each value in a file of format 2 has a trailer. Numbers are little-endian CRC32C:
+//
+//   bucket key      value · identity u32 · checksum u32
+//   other buckets   value · checksum u32
+//
+// The checksum covers the bucket, the key and all bytes before it, so a record in the wrong place fails it too. The
+// identity covers the same except the client's value. It proves to which key a damaged record belongs.
+
+import CMoonraftSupport
+import MoonraftKVCodec
+
+/// Adds and verifies the trailer of a value.
+enum RecordChecksum {
+    /// `salvage` looks for a flipped bit in this many bytes at the start of a record, where its key is.
+    private static let maxSalvagedHeadBytes = 1_024
+    /// The same at its end, where the lease and the identity are.
+    private static let salvagedTailBytes = 20
+
+    @inline(__always) static func trailerBytes(_ bucket: BackendBucket) -> Int { bucket == .key ? 8 : 4 }
+
+    /// Depends on the place of a record, not on its value.
+    @inline(__always) static func seed(_ bucket: BackendBucket, _ key: UnsafeRawBufferPointer) -> UInt32 {
+        moonraft_crc32c(UInt32(truncatingIfNeeded: bucket.rawValue), key.baseAddress, key.count)
+    }
+
+    /// Writes `value` and its trailer to `stored`, which has room for exactly these.
+    static func write(
+        _ value: UnsafeRawBufferPointer, _ bucket: BackendBucket, seed: UInt32, to stored: UnsafeMutableRawBufferPointer
+    ) {
+        stored.copyMemory(from: value)
+        if bucket == .key {
+            stored.storeBytes(of: identity(value, seed).littleEndian, toByteOffset: value.count, as: UInt32.self)
+        }
+        let checksum = moonraft_crc32c(seed, stored.baseAddress, stored.count - 4)
+        stored.storeBytes(of: checksum.littleEndian, toByteOffset: stored.count - 4, as: UInt32.self)
+    }
+
+    /// The value without its trailer; nil when it is damaged.
+    @inline(__always) static func verified(
+        _ stored: UnsafeRawBufferPointer, _ bucket: BackendBucket, seed: UInt32
+    ) -> UnsafeRawBufferPointer? {
+        let count = stored.count &- trailerBytes(bucket)
+        guard count >= 0, moonraft_crc32c(seed, stored.baseAddress, stored.count &- 4) == checksum(in: stored) else {
+            return nil
+        }
+        return UnsafeRawBufferPointer(start: stored.baseAddress, count: count)
+    }
+
+    /// The checksum in the trailer, whether it is right or not; 0 when there is no room for one.
+    @inline(__always) static func checksum(in stored: UnsafeRawBufferPointer) -> UInt32 {
+        stored.count < 4 ? 0 : stored.loadUnaligned(fromByteOffset: stored.count &- 4, as: UInt32.self).littleEndian
+    }
+
+    /// A damaged record of bucket `key` with the right key, revisions, version and lease. Its value may be wrong.
+    ///
+    /// - Returns: nil when more than one bit outside the value is damaged.
+    static func salvage(_ stored: UnsafeRawBufferPointer, seed: UInt32) -> [UInt8]? {
+        let count = stored.count - trailerBytes(.key)
+        guard count >= 0 else { return nil }
+        var bytes = [UInt8](stored)
+        func hasIdentity() -> Bool {
+            bytes.withUnsafeBytes { bytes in
+                let record = UnsafeRawBufferPointer(rebasing: bytes[..<count])
+                return (try? KeyValueView(record)) != nil
+                    && identity(record, seed)
+                        == bytes.loadUnaligned(fromByteOffset: count, as: UInt32.self).littleEndian
+            }
+        }
+        if hasIdentity() { return Array(bytes[..<count]) }
+        for position in bytes.indices
+        where position < maxSalvagedHeadBytes || position >= bytes.count - salvagedTailBytes {
+            for bit in 0..<8 {
+                bytes[position] ^= 1 << bit
+                if hasIdentity() { return Array(bytes[..<count]) }
+                bytes[position] ^= 1 << bit
+            }
+        }
+        return nil
+    }
+
+    private static func identity(_ record: UnsafeRawBufferPointer, _ seed: UInt32) -> UInt32 {
+        guard let start = record.baseAddress, let value = (try? KeyValueView(record))?.value,
+            let valueStart = value.baseAddress
+        else { return moonraft_crc32c(seed, record.baseAddress, record.count) }
+        let head = moonraft_crc32c(seed, start, valueStart - start)
+        let end = valueStart + value.count
+        return moonraft_crc32c(head, end, start + record.count - end)
+    }
+}

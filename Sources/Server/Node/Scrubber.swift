@@ -1,0 +1,157 @@
+// Verifies the database in the background, and keeps it in the format that the settings ask for.
+//
+// Reads find damage only in the records that they need. A record that nobody reads could rot on one member after the
+// other, until no good copy is left.
+
+import MoonraftMVCC
+import MoonraftReplica
+import MoonraftStorage
+import Synchronization
+
+/// One thread of low priority that reads the whole file again and again.
+final class Scrubber: Sendable {
+    private enum Signal: Sendable {
+        /// Verify everything now, at full speed.
+        case hurry
+        case pinned(Result<BackendCheck, BackendError>)
+        case stop
+    }
+
+    /// What only the thread uses.
+    private struct Schedule {
+        var isHurried = false
+        var isStopped = false
+        var pinned: Result<BackendCheck, BackendError>?
+        var nextConversion: UInt64 = 0
+    }
+
+    private static let second: UInt64 = 1_000_000_000
+    private static let stepBytes = 1 << 20
+    /// The speed of a pass, unless `corrupt-check-time` needs more.
+    private static let bytesPerSecond: UInt64 = 4 << 20
+    /// The shortest time from one pass to the next, unless `corrupt-check-time` is set.
+    private static let defaultInterval = 10 * second
+    /// Wait before a conversion is requested again, for example after a failure on a full disk.
+    private static let conversionRetry = 60 * second
+
+    private let backend: BackendThread
+    private let replica: Mailbox<ReplicaInput>
+    private let interval: UInt64?
+    private let signals = Mailbox<Signal>(capacity: 4)
+    private let thread = Mutex<OwnedThread?>(nil)
+
+    /// - Parameter interval: every record is verified once in this time, in nanoseconds; nil for a constant low rate.
+    init(_ backend: BackendThread, replica: Mailbox<ReplicaInput>, interval: UInt64?) {
+        self.backend = backend
+        self.replica = replica
+        self.interval = interval
+    }
+
+    func start() {
+        thread.withLock { $0 = OwnedThread(name: "scrub", nice: OwnedThread.bulkNice) { [self] in run() } }
+    }
+
+    /// Verifies the file at once, because something suggests that it is damaged. Any thread.
+    func hurry() { _ = signals.offer(.hurry) }
+
+    /// Call it before the backend thread stops.
+    func stop() {
+        signals.post(.stop)
+        thread.withLock { $0 }?.join()
+    }
+
+    private func run() {
+        var schedule = Schedule()
+        var begun = monotonicNanoseconds()
+        while wait(until: begun &+ (interval ?? Self.defaultInterval), &schedule) {
+            begun = monotonicNanoseconds()
+            pass(&schedule)
+        }
+    }
+
+    private func pass(_ schedule: inout Schedule) {
+        let status = backend.status
+        var scrub = BackendScrub()
+        var isIntact = true
+        var isHurried = false
+        while !scrub.isFinished {
+            if schedule.isHurried, !isHurried { (scrub, isHurried, isIntact) = (BackendScrub(), true, true) }
+            schedule.isHurried = false
+            if status.isRepairing.load(ordering: .relaxed) { return }
+            let (start, before) = (monotonicNanoseconds(), scrub.byteCount)
+            do throws(BackendError) {
+                guard let check = try pin(&schedule) else { return }
+                let damaged = try scrub.step(check, maxBytes: Self.stepBytes)
+                if !damaged.isEmpty { replica.post(.damaged(.records(damaged.map(Revision.init)))) }
+                isIntact = isIntact && damaged.isEmpty
+            } catch {
+                if error.isDamage { replica.post(.damaged(.file("\(error)"))) }
+                return
+            }
+            let bytes = scrub.byteCount &- min(before, scrub.byteCount)
+            status.scrubbedBytes.wrappingAdd(bytes, ordering: .relaxed)
+            let pause = isHurried || scrub.isFinished ? 0 : time(for: bytes)
+            guard wait(until: start &+ pause, &schedule) else { return }
+        }
+        status.scrubs.wrappingAdd(1, ordering: .relaxed)
+        if isIntact { replica.post(.scrubbed) }
+    }
+
+    /// How long the verification of this many bytes may take, in nanoseconds.
+    private func time(for bytes: UInt64) -> UInt64 {
+        let slow = Double(bytes) / Double(Self.bytesPerSecond) * Double(Self.second)
+        guard let interval else { return UInt64(slow) }
+        let share = Double(bytes) / Double(max(1, backend.status.backendBytes.load(ordering: .relaxed)))
+        return UInt64(min(slow, min(share, 1) * Double(interval) / 2))
+    }
+
+    /// Pins the last commit, which only the backend thread can do. Nil after a stop.
+    private func pin(_ schedule: inout Schedule) throws(BackendError) -> BackendCheck? {
+        backend.performSurely { [signals] backend in
+            signals.post(.pinned(Result { () throws(BackendError) in try BackendCheck(backend) }))
+        }
+        while schedule.pinned == nil, !schedule.isStopped {
+            receive(until: monotonicNanoseconds() &+ Self.second, &schedule)
+        }
+        return try schedule.pinned.take()?.get()
+    }
+
+    /// Waits until the deadline or a call of `hurry`. Returns false after a stop.
+    private func wait(until deadline: UInt64, _ schedule: inout Schedule) -> Bool {
+        repeat {
+            convertIfDue(&schedule)
+            receive(until: min(deadline, monotonicNanoseconds() &+ Self.second / 2), &schedule)
+        } while !schedule.isStopped && !schedule.isHurried && monotonicNanoseconds() < deadline
+        return !schedule.isStopped
+    }
+
+    private func receive(until deadline: UInt64, _ schedule: inout Schedule) {
+        if schedule.isStopped { return }
+        var batch: [Signal] = []
+        signals.take(into: &batch, deadline: deadline)
+        for signal in batch {
+            switch signal {
+            case .hurry: schedule.isHurried = true
+            case .pinned(let check): schedule.pinned = check
+            case .stop: schedule.isStopped = true
+            }
+        }
+    }
+
+    /// A defragmentation writes the new file in the wanted format.
+    private func convertIfDue(_ schedule: inout Schedule) {
+        guard backend.wantsChecksums != backend.backend.hasChecksums else { return schedule.nextConversion = 0 }
+        let now = monotonicNanoseconds()
+        guard now >= schedule.nextConversion, !backend.status.isDefragmenting.load(ordering: .relaxed),
+            !backend.status.isDamaged.load(ordering: .relaxed), replica.offer(.defragment(ConversionWaiter()))
+        else { return }
+        schedule.nextConversion = now &+ Self.conversionRetry
+    }
+}
+
+/// Nobody waits for a conversion. The log reports how it has ended.
+private final class ConversionWaiter: ResponseWaiter {
+    let loopIndex = 0
+
+    func replicaResponded(_ response: ReplicaResponse) {}
+}
