@@ -3,7 +3,7 @@ import Testing
 
 /// A damaged log never returns an entry that was not written, and never silently loses data that later records
 /// prove to have been durable. Method: every byte of a small log is flipped, and the log is cut at every byte. Each
-/// variant either opens in a state that the log really had, not older than its last but one batch, or is rejected
+/// variant either opens in a state that the log really had, or is rejected
 /// with segment and offset.
 @Suite struct WALDamageTests {
     /// Checks one damaged disk. Returns true if it opened.
@@ -29,7 +29,7 @@ import Testing
             expected.hardState.term += 1
             expected.hardState.vote = 0
             let again = try openLog(disk)
-            if again.log != expected || again.replay.tornTail != nil {
+            if again.log != expected || again.replay.cut != nil {
                 Issue.record("\(what()): differs when opened again")
             }
             return true
@@ -60,7 +60,7 @@ import Testing
         try log.fill()
         let paths = log.disk.paths(under: "/wal")
         #expect(paths.count > 2)
-        let confirmed = log.flushed[log.flushed.count - 2]
+        let confirmed = log.flushed[log.flushed.count - 1]
         var opened = 0
         var rejected = 0
         for path in paths {
@@ -76,7 +76,7 @@ import Testing
                 if ok { opened += 1 } else { rejected += 1 }
             }
         }
-        // Damage after the end and in the last batch is accepted; all other damage is rejected.
+        // Damage after the end is accepted; all other damage is rejected.
         #expect(rejected > 1500)
         #expect(opened > 300)
     }
@@ -252,12 +252,12 @@ import Testing
         try wal.append(TestEntry(index: 5, term: 1, data: image))
         try wal.flush()
         var bytes = disk.content(path)
-        let end = (bytes.lastIndex { $0 != 0 } ?? 0) & ~7
-        bytes[end] ^= 1
+        // The second sector of that entry is never written.
+        bytes.replaceSubrange(512..., with: [UInt8](repeating: 0, count: bytes.count - 512))
         disk.setContent(path, bytes)
         let opened = try openLog(disk, configuration: configuration)
         #expect(opened.replay.lastIndex == 4)
-        #expect(opened.replay.tornTail != nil)
+        #expect(opened.replay.cut?.cause == .tornWrite)
     }
 
     @Test func newerVersionIsNamed() throws {

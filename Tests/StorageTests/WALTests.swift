@@ -28,7 +28,7 @@ import Testing
             model.apply(batch)
             let opened = try openLog(disk.clone())
             #expect(opened.log == model)
-            #expect(opened.replay.tornTail == nil)
+            #expect(opened.replay.cut == nil)
             #expect(opened.replay.metadata == testMetadata)
         }
         #expect(wal.segmentCount > 3)
@@ -87,7 +87,7 @@ import Testing
             let opened = try openLog(disk.clone(), replayFrom: next - 8)
             #expect(opened.log.entries == entries(next - 8...next - 1, term: 1))
             #expect(opened.replay.lastIndex == next - 1)
-            #expect(opened.replay.tornTail == nil)
+            #expect(opened.replay.cut == nil)
         }
         #expect(wal.statistics.segmentsRecycled > 10)
         #expect(wal.segmentCount < 4)

@@ -33,6 +33,7 @@ extension RaftCore {
     mutating func campaign(_ kind: CampaignKind) {
         guard role != .leader, isPromotable, term < RaftLog.maxTerm else { return }
         if hasUnappliedCommittedChange { return }
+        guard coversLostEntries(index: log.lastIndex, term: log.lastTerm) else { return announceLogEnd() }
         let isPreVote = kind == .preVote
         if isPreVote { becomePreCandidate() } else { becomeCandidate() }
         let electionTerm = isPreVote ? term + 1 : term
@@ -59,11 +60,13 @@ extension RaftCore {
     /// Responds to a candidate. Every member responds in any role, because the candidate may know a later membership in
     /// which this member votes.
     mutating func respondToVote(_ request: Message.VoteRequest, from candidate: NodeID, term asked: Term) {
+        noteLogEnd(request, of: candidate, term: asked)
         let isFree =
             vote == candidate || (vote == 0 && leader == nil)
             || (request.isPreVote && asked > term)
         let isGranted =
             isFree && log.isUpToDate(index: request.lastIndex, term: request.lastTerm)
+            && coversLostEntries(index: request.lastIndex, term: request.lastTerm)
         learnCommitted(request.known)
         let response = Message.VoteResponse(
             isPreVote: request.isPreVote, isGranted: isGranted, known: commitPoint)

@@ -175,9 +175,7 @@ extension RaftCore {
     /// disk.
     mutating func acceptHeartbeat(commit: LogIndex, round: UInt64) throws(StepError) {
         guard let leader else { return }
-        guard commit <= log.lastIndex else {
-            throw .commitBeyondLog(commit: commit, lastIndex: log.lastIndex)
-        }
+        guard commit <= log.lastIndex else { return try noteMissingEntries(through: commit) }
         raiseCommit(to: commit)
         if round > 0 { sendNow(.heartbeatResponse(round: round), to: leader, term: term) }
     }

@@ -35,7 +35,8 @@
 //  9. Restart. Provide the hard state and log of the last durable batch (entries after it may be present or
 //     absent), the applied index that the state machine durably reached, the membership at that index, and a
 //     seed that differs from the previous run's. Do not restart a member whose durable membership no longer
-//     contains it (`isMember`), and never reuse its id.
+//     contains it (`isMember`), and never reuse its id. If the disk may have lost a durable batch, call
+//     `restore(lostTerm:hasTornTail:)`, also in all later runs.
 // 10. A removed member keeps running and responding to vote requests for some election timeouts after it has applied
 //     its removal. Members that have not applied it yet may still need its vote.
 // 11. Authenticate peers and check that they belong to this cluster before stepping their messages. On a
@@ -82,6 +83,7 @@ package struct RaftCore: Sendable {
     var votes: [(id: NodeID, isGranted: Bool)] = []
     /// An election to start once the committed membership changes have been applied.
     var postponedCampaign: CampaignKind?
+    var lostLog = LostLog()
 
     // Leaders.
     /// One element per member, sorted by id.

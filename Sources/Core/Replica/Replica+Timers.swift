@@ -35,6 +35,7 @@ extension Replica {
         checkTransfer(now)
         giveUpOverStalledDisk(now)
         noteLag(now)
+        reportLogRepair(now)
         publish(now)
         if raft.leader != nil {
             leaderFound(now: now)

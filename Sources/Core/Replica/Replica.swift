@@ -49,6 +49,7 @@ package final class Replica {
     var lastHeard: [(id: NodeID, at: UInt64)] = []
     var transfer: PendingTransfer?
     var handshakes: Handshakes
+    var logRepair: LogRepair?
     /// The leader of the last soft state. Needed to count leader changes as etcd does.
     private var seenLeader: NodeID?
     /// The ages of log entries, to report how far followers are behind.

@@ -21,6 +21,8 @@ enum FaultKind: CaseIterable {
     case failDisk
     /// One bit of a log flips while its process is down.
     case flipBit
+    /// The leader commits with a bare majority and crashes, and the last write of one of these followers is damaged.
+    case damageLastWrite
     /// A member returns with an empty disk.
     case emptyDisk
 }
@@ -31,4 +33,6 @@ enum FaultEnd {
     case resume(NodeID, run: Int)
     case heal([(from: NodeID, to: NodeID)])
     case transfersWork
+    /// The second step of `damageLastWrite`.
+    case damageLastWrite(of: NodeID, leader: NodeID)
 }

@@ -52,6 +52,7 @@ extension Simulation {
         case .stopGracefully: post(.stop, to: faultRandom.pick(running))
         case .failDisk where knobs.breaksDisks: failDisk(faultRandom.pick(running))
         case .flipBit where knobs.breaksDisks: flipBit()
+        case .damageLastWrite: commitWithBareMajority()
         case .emptyDisk where knobs.emptiesDisks: emptyDisk()
         case .failDisk, .flipBit, .emptyDisk: break
         }
@@ -103,7 +104,8 @@ extension Simulation {
         trace.write(now, "m\(member.id) disk will fail with \(code)")
     }
 
-    /// Three voters can tolerate the loss of one member's data, until that member has left the membership.
+    /// Three voters can tolerate the loss of one member's data, until that member is repaired or has left the
+    /// membership.
     private var mayLoseData: Bool {
         let lost = members.filter { $0.isDamaged || $0.isEmptied }
         let memberships = running.compactMap { $0.process?.replica.raft.confState }.filter { !$0.voters.isEmpty }
@@ -129,6 +131,25 @@ extension Simulation {
         victim.isDamaged = victim.disk.flipBit(inFilesEndingWith: ".wal", random: &faultRandom)
         trace.write(now, "m\(victim.id) log is damaged: \(victim.isDamaged)")
         schedule(.endFault(.restart(victim.id)), after: faultDuration())
+    }
+
+    private func commitWithBareMajority() {
+        guard mayLoseData, let leader, let voters = leader.process?.replica.raft.confState.voters else { return }
+        let followers = voters.filter { $0 != leader.id }.shuffled(using: &faultRandom)
+        cut(followers.dropFirst(voters.count / 2).map { (leader.id, $0) })
+        schedule(
+            .endFault(.damageLastWrite(of: followers[0], leader: leader.id)),
+            after: faultRandom.within(millisecond...knobs.electionTimeout / 2))
+    }
+
+    private func damageLastWrite(of victim: SimulatedMember, leader: SimulatedMember) {
+        guard !isQuiet, mayLoseData, victim.isRunning else { return }
+        stop(victim, losesPower: false)
+        victim.isDamaged = victim.disk.damageEnd(ofLastFileEndingWith: ".wal", random: &faultRandom)
+        trace.write(now, "m\(victim.id) last write is damaged: \(victim.isDamaged)")
+        // Sometimes the leader stays in office and still counts on the damaged write.
+        if leader.isRunning, faultRandom.chance(700) { crash([leader]) }
+        schedule(.endFault(.restart(victim.id)), after: faultRandom.within(millisecond...knobs.electionTimeout))
     }
 
     // MARK: Network
@@ -184,6 +205,8 @@ extension Simulation {
         case .heal(let routes):
             for route in routes { network.heal(from: route.from, to: route.to) }
         case .transfersWork: breaksTransfers = false
+        case .damageLastWrite(let victim, let leader):
+            if let victim = member(victim), let leader = member(leader) { damageLastWrite(of: victim, leader: leader) }
         }
     }
 

@@ -124,6 +124,9 @@ extension Simulation {
             replica.raft.log.stableIndex <= member.mirror.durableLast,
             "member \(member.id) takes entry \(replica.raft.log.stableIndex) for durable, but "
                 + "\(member.mirror.durableLast) is")
+        if member.isDamaged, !replica.raft.isLogIncomplete, replica.raft.log.stableIndex == replica.lastIndex {
+            member.isDamaged = false
+        }
         let commit = min(replica.commitIndex, member.mirror.lastIndex)
         if commit != process.commitIndex {
             if replica.role == .leader, process.leadsTerm == replica.term, commit > process.commitIndex {
@@ -157,7 +160,7 @@ extension Simulation {
 
     private func holds(_ id: NodeID, index: LogIndex, term: Term) -> Bool {
         guard let member = member(id) else { return false }
-        return [member.mirror, member.lostLog].contains { log in
+        return [member.mirror, member.lostLog, member.logBeforeDamage].contains { log in
             guard let log, log.durableLast >= index else { return false }
             return index <= log.snapshotIndex || log.term(at: index) == term
         }

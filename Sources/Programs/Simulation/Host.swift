@@ -23,12 +23,7 @@ extension Simulation {
                 options: recoveryOptions(member, now: now + clockOffset))
             let process = MemberProcess(
                 recovered, reader: BackendStateRecordReader(member.backend), clockOffset: clockOffset)
-            guard checkRecovered(member, process) else {
-                // A flipped bit in the last write looks like an incomplete write.
-                trace.write(now, "m\(member.id) has lost its last write to damage")
-                member.fate = .lost
-                return
-            }
+            checkRecovered(member, process)
             member.process = process
             if member.initialMembers.isEmpty {
                 let found = lookup(for: member)
@@ -40,15 +35,15 @@ extension Simulation {
                 now,
                 "m\(member.id) starts: applied \(machine.appliedIndex), log to "
                     + "\(process.replica.lastIndex), term \(process.replica.term), torn "
-                    + "\(recovered.tornTail != nil)")
+                    + "\(recovered.tornTail != nil), lost \(recovered.logLoss ?? "nothing")")
             scheduleTurn(member, process)
             connectOthers(to: member)
         } catch {
             trace.write(now, "m\(member.id) cannot start: \(error)")
-            if member.isDamaged {
-                member.fate = .lost
-            } else if member.disk.hasFailed {
+            if member.disk.hasFailed {
                 stop(member, losesPower: false)
+            } else if member.isDamaged, ConfState(stored: machine.confState)?.voters.count == 1 {
+                member.fate = .lost
             } else {
                 checker.fail("member \(member.id) cannot start: \(error)")
             }
@@ -113,9 +108,9 @@ extension Simulation {
         return options
     }
 
-    /// Checks that everything durable is there again. Returns false when something is missing and the log was
-    /// damaged.
-    private func checkRecovered(_ member: SimulatedMember, _ process: MemberProcess) -> Bool {
+    /// Checks that everything durable is there again, unless the log was damaged. The member must then know of its
+    /// loss in every run, until it has an entry of a later term.
+    private func checkRecovered(_ member: SimulatedMember, _ process: MemberProcess) {
         let old = member.mirror
         let raft = process.replica.raft
         var entries: [Entry] = []
@@ -126,14 +121,16 @@ extension Simulation {
         }
         var new = LogMirror(
             snapshotIndex: raft.log.snapshotIndex, snapshotTerm: raft.log.snapshotTerm, entries: entries)
-        new.durableTerm = raft.term
-        new.durableVote = raft.vote
+        new.durableTerm = process.wal.hardState.term
+        new.durableVote = process.wal.hardState.vote
         if let loss = checker.loss(of: member.id, old: old, new: new) {
-            if member.isDamaged { return false }
-            checker.fail(loss)
+            checker.require(member.isDamaged, loss)
+            member.logBeforeDamage = old
+        }
+        if let lost = member.logBeforeDamage, raft.log.lastTerm <= lost.durableTerm {
+            checker.require(raft.isLogIncomplete, "member \(member.id) does not know that its log was damaged")
         }
         member.mirror = new
-        return true
     }
 
     /// Ends a member's process at once. With `losesPower`, data that was not synced may be lost at random.

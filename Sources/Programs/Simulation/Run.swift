@@ -107,9 +107,15 @@ extension Simulation {
         }
         guard let conf = newest?.replica.raft.confState else { return false }
         func isQuorum(_ voters: [NodeID]) -> Bool {
-            voters.isEmpty || voters.count { member($0)?.fate == .alive } > voters.count / 2
+            voters.isEmpty || voters.count(where: canVote) > voters.count / 2
         }
         return isQuorum(conf.voters) && isQuorum(conf.votersOutgoing)
+    }
+
+    /// A member with an incomplete log must not vote while a voter that may have the only copy is gone.
+    private func canVote(_ id: NodeID) -> Bool {
+        guard let voter = member(id), voter.fate == .alive else { return false }
+        return voter.process?.replica.raft.awaitedVoters.allSatisfy { member($0)?.fate == .alive } ?? true
     }
 
     private var restIndex: LogIndex {

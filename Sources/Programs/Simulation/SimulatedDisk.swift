@@ -20,6 +20,23 @@ final class SimulatedDisk: Disk {
         /// After a failed sync, Linux treats all pages as clean: later syncs succeed but write nothing. These
         /// sectors stay lost until they are written again.
         var forgotten: Set<Int> = []
+        /// The data that the last write added, without the zeros after it.
+        var lastChange = 0..<0
+
+        func noteChange(to source: UnsafeRawBufferPointer, at start: Int) {
+            // Whole words, because this runs for every write.
+            var (first, end) = (0, source.count & ~7)
+            while end > 0, source.loadUnaligned(fromByteOffset: end - 8, as: UInt64.self) == 0 { end -= 8 }
+            bytes.withUnsafeBytes { old in
+                while first < end,
+                    old.loadUnaligned(fromByteOffset: start + first, as: UInt64.self)
+                        == source.loadUnaligned(fromByteOffset: first, as: UInt64.self)
+                {
+                    first += 8
+                }
+            }
+            if first < end { lastChange = start + first..<start + end }
+        }
     }
 
     /// A change of a directory entry that is not durable yet.
@@ -104,7 +121,24 @@ final class SimulatedDisk: Disk {
         // Most of a segment is zeros after the end of the log, so prefer a byte with data.
         var position = random.below(file.bytes.count)
         for _ in 0..<64 where file.bytes[position] == 0 { position = random.below(file.bytes.count) }
-        file.bytes[position] ^= 1 << UInt8(random.below(8))
+        return flip(at: position, in: file, random: &random)
+    }
+
+    /// Flips one bit in the bytes that the last write to a file whose name ends with `suffix` has changed.
+    func damageEnd(ofLastFileEndingWith suffix: String, random: inout SimulationRandom) -> Bool {
+        guard let name = names.keys.filter({ $0.hasSuffix(suffix) }).max(), let file = names[name],
+            !file.lastChange.isEmpty, file.lastChange.upperBound <= file.bytes.count
+        else { return false }
+        return flip(at: file.lastChange.lowerBound + random.below(file.lastChange.count), in: file, random: &random)
+    }
+
+    /// Never clears the last bit of a sector. No log can tell such a sector from one that was not written.
+    private func flip(at position: Int, in file: File, random: inout SimulationRandom) -> Bool {
+        let start = position - position % Self.sectorBytes
+        let bit: UInt8 = 1 << UInt8(random.below(8))
+        let others = file.bytes[start...].prefix(Self.sectorBytes).count { $0 != 0 } - 1
+        if file.bytes[position] == bit, others == 0 { return false }
+        file.bytes[position] ^= bit
         return true
     }
 
@@ -221,6 +255,7 @@ final class SimulatedDisk: Disk {
                     file.bytes[first..<min(first + Self.sectorBytes, file.bytes.count)])
             }
         }
+        file.noteChange(to: source, at: start)
         file.bytes.withUnsafeMutableBytes { target in
             UnsafeMutableRawBufferPointer(rebasing: target[start..<end]).copyMemory(from: source)
         }

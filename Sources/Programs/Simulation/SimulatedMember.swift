@@ -90,7 +90,7 @@ final class MemberProcess {
 final class SimulatedMember {
     enum Fate {
         case alive
-        /// Its disk was damaged and it refused to start, or its disk was emptied and it must not return.
+        /// It was the only voter and refused to start with a damaged log, or its disk was emptied and it must not return.
         case lost
         /// It left the cluster and ended.
         case removed
@@ -109,8 +109,10 @@ final class SimulatedMember {
     var run = 0
     var process: MemberProcess?
     var mirror = LogMirror(snapshotIndex: 0, snapshotTerm: 0)
-    /// A bit of its log was flipped, so it may refuse to start.
+    /// A bit of its log was flipped, and the log has not been repaired yet.
     var isDamaged = false
+    /// The log that it had durably before it last lost something to damage. Its acknowledgements still count.
+    var logBeforeDamage: LogMirror?
     /// Whether its disk was replaced by an empty one.
     var isEmptied: Bool { lostLog != nil }
     /// The log that it had durably before. Its acknowledgements may still be in flight, and they count.
@@ -130,6 +132,7 @@ final class SimulatedMember {
         backend = SimulatedBackend()
         snapshots = []
         lostLog = mirror
+        logBeforeDamage = nil
         mirror = LogMirror(snapshotIndex: 0, snapshotTerm: 0)
     }
 }

@@ -99,6 +99,9 @@ struct ServeCommand: ParsableCommand {
         guard let done = try ForceNewCluster.run(NodeOptions(settings)) else {
             return logger.warning("--force-new-cluster has no effect: the data directory contains no member yet")
         }
+        if let loss = done.logLoss {
+            logger.error("discarded a damaged part of the log", metadata: ["reason": "\(loss)"])
+        }
         logger.warning(
             "this member continues alone; from now on, start it without --force-new-cluster",
             metadata: [

@@ -7,7 +7,8 @@
 //
 // Log entries above the applied index stay. The old leader may have acknowledged some of them. A follower cannot
 // tell which, because its commit index lags, so the sole voter commits all of them again. (etcd drops the entries
-// above its commit index, and with them writes that were acknowledged.)
+// above its commit index, and with them writes that were acknowledged.) A damaged log is discarded from the damage on,
+// or completely if the damage is not in its last segment.
 //
 // These entries may contain membership changes that must not take effect. "Add n4", proposed by the old leader,
 // would add a peer that is lost too, and the member would lose its quorum. "Remove n1" would remove the survivor
@@ -31,8 +32,10 @@ package enum ForceNewCluster {
         package let clusterID: UInt64
         /// Voters and learners that were removed.
         package let dropped: [UInt64]
-        /// The index of the last log entry. All entries are kept.
+        /// The index of the last log entry. All readable entries are kept.
         package let lastIndex: UInt64
+        /// The damaged part of the log that was discarded, in words.
+        package let logLoss: String?
     }
 
     /// Makes the member of this data directory the only one of its cluster.
@@ -58,14 +61,15 @@ package enum ForceNewCluster {
         var (meta, members) = try stored(in: backend)
         let bootstrap = RaftLog.bootstrap
         let applied = max(meta.appliedIndex, bootstrap.snapshotIndex)
-        let (log, replay) = try WAL.open(
-            disk: disk, directory: directory.wal, configuration: options.wal,
-            replayFrom: applied + 1
-        ) { _ in }
+        let opened = try OpenedLog(
+            disk: disk, directory: directory.wal, memberDirectory: directory.member, configuration: options.wal,
+            applied: WALSnapshot(index: applied, term: max(meta.appliedTerm, bootstrap.snapshotTerm)),
+            keepFrom: applied, discardsDamage: true)
+        let log = opened.wal
         try log.close()
-        if replay.snapshot.index > applied {
+        if log.snapshot.index > applied {
             // A snapshot from the leader had arrived, and the node ended before the backend used it.
-            let (index, term) = (replay.snapshot.index, replay.snapshot.term)
+            let (index, term) = (log.snapshot.index, log.snapshot.term)
             let files = ReceivedSnapshots(directory: directory.snapshots)
             guard files.exists(index: index, term: term) else {
                 throw NodeStartError(
@@ -75,7 +79,7 @@ package enum ForceNewCluster {
             (meta, members) = try stored(in: backend)
         }
 
-        let id = replay.metadata.memberID
+        let id = log.metadata.memberID
         var own =
             members.first { $0.id == id }
             ?? Member(
@@ -90,7 +94,7 @@ package enum ForceNewCluster {
             meta.appliedTerm = bootstrap.snapshotTerm
         }
         meta.confState = ConfState(voters: [id]).encoded()
-        meta.forcedMembershipIndex = replay.lastIndex
+        meta.forcedMembershipIndex = log.lastIndex
         try backend.update { transaction throws(BackendError) in
             for id in dropped {
                 try transaction.write(StoredState.noMember(id))
@@ -101,8 +105,8 @@ package enum ForceNewCluster {
             for change in meta.changes { try transaction.write(change) }
         }
         return Outcome(
-            memberID: id, clusterID: replay.metadata.clusterID, dropped: dropped,
-            lastIndex: replay.lastIndex)
+            memberID: id, clusterID: log.metadata.clusterID, dropped: dropped,
+            lastIndex: log.lastIndex, logLoss: opened.loss)
     }
 
     private static func stored(in backend: Backend) throws -> (StoredMeta, [Member]) {

@@ -135,6 +135,9 @@ package final class Node: Sendable {
                     replica: opened.recovered.replica, incarnations: opened.recovered.incarnationStore,
                     knownPeers: opened.knownPeers))
             if let cut = opened.recovered.tornTail { report(.unfinishedWriteCut(at: "\(cut)")) }
+            if let loss = opened.recovered.logLoss {
+                report(.damagedLogDiscarded(reason: loss, isSoleVoter: isSoleVoter))
+            }
             let took = monotonicNanoseconds() &- begun
             if took > Self.slowRecoveryNanoseconds {
                 report(

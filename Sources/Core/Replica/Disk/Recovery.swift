@@ -74,6 +74,8 @@ package struct Recovered {
     package let incarnationStore: IncarnationStore
     /// Where an incomplete last write was cut off the log.
     package let tornTail: WALPosition?
+    /// The part of the log that was discarded although it may have been acknowledged, in words.
+    package let logLoss: String?
     package let replayedEntries: Int
 
     /// Restores a member from its disk. `machine` must be new.
@@ -89,26 +91,38 @@ package struct Recovered {
         if try WAL.exists(disk: disk, directory: options.walDirectory) {
             let applied = machine.appliedIndex
             let keep = UInt64(max(0, options.raft.maxRetainedEntries))
-            let opened = try WAL.open(
-                disk: disk, directory: options.walDirectory, configuration: options.wal,
-                replayFrom: applied + 1, keepFrom: applied > keep ? applied - keep : 1
+            let opened = try OpenedLog(
+                disk: disk, directory: options.walDirectory, memberDirectory: options.memberDirectory,
+                configuration: options.wal, applied: WALSnapshot(index: applied, term: machine.appliedTerm),
+                keepFrom: applied > keep ? applied - keep : 1, discardsDamage: Self.hasOtherVoters(machine)
             ) { step in kept.take(step, applied: applied) }
             wal = opened.wal
-            tornTail = opened.replay.tornTail
+            tornTail = opened.tornTail
+            logLoss = opened.loss
             kept.voidMembershipChanges(through: machine.forcedMembershipIndex)
             if wal.snapshot.index > applied {
                 try Self.catchUp(machine, with: wal.snapshot, host: host, options: options)
             }
         } else {
             wal = try Self.begin(machine, host: host, disk: disk, options: options)
+            try wal.keep(WALTermFile(disk: disk, directory: options.memberDirectory))
             tornTail = nil
+            logLoss = nil
         }
         replayedEntries = kept.entries.count { $0.index > machine.appliedIndex }
         var peerInfo = PeerInfo()
         peerInfo.incarnation = PeerInfo.incarnation(ofLog: wal.metadata.salt)
         peerInfo.incarnations = try incarnationStore.load()
         replica = try Self.makeReplica(
-            machine, wal: wal, kept: kept, peerInfo: peerInfo, options: options)
+            machine, wal: wal, kept: kept, hasTornTail: tornTail != nil, peerInfo: peerInfo, options: options)
+    }
+
+    /// Whether other members hold what this one has acknowledged. A member without any state is joining them.
+    private static func hasOtherVoters(_ machine: StateMachine) -> Bool {
+        guard machine.appliedIndex > 0, let state = ConfState(stored: machine.confState) else {
+            return machine.appliedIndex == 0
+        }
+        return state.members.count(where: state.isVoter) > 1
     }
 
     /// Handles a log that begins after the state in the backend.
@@ -195,7 +209,7 @@ package struct Recovered {
     }
 
     private static func makeReplica(
-        _ machine: StateMachine, wal: WAL, kept: KeptEntries, peerInfo: PeerInfo,
+        _ machine: StateMachine, wal: WAL, kept: KeptEntries, hasTornTail: Bool, peerInfo: PeerInfo,
         options: RecoveryOptions
     ) throws -> Replica {
         let id = wal.metadata.memberID
@@ -218,13 +232,14 @@ package struct Recovered {
         var configuration = options.raft
         configuration.id = id
         let state = wal.hardState
-        let raft = try RaftCore(
+        var raft = try RaftCore(
             configuration: configuration,
             hardState: HardState(term: state.term, vote: state.vote, commit: state.commit),
             confState: confState,
             log: try kept.log(
                 applied: machine.appliedIndex, term: machine.appliedTerm, of: options.walDirectory),
             appliedIndex: machine.appliedIndex, randomSeed: options.randomSeed)
+        raft.restore(lostTerm: wal.termFile?.lostTerm ?? 0, hasTornTail: hasTornTail)
         var member = options.member
         member.id = id
         return Replica(

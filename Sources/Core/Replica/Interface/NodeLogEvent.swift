@@ -62,6 +62,9 @@ package enum NodeLogEvent: Sendable, Equatable {
 
     // Startup.
     case unfinishedWriteCut(at: String)
+    case damagedLogDiscarded(reason: String, isSoleVoter: Bool)
+    case logRepairWaits(for: [MemberName])
+    case logRepaired(took: UInt64)
     case slowRecovery(took: UInt64, entries: Int, revision: Int64)
 
     /// A rare event without a case of its own, described in words.
@@ -106,7 +109,8 @@ extension NodeLogEvent {
             Topic(kind: .rejection, subject: UInt64(truncatingIfNeeded: request.user.hashValue))
         case .peerLost(let peer, _), .peerMissing(let peer, _, _), .peerBack(let peer, _):
             Topic(kind: .peer, subject: peer.id)
-        case .unfinishedWriteCut, .slowRecovery: Topic(kind: .start)
+        case .unfinishedWriteCut, .damagedLogDiscarded, .logRepairWaits, .logRepaired, .slowRecovery:
+            Topic(kind: .start)
         case .note(_, let text): Topic(kind: .note, subject: UInt64(truncatingIfNeeded: text.hashValue))
         }
     }

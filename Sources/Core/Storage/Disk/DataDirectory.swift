@@ -7,6 +7,7 @@
 /// DATA/member/db/       the backend
 /// DATA/member/index     the key index of a large store, from a clean stop to the next start
 /// DATA/member/snap/     received snapshots
+/// DATA/member/term      a bound for the terms in the log, and whether the log has lost anything
 /// DATA/member/roster    identifies the other members' data directories
 /// DATA/member/restoring exists while a backup is being restored into this directory
 /// ```

@@ -1,6 +1,6 @@
 // The write-ahead log. It makes entries durable before the node responds. WALFormat.swift defines the files;
 // WALRecovery.swift reads and repairs them. docs/internals/storage-format.md explains why a crash loses nothing that
-// `flush` has returned for, and why a damaged log is rejected instead of being cut.
+// `flush` has returned for, and how damage is told from an unfinished write.
 
 import DequeModule
 
@@ -19,6 +19,8 @@ package final class WAL {
     package let configuration: WALConfiguration
     package let metadata: WALMetadata
     package private(set) var statistics = WALStatistics()
+    /// If set, `flush` keeps it ahead of the term.
+    package var termFile: WALTermFile?
 
     /// The state of the log, including records that have not been flushed.
     private(set) var state: WALState
@@ -206,6 +208,7 @@ package final class WAL {
         try guarded { () throws(DiskError) in
             try writeOut()
             if synchronizes {
+                try termFile?.cover(term: state.hardState.term, of: metadata)
                 try disk.synchronize(writer.file)
             }
         }

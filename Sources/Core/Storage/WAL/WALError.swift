@@ -5,8 +5,10 @@ package enum WALError: Error, Equatable, Sendable {
     case disk(DiskError)
     /// An earlier operation failed with this error.
     case poisoned(DiskError)
-    /// Data is missing or damaged. The log is never repaired by cutting such data off.
+    /// Data is missing or damaged.
     case corrupt(segment: String, offset: UInt64, reason: String)
+    /// The log no longer has the entries that the state machine needs next. Either of them may be at fault.
+    case beginsTooLate(segment: String, firstIndex: UInt64, needed: UInt64)
     /// Written by a newer release.
     case unsupportedVersion(segment: String, found: UInt32, supported: UInt32)
     /// There is no log in the directory.
@@ -28,6 +30,9 @@ extension WALError: CustomStringConvertible {
             return "write-ahead log: unusable after an earlier failure: \(error)"
         case .corrupt(let segment, let offset, let reason):
             return "write-ahead log: segment \(segment) is damaged at byte \(offset): \(reason)"
+        case .beginsTooLate(let segment, let firstIndex, let needed):
+            return "write-ahead log: the log begins at index \(firstIndex) in segment \(segment), "
+                + "but the state machine needs entries from \(needed) on"
         case .unsupportedVersion(let segment, let found, let supported):
             return "write-ahead log: segment \(segment) has format version \(found); "
                 + "this release reads up to \(supported)"

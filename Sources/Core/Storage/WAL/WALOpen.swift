@@ -26,11 +26,40 @@ extension WAL {
         guard try !exists(disk: disk, directory: directory) else {
             throw .exists(directory: directory)
         }
+        return try begin(
+            sequence: 1, disk: disk, directory: directory, configuration: configuration, metadata: metadata, base: base)
+    }
+
+    /// Replaces a damaged log by an empty one that begins after `base`.
+    ///
+    /// The new segment leaves a gap in the sequence. After a crash, the log is therefore either the new one or still
+    /// damaged.
+    package static func replace(
+        disk: any Disk, directory: String, configuration: WALConfiguration, metadata: WALMetadata, base: WALSnapshot
+    ) throws(WALError) -> WAL {
+        try check(configuration)
+        let old = try onDisk { () throws(DiskError) in try disk.list(directory) }.filter { $0.hasSuffix(".wal") }
+        let last = old.compactMap { WALFormat.parseSegmentName($0)?.sequence }.max() ?? 0
+        let wal = try begin(
+            sequence: last &+ 2, disk: disk, directory: directory, configuration: configuration, metadata: metadata,
+            base: base)
+        try onDisk { () throws(DiskError) in
+            for name in old { try disk.remove(directory + "/" + name) }
+            try disk.synchronizeDirectory(directory)
+        }
+        return wal
+    }
+
+    /// Creates the first segment of a log.
+    private static func begin(
+        sequence: UInt64, disk: any Disk, directory: String, configuration: WALConfiguration, metadata: WALMetadata,
+        base: WALSnapshot
+    ) throws(WALError) -> WAL {
         let state = WALState(
             hardState: WALHardState(term: base.term, vote: 0, commit: base.index),
             snapshot: base, lastIndex: base.index, lastTerm: base.term)
         let header = WALSegmentHeader(
-            sequence: 1, firstIndex: base.index &+ 1, metadata: metadata,
+            sequence: sequence, firstIndex: base.index &+ 1, metadata: metadata,
             hardState: state.hardState, snapshot: base, previousTerm: base.term, previous: 0)
         let writer = try onDisk { () throws(DiskError) in
             try disk.createDirectory(directory)
@@ -45,7 +74,7 @@ extension WAL {
         return WAL(
             disk: disk, directory: directory, configuration: configuration, metadata: metadata,
             state: state,
-            segments: [Segment(sequence: 1, firstIndex: header.firstIndex, name: header.name)],
+            segments: [Segment(sequence: sequence, firstIndex: header.firstIndex, name: header.name)],
             tail: Tail(writer: writer, tag: tag, capacity: UInt64(configuration.segmentBytes), previous: tag),
             unwritten: UInt64(WALFormat.segmentHeaderBytes)..<UInt64(configuration.segmentBytes))
     }
@@ -58,12 +87,15 @@ extension WAL {
     ///     is rejected.
     ///   - keepFrom: entries between this index and `replayFrom` are replayed too if the log still has them, for
     ///     followers that lag.
+    ///   - mayCut: decides whether an unreadable end is cut off or the log is rejected. It is called after the last
+    ///     step and before anything is erased.
     ///   - step: called in log order while the log is read. If `open` throws, drop what it received. When `open`
     ///     returns, all of it is durable.
-    /// - Throws: `.missing`, `.corrupt` with segment and offset, `.unsupportedVersion`, `.disk`.
+    /// - Throws: `.missing`, `.corrupt` with segment and offset, `.beginsTooLate`, `.unsupportedVersion`, `.disk`.
     package static func open(
         disk: any Disk, directory: String, configuration: WALConfiguration = WALConfiguration(),
-        replayFrom: UInt64, keepFrom: UInt64? = nil, step: (WALReplayStep) -> Void
+        replayFrom: UInt64, keepFrom: UInt64? = nil,
+        mayCut: (WALCut) throws(DiskError) -> Bool = { $0.cause != .damage }, step: (WALReplayStep) -> Void
     ) throws(WALError) -> (wal: WAL, replay: WALReplay) {
         try check(configuration)
         guard try exists(disk: disk, directory: directory) else {
@@ -77,7 +109,7 @@ extension WAL {
             try removeTemporaries(disk: disk, directory: directory)
             return try disk.list(directory)
         }
-        let (tail, state, replay) = try recovery.run(names: names, step: step)
+        let (tail, state, replay) = try recovery.run(names: names, mayCut: mayCut, step: step)
         // After an interrupted `create` the files may be visible but not durable.
         try onDisk { () throws(DiskError) in
             do throws(DiskError) {

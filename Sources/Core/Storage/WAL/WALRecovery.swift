@@ -1,5 +1,5 @@
-// Reads a log back and repairs its end. An incomplete last write is cut off; a damaged log is rejected.
-// docs/internals/storage-format.md, "Recovery", explains how the two are distinguished.
+// Reads a log back and repairs its end. The caller decides whether an unreadable end is cut off; other damage is
+// rejected. docs/internals/storage-format.md, "Recovery", explains the rules.
 
 /// One pass over all segments, oldest first. It changes nothing on disk until all checks have passed.
 struct WALRecovery {
@@ -43,7 +43,7 @@ struct WALRecovery {
     }
 
     mutating func run(
-        names: [String], step: (WALReplayStep) -> Void
+        names: [String], mayCut: (WALCut) throws(DiskError) -> Bool, step: (WALReplayStep) -> Void
     ) throws(WALError) -> (tail: WAL.Tail, state: WALState, replay: WALReplay) {
         segments = try order(names)
         var open: [Scan] = []
@@ -54,7 +54,7 @@ struct WALRecovery {
             guard let last = open.last else {
                 throw .missing(directory: directory)
             }
-            return try finish(last, &open)
+            return try finish(last, &open, mayCut: mayCut)
         } catch {
             for scan in open {
                 try? disk.close(scan.reader.file)
@@ -239,7 +239,7 @@ struct WALRecovery {
 
     /// Examines what follows the last valid record and repairs the end if that is allowed.
     private mutating func finish(
-        _ last: Scan, _ open: inout [Scan]
+        _ last: Scan, _ open: inout [Scan], mayCut: (WALCut) throws(DiskError) -> Bool
     ) throws(WALError) -> (tail: WAL.Tail, state: WALState, replay: WALReplay) {
         let before = open.count > 1 ? open[0] : nil
         var tail = last
@@ -251,27 +251,35 @@ struct WALRecovery {
             throw corrupt(last, "the segment after this one is missing")
         }
         let remains = try remains(of: tail)
-        if let witness = remains.witness {
-            throw corrupt(
-                tail,
-                "the record at byte \(witness) was written later, when this part was already durable")
+        // Files are recycled only after the first segment has been released.
+        let end = WALSegmentReader.Break(
+            offset: tail.position, tag: tail.tag, previous: tail.previous, mayBeRecycled: segments[0].sequence > 1)
+        let cut = try onDisk { () throws(DiskError) in try tail.reader.cause(of: end, remains) }.map { cause in
+            WALCut(
+                position: WALPosition(segment: tail.reader.name, offset: tail.position), cause: cause,
+                metadata: tail.header.metadata, term: state.hardState.term)
         }
         try checkRange(tail)
+        if let cut, try !onDisk({ () throws(DiskError) in try mayCut(cut) }) {
+            let later = remains.witness.map {
+                "the record at byte \($0) was written later, when this part was already durable"
+            }
+            throw corrupt(tail, later ?? "the record there does not match its checksum")
+        }
         let writer = try onDisk { () throws(DiskError) in
-            try repair(tail, remains, untouched: untouched, before: untouched == nil ? before : nil)
+            try repair(
+                tail, erasingTo: try tail.reader.leftoverEnd(after: end, remains), untouched: untouched,
+                before: untouched == nil ? before : nil)
             return try WALSegmentWriter(tail.reader.file, size: tail.reader.size, offset: tail.position, disk: disk)
         }
         open.removeAll()
-        let torn = remains.end.map { _ in
-            WALPosition(segment: tail.reader.name, offset: tail.position)
-        }
         return (
             WAL.Tail(writer: writer, tag: tail.tag, capacity: tail.reader.size, previous: tail.previous),
             state,
             WALReplay(
                 metadata: tail.header.metadata, hardState: state.hardState,
                 snapshot: state.snapshot, firstIndex: firstIndex, lastIndex: state.lastIndex,
-                lastTerm: state.lastTerm, tornTail: torn)
+                lastTerm: state.lastTerm, cut: cut)
         )
     }
 
@@ -285,10 +293,7 @@ struct WALRecovery {
                     + "but the state machine contains entries up to \(applied)")
         }
         guard firstIndex <= max(replayFrom, 1) || firstIndex == state.snapshot.index &+ 1 else {
-            throw .corrupt(
-                segment: segments.first?.name ?? directory, offset: 0,
-                reason: "the log begins at index \(firstIndex), but the state machine needs "
-                    + "entries from \(replayFrom) on")
+            throw .beginsTooLate(segment: segments[0].name, firstIndex: firstIndex, needed: replayFrom)
         }
     }
 
@@ -297,7 +302,7 @@ struct WALRecovery {
     /// Bytes that may never have been synced are written again. After a failed fdatasync the kernel may treat their
     /// pages as clean although the disk does not have them, so another fdatasync alone would not write them.
     private mutating func repair(
-        _ tail: Scan, _ remains: WALSegmentReader.TrailingBytes, untouched: Scan?, before: Scan?
+        _ tail: Scan, erasingTo end: UInt64?, untouched: Scan?, before: Scan?
     ) throws(DiskError) {
         if let untouched {
             try disk.close(untouched.reader.file)
@@ -312,7 +317,7 @@ struct WALRecovery {
             try disk.close(before.reader.file)
         }
         try rewrite(tail, from: tail.durable, to: tail.position)
-        if let end = remains.end { try erase(tail, to: end) }
+        if let end { try erase(tail, to: end) }
         try disk.synchronize(tail.reader.file)
     }
 

@@ -108,6 +108,10 @@ final class WALSegmentReader {
         var witness: UInt64?
         /// The end of the last record that belongs to this segment according to its header; nil when there is none.
         var end: UInt64?
+        /// The offset of the first such record after the one that breaks the chain.
+        var next: UInt64?
+        /// The end of the last bytes that are not zero, whatever they belong to.
+        var dataEnd: UInt64?
     }
 
     /// Searches for records of this segment from `offset` on.
@@ -115,6 +119,7 @@ final class WALSegmentReader {
         var remains = TrailingBytes()
         var candidates: [UInt64] = []
         let step = Self.windowBytes / 2
+        let tagWord = UInt64(tag)
         var start = offset
         while start < size, size - start >= UInt64(WALFormat.recordHeaderBytes) {
             let count = Int(min(size - start, UInt64(step + WALFormat.recordHeaderBytes)))
@@ -124,8 +129,9 @@ final class WALSegmentReader {
             }
             var at = 0
             while at < step, at + WALFormat.recordHeaderBytes <= count {
-                let found = part.loadUnaligned(fromByteOffset: at + 12, as: UInt32.self)
-                if UInt32(littleEndian: found) == tag {
+                let word = UInt64(littleEndian: part.loadUnaligned(fromByteOffset: at + 8, as: UInt64.self))
+                if word != 0 { remains.dataEnd = start + UInt64(at + 16) }
+                if word >> 32 == tagWord {
                     candidates.append(start + UInt64(at))
                 }
                 at += 8
@@ -147,6 +153,7 @@ final class WALSegmentReader {
         }
         let claimed = UInt64(WALFormat.recordBytes(payload: Int(length ?? 0)))
         remains.end = max(remains.end ?? 0, candidate + min(claimed, size - candidate))
+        if remains.next == nil, candidate > place { remains.next = candidate }
         guard remains.witness == nil, let record = try record(at: candidate, tag: tag) else {
             return
         }

@@ -26,7 +26,7 @@ final class WALSegmentWriter {
     ///   - size: the size of the file in bytes.
     ///   - offset: the end of the used part.
     init(_ file: DiskFile, size: UInt64, offset: UInt64 = 0, disk: any Disk) throws(DiskError) {
-        let blockBytes = 1 << min(size.trailingZeroBitCount, DiskFile.blockBytes.trailingZeroBitCount) as UInt64
+        let blockBytes = Self.blockBytes(ofFile: size)
         let buffer = Self.allocate(Self.initialBytes)
         let used = UnsafeMutableRawBufferPointer(rebasing: buffer[..<Int(offset % blockBytes)])
         do throws(DiskError) {
@@ -46,6 +46,11 @@ final class WALSegmentWriter {
     }
 
     deinit { buffer.deallocate() }
+
+    /// The unit in which a file of this size is written.
+    static func blockBytes(ofFile size: UInt64) -> UInt64 {
+        1 << min(size.trailingZeroBitCount, DiskFile.blockBytes.trailingZeroBitCount)
+    }
 
     /// Writes `bytes` at `offset` with one write. Does not sync.
     func append(_ bytes: UnsafeRawBufferPointer) throws(DiskError) {

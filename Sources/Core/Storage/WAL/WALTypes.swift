@@ -74,8 +74,26 @@ package struct WALReplay: Sendable {
     package let lastIndex: UInt64
     /// The term of the entry at `lastIndex`, even if that entry is no longer in the log.
     package let lastTerm: UInt64
-    /// Where an incomplete last write was cut off; nil when there was none.
-    package let tornTail: WALPosition?
+    /// What was cut off the end; nil when nothing was.
+    package let cut: WALCut?
+}
+
+/// Bytes after the last readable record of a log.
+package struct WALCut: Equatable, Sendable {
+    package enum Cause: Sendable {
+        /// A sector of the next record was never written, so its batch was never acknowledged.
+        case tornWrite
+        /// The next record was written completely and has changed since.
+        case damage
+        /// Both are possible.
+        case unknown
+    }
+
+    package let position: WALPosition
+    package let cause: Cause
+    package let metadata: WALMetadata
+    /// The term up to `position`.
+    package let term: UInt64
 }
 
 /// A position in the log, for messages.

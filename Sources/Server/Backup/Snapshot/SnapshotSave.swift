@@ -41,9 +41,14 @@ package enum SnapshotSave {
         _ backend: Backend, _ directory: DataDirectory, _ configuration: WALConfiguration
     ) throws -> UInt64 {
         let applied = max(try backend.committedIndex(), RaftLog.bootstrap.snapshotIndex)
+        let termFile = try WALTermFile(disk: PosixDisk(), directory: directory.member)
         let (log, replay) = try WAL.open(
-            disk: PosixDisk(), directory: directory.wal, configuration: configuration, replayFrom: applied + 1
-        ) { _ in }
+            disk: PosixDisk(), directory: directory.wal, configuration: configuration, replayFrom: applied + 1,
+            mayCut: { cut throws(DiskError) in
+                // The member must still know at its next start what was cut here.
+                if cut.cause == .unknown { try termFile.recordLoss(term: cut.term, of: cut.metadata) }
+                return cut.cause != .damage
+            }, step: { _ in })
         try log.close()
         return replay.lastIndex > applied ? replay.lastIndex - applied : 0
     }

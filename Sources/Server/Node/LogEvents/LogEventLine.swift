@@ -206,7 +206,25 @@ package struct LogEventLine: Sendable {
         case .unfinishedWriteCut(let place):
             self.init(.warning, "cut an unfinished write from the end of the log")
             add("at", place)
-            add("reason", "the last run ended during this write; no acknowledged write is lost")
+            add("reason", "a sector of this write is missing, as after a power failure before its acknowledgement")
+        case .damagedLogDiscarded(let reason, let isSoleVoter):
+            self.init(.error, "discarded a damaged part of the log")
+            add("reason", reason)
+            add(
+                "advice",
+                isSoleVoter
+                    ? "unless the machine lost power, the last acknowledged writes may be lost; check the disk"
+                    : "check the disk; this member gets the entries back from the others")
+        case .logRepairWaits(let members):
+            self.init(.error, "cannot vote until the log is repaired")
+            add(
+                "waiting-for",
+                members.map { $0.name.isEmpty ? String($0.id, radix: 16) : $0.name }.joined(separator: ","))
+            add("reason", "these members may have the only copy of an acknowledged write")
+            add("advice", "start them, or see \"A damaged log\" in docs/operating/disaster-recovery.md")
+        case .logRepaired(let took):
+            self.init(.info, "log repaired")
+            add("took", time: took)
         case .slowRecovery(let took, let entries, let revision):
             self.init(.warning, "slow recovery")
             add("took", time: took)
