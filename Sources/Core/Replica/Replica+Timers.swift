@@ -36,6 +36,7 @@ extension Replica {
         checkTransfer(now)
         giveUpOverStalledDisk(now)
         noteLag(now)
+        reportLogRepair(now)
         publish(now)
         if raft.leader != nil {
             leaderFound(now: now)
