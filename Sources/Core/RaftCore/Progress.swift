@@ -22,6 +22,12 @@ package struct Progress: Sendable {
     package private(set) var state: State = .probe
     /// In `probe`: an append is in flight. Wait for its response or for a heartbeat's response.
     private(set) var isProbeOutstanding = false
+    /// In `probe`: the entries from `next` on were sent. They may still be under way when a heartbeat's response arrives,
+    /// so the probe is repeated without them.
+    private var hasProbedWithEntries = false
+    /// A heartbeat's response has caused an append in this tick, and no append was answered since. Reads cause many
+    /// heartbeats, and their appends would pile up behind the entries on a slow link.
+    private var isCheckOutstanding = false
     /// Send an append to the member even if there are no new entries for it.
     private(set) var owesAppend = false
     /// The last commit index that was sent to the member.
@@ -64,6 +70,7 @@ package struct Progress: Sendable {
 
     /// Counts a tick without a message from the member.
     mutating func tick(electionTicks: Int) {
+        isCheckOutstanding = false
         guard silentTicks < electionTicks else { return }
         silentTicks += 1
         if silentTicks == electionTicks { isRecentlyActive = false }
@@ -72,7 +79,7 @@ package struct Progress: Sendable {
     /// Whether no new entries may be sent for now.
     package var isPaused: Bool {
         switch state {
-        case .probe: isProbeOutstanding
+        case .probe: isProbeOutstanding || hasProbedWithEntries
         case .replicate: inflights.isFull
         case .snapshot: true
         }
@@ -107,6 +114,7 @@ package struct Progress: Sendable {
         switch state {
         case .probe:
             isProbeOutstanding = true
+            if count > 0 { hasProbedWithEntries = true }
         case .replicate where count > 0:
             next += UInt64(count)
             inflights.add(next - 1, bytes: bytes)
@@ -119,6 +127,7 @@ package struct Progress: Sendable {
     @discardableResult
     mutating func accepted(_ index: LogIndex, firstIndex: LogIndex) -> Bool {
         let isNews = index > match
+        isCheckOutstanding = false
         match = max(match, index)
         next = max(next, match + 1)
         switch state {
@@ -144,7 +153,7 @@ package struct Progress: Sendable {
         case .probe:
             guard next == previous + 1 else { return false }
             next = max(min(previous, candidate + 1), match + 1)
-            isProbeOutstanding = false
+            forgetProbe()
         case .snapshot:
             return false
         }
@@ -153,8 +162,10 @@ package struct Progress: Sendable {
 
     /// Handles the response to a heartbeat. The member is reachable, so a lost probe or append can now be detected.
     mutating func heartbeatAcknowledged(lastIndex: LogIndex) {
+        guard !isCheckOutstanding, match < lastIndex || state == .probe else { return }
+        isCheckOutstanding = true
         isProbeOutstanding = false
-        if match < lastIndex || state == .probe { owesAppend = true }
+        owesAppend = true
     }
 
     /// Handles a failed connection. Appends in flight are probably lost.
@@ -174,6 +185,7 @@ package struct Progress: Sendable {
         guard case .snapshot(let pending) = state else { return }
         state = .probe
         next = succeeded ? max(match, pending) + 1 : match + 1
+        forgetProbe()
         isProbeOutstanding = true
     }
 
@@ -188,15 +200,21 @@ package struct Progress: Sendable {
     private mutating func becomeProbe() {
         state = .probe
         next = match + 1
-        isProbeOutstanding = false
+        forgetProbe()
         inflights.removeAll()
     }
 
     private mutating func becomeReplicate() {
         state = .replicate
         next = match + 1
-        isProbeOutstanding = false
+        forgetProbe()
         inflights.removeAll()
+    }
+
+    private mutating func forgetProbe() {
+        isProbeOutstanding = false
+        hasProbedWithEntries = false
+        isCheckOutstanding = false
     }
 }
 

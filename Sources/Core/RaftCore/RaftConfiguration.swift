@@ -10,6 +10,9 @@ package struct RaftConfiguration: Sendable, Equatable {
     /// The leader's heartbeat interval; must be less than `electionTicks`.
     package var heartbeatTicks: Int = 1
 
+    /// For this many election timeouts, a leader's data counts as a sign of life although no heartbeat arrives.
+    static let maxTimeoutsWithoutHeartbeat = 4
+
     /// Ask for votes before raising the term. A member that was disconnected then returns without disturbing the
     /// cluster (thesis 9.6).
     package var preVote: Bool = true

@@ -12,6 +12,7 @@ extension RaftCore {
 
     /// Advances time on a member that is not the leader.
     mutating func tickFollower() {
+        if leader != nil, !isLeaderStalled { ticksWithoutHeartbeat += 1 }
         heartbeatElapsed += 1
         if heartbeatElapsed >= configuration.heartbeatTicks {
             heartbeatElapsed = 0
@@ -184,6 +185,7 @@ extension RaftCore {
         precondition(newTerm >= term, "term goes back from \(term) to \(newTerm)")
         if newTerm > term {
             term = newTerm
+            ticksWithoutHeartbeat = 0
             vote = 0
         }
         leader = nil

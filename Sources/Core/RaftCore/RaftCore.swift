@@ -75,6 +75,8 @@ package struct RaftCore: Sendable {
     // Time, in ticks.
     var electionElapsed = 0
     var heartbeatElapsed = 0
+    /// How long this member has followed the leader of this term without a heartbeat.
+    var ticksWithoutHeartbeat = 0
     var randomizedElectionTicks = 0
     var random: SeededGenerator
 
@@ -176,10 +178,12 @@ package struct RaftCore: Sendable {
         case .voteResponse(let response):
             countVote(response, from: from, term: message.term)
         case .append(let request):
+            if isLeaderStalled { return }
             try follow(from)
             try acceptAppend(request)
         case .heartbeat(let commit, let round):
             try follow(from)
+            ticksWithoutHeartbeat = 0
             try acceptHeartbeat(commit: commit, round: round)
         case .snapshot(let metadata):
             try follow(from)
