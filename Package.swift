@@ -92,10 +92,14 @@ let package = Package(
 
         // Transport: connections to clients and to other members.
         .target(
+            name: "MoonraftDNS",
+            dependencies: ["CMoonraftSupport", nio, nioLocks, nioPosix],
+            path: "Sources/Transport/DNS"),
+        .target(
             name: "MoonraftPeering",
             dependencies: [
-                "CMoonraftSupport", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftDNS", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),
         .target(
@@ -134,8 +138,8 @@ let package = Package(
         .target(
             name: "MoonraftPluginSinks",
             dependencies: [
-                "CMoonraftSupport", "MoonraftCryptography", "MoonraftLogging", "MoonraftRPC", "MoonraftStorage",
-                "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftLogging", "MoonraftRPC",
+                "MoonraftStorage", "MoonraftTLS", "MoonraftText", deque, nio, nioHTTP1, nioPosix,
             ],
             path: "Sources/Plugins/Sinks",
             swiftSettings: hotPathSettings),
@@ -237,6 +241,8 @@ let package = Package(
             name: "MoonraftCryptographyTests",
             dependencies: ["MoonraftCryptography", "MoonraftText"],
             path: "Tests/CryptographyTests"),
+        .testTarget(
+            name: "MoonraftDNSTests", dependencies: ["MoonraftDNS", nio, nioLocks, nioPosix], path: "Tests/DNSTests"),
         .testTarget(name: "MoonraftKVCodecTests", dependencies: ["MoonraftKVCodec"], path: "Tests/KVCodecTests"),
         .testTarget(
             name: "MoonraftLoggingTests", dependencies: ["MoonraftLogging", logging], path: "Tests/LoggingTests"),
@@ -264,8 +270,8 @@ let package = Package(
         .testTarget(
             name: "MoonraftPeeringTests",
             dependencies: [
-                "CMoonraftSupport", "MoonraftPeering", "MoonraftRaftCore", "MoonraftReplica", "MoonraftStateMachine",
-                "MoonraftStorage", "MoonraftTLS", nio, nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftDNS", "MoonraftPeering", "MoonraftRaftCore", "MoonraftReplica",
+                "MoonraftStateMachine", "MoonraftStorage", "MoonraftTLS", nio, nioLocks, nioPosix,
             ],
             path: "Tests/PeeringTests"),
         .testTarget(

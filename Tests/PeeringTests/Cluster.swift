@@ -14,6 +14,7 @@ final class RecordingInbox: PeerInbox {
     struct Seen: Sendable {
         var messages: [PeerMessage] = []
         var calls = 0
+        var signsOfLife: [NodeID] = []
         var reachable: [NodeID] = []
         var unreachable: [NodeID] = []
         var snapshots: [(Message, String, NodeID)] = []
@@ -39,6 +40,7 @@ final class RecordingInbox: PeerInbox {
             seen.calls += 1
         }
     }
+    func receiving(from id: NodeID) { seen.withLockedValue { $0.signsOfLife.append(id) } }
     func introduced(_ hello: PeerHello) {
         seen.withLockedValue { $0.hellos.append(hello) }
         guard let handshake = hello.handshake else { return }

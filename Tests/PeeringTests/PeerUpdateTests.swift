@@ -33,6 +33,7 @@ private final class Host: PeerInbox {
     func removedFromCluster(_ text: String) { seen.withLockedValue { $0.removals += 1 } }
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: clusterID, members: [], version: "") }
     func received(_ messages: [PeerMessage], from: NodeID) {}
+    func receiving(from id: NodeID) {}
     func peerUnreachable(_ id: NodeID) {}
     func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}

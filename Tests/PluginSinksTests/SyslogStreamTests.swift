@@ -24,7 +24,7 @@ import Testing
         options.timeout = isReading ? 60 : 1
         let stream = SyslogStream(
             "127.0.0.1", try #require(server.localAddress?.port), isSecure: false,
-            try Dialer(on: loop, options, threads: .init(count: 1)))
+            try Dialer(on: loop, options, threads: .init(count: 1), resolver: .init { _ in }))
         defer { loop.execute { stream.close() } }
         // More than the server's buffer takes, and less than that of the sender.
         let batch = ExportBatch(bytes: [UInt8](repeating: 0x78, count: 20_000) + [0x0A], count: 1)

@@ -64,7 +64,7 @@ import Testing
         let port = try #require(server.localAddress?.port)
         var target = WebhookTarget(url: try SinkURL("http://127.0.0.1:\(port)/in"))
         target.delivery.timeout = 60
-        let dialer = try Dialer(on: loop, target.delivery, threads: .init(count: 1))
+        let dialer = try Dialer(on: loop, target.delivery, threads: .init(count: 1), resolver: .init { _ in })
         #expect(dialer.timeout == .seconds(60))
         let transport = WebhookTransport(target, dialer)
         defer { loop.execute { transport.close() } }

@@ -58,6 +58,7 @@ private final class AgreeingInbox: PeerInbox {
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: 1, members: [], version: "1.2.3") }
     func received(_ messages: [PeerMessage], from: NodeID) {}
     func peerReachable(_ id: NodeID) {}
+    func receiving(from id: NodeID) {}
     func peerUnreachable(_ id: NodeID) {}
     func receivedHello(_ peer: PeerIdentity) {}
     func removedFromCluster(_ text: String) {}

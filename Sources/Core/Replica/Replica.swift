@@ -164,6 +164,9 @@ package final class Replica {
         case .commitToBackend(let waiter): commitToBackend(waiter)
         case .defragment(let waiter): defragment(waiter)
         case .received(let message): receive(message, now: now)
+        case .receiving(let peer):
+            noteHeard(peer, now)
+            raft.receiving(from: peer)
         case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
             unreachable.removeAll { $0 == peer }

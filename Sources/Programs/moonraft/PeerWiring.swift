@@ -148,6 +148,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     func received(_ messages: [PeerMessage], from: NodeID) { node.received(messages, turns) }
 
+    func receiving(from id: NodeID) { node.receiving(from: id) }
+
     func introduced(_ hello: PeerHello) { node.receivedHello(hello) }
 
     // The transport logs connections itself.

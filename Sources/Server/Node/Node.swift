@@ -228,6 +228,9 @@ package final class Node: Sendable {
         }
     }
 
+    /// A part of a message has arrived from a peer. If the mailbox is full, this sign of life is dropped.
+    package func receiving(from id: NodeID) { _ = mailbox.offer(.receiving(from: id)) }
+
     /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.respond`.
     package func receivedHello(_ hello: PeerHello) { mailbox.post(.receivedHello(hello)) }
 

@@ -12,6 +12,8 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         /// The host is checking the peer's data directory.
         case deciding(Hello, handshake: UInt64)
         case messages
+        /// Carries the messages that overtake those of the peer's first connection (`ControlLink`).
+        case control
         case snapshot(SnapshotReceiver)
         /// This side is done. The other side closes the connection, or the sweep does.
         case ending(since: NIODeadline)
@@ -35,6 +37,10 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     /// The messages of the current read.
     private var arrived: [PeerMessage] = []
     private var countedBytes = 0
+    /// The peer's control connection. It ends with this one.
+    private weak var control: PeerConnection?
+    private var lastPongAt = NIODeadline.now()
+    private var lastSignOfLifeAt = NIODeadline.distantPast
 
     init(hub: PeerHub) { self.hub = hub }
 
@@ -42,7 +48,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     var isPending: Bool {
         switch state {
         case .handshaking, .deciding, .ending: true
-        case .messages, .snapshot, .closed: false
+        case .messages, .control, .snapshot, .closed: false
         }
     }
 
@@ -53,11 +59,9 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     ) {
         switch (state, kind) {
         case (.handshaking, .hello): receivedHello(payload, connection)
-        case (.messages, .message): receivedMessage(payload, connection)
+        case (.messages, .message), (.control, .message): receivedMessage(payload, connection)
         case (.messages, .hello): receivedRepeatedHello(payload, connection)
-        case (.messages, .ping):
-            // Do not queue pongs for a peer that does not read them.
-            if payload.count == 8, connection.isWritable { connection.send(.pong, Array(payload)) }
+        case (.messages, .ping), (.control, .ping): if payload.count == 8 { pong(Array(payload), connection) }
         case (.snapshot(let receiver), _): receiver.received(kind, payload)
         default: violation("unexpected frame of kind \(kind)", connection)
         }
@@ -91,6 +95,20 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         hub.counters(peerID)?.add(.receivedBytes, connection.bytesReceived - countedBytes)
         countedBytes = connection.bytesReceived
         deliver()
+        guard case .messages = state else { return }
+        let readAt = connection.lastReadAt
+        // The peer's ping is stuck behind data. Show it that the data arrives.
+        if lastPongAt + context.configuration.pingInterval * 2 <= readAt { pong([], connection) }
+        if connection.isInsideMessage, lastSignOfLifeAt + context.configuration.signOfLifeInterval <= readAt {
+            lastSignOfLifeAt = readAt
+            context.inbox.receiving(from: peerID)
+        }
+    }
+
+    private func pong(_ payload: [UInt8], _ connection: PeerConnection) {
+        lastPongAt = connection.lastReadAt
+        // Do not queue pongs for a peer that does not read them.
+        if connection.isWritable { connection.send(.pong, payload) }
     }
 
     private func deliver() {
@@ -133,7 +151,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             }
             return reject(error, purpose: hello.purpose, hello.sender.memberID)
         }
-        if hello.purpose == .lookup { return welcome(hello, connection) }
+        if hello.purpose == .lookup || hello.purpose == .control { return welcome(hello, connection) }
         state = .deciding(hello, handshake: hub.ask(hello, for: self))
     }
 
@@ -178,10 +196,23 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
         case .messages:
             peerID = sender
             state = .messages
+            lastPongAt = .now()
+            welcome.acceptsControl = true
             connection.maxFrameBytes = context.configuration.maxFrameBytes
             hub.messagesBegin(from: hello.sender, on: self)
             connection.send(.welcome, welcome.encoded())
             context.inbox.receivedHello(hello.sender)
+        case .control:
+            // The host has checked the data directory of this very process for its first connection.
+            guard let first = hub.sender(sender), first.run == run, case .messages = first.state else {
+                let text = "\(hello.sender.description) has no connection for messages"
+                return reject(Rejection(code: .waiting, message: text), purpose: hello.purpose, sender)
+            }
+            first.control?.close("replaced by a newer connection")
+            first.control = connection
+            peerID = sender
+            state = .control
+            connection.send(.welcome, welcome.encoded())
         case .snapshot:
             peerID = sender
             connection.maxFrameBytes = context.configuration.maxSnapshotFrameBytes
@@ -239,6 +270,10 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             } else if let since = strangeSince, since + context.configuration.removalGrace <= now {
                 dismiss(connection)
             }
+        case .control:
+            if connection.lastReadAt + context.configuration.idleTimeout <= now {
+                connection.close("nothing arrived for too long")
+            }
         case .snapshot(let receiver): receiver.sweep(now: now)
         case .ending(let since):
             if since + context.configuration.handshakeTimeout <= now { connection.close("ended") }
@@ -248,6 +283,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
 
     /// Informs a former member about its removal, after it had time to learn this from the log.
     private func dismiss(_ connection: PeerConnection) {
+        control?.close("no longer a member")
         guard let peerID, context.directory.removed.contains(peerID) else {
             return connection.close("no longer a member")
         }
@@ -276,9 +312,11 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             if connection.isClosedHere, !context.isClosed {
                 context.note(.warning, "closed the connection from member \(hex(peerID ?? 0)): \(reason)")
             }
+        case .control: deliver()
         case .snapshot(let receiver): receiver.closed(reason)
         case .ending, .closed: break
         }
+        control?.close(reason)
         state = .closed
         self.connection = nil
         hub.ended(self)

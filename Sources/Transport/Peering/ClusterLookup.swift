@@ -1,6 +1,8 @@
 // Lets a member without data ask an existing cluster for its members, before anything else runs.
 
+import MoonraftDNS
 import MoonraftRaftCore
+import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
 
@@ -15,8 +17,8 @@ package struct ClusterLookupError: Error, CustomStringConvertible, Sendable {
     }
 }
 
-/// Asks the members at `urls` one after the other and returns the first response. Waits up to `timeout` for each. Do
-/// not call it on an event loop.
+/// Asks the members at `urls` one after the other, in the order in which their names resolve, and returns the first
+/// response. Waits up to `timeout` for each connection and its response. Do not call it on an event loop.
 ///
 /// - Parameter identity: what is known about this member. Its cluster id and member id may be 0.
 package func lookupCluster(
@@ -28,9 +30,15 @@ package func lookupCluster(
     defer { group.shutdownGracefully { _ in } }
     let loop = group.next()
     var attempts: [String] = []
-    for url in urls {
+    var names = configuration.names
+    names.timeout = nameTimeout
+    // The error has the reason for each URL, so the resolver need not report.
+    let resolver = HostResolver(names) { _ in }
+    defer { resolver.cancel() }
+    for next in resolveAll(urls, with: resolver, loop: loop) {
+        guard let (url, resolved) = try? next.wait() else { continue }
         let dialog = LookupExchange(identity: identity, result: loop.makePromise())
-        let connected = dialPeer(url, loop: loop, configuration: configuration)
+        let connected = resolved.flatMap { dialPeer($0, loop: loop, configuration: configuration) }
         connected.whenComplete { result in
             switch result {
             case .success(let connection): dialog.begin(connection)
@@ -46,6 +54,23 @@ package func lookupCluster(
         }
     }
     throw ClusterLookupError(attempts: attempts)
+}
+
+/// How long a lookup waits for a name. Nothing else can be done meanwhile, and the system needs 5 s to pass over a name
+/// server that does not respond.
+private let nameTimeout = TimeAmount.seconds(15)
+
+/// Resolves all URLs at once. The first of the returned futures gets the URL that completes first, and so on.
+private func resolveAll(
+    _ urls: [String], with resolver: HostResolver, loop: any EventLoop
+) -> [EventLoopFuture<(String, EventLoopFuture<ResolvedPeer>)>] {
+    let places = urls.map { _ in loop.makePromise(of: (String, EventLoopFuture<ResolvedPeer>).self) }
+    let free = NIOLockedValueBox(places[...])
+    for url in urls {
+        let resolved = resolvePeer(url, with: resolver, loop: loop)
+        resolved.whenComplete { _ in free.withLockedValue { $0.removeFirst() }.succeed((url, resolved)) }
+    }
+    return places.map(\.futureResult)
 }
 
 private struct LookupFailure: Error, CustomStringConvertible {

@@ -3,7 +3,7 @@
 //   offset 0   "MRPEER"
 //   offset 6   protocol version, 2 bytes little endian, currently 1
 //   offset 8…  a protobuf message, so that later versions can add to it:
-//              1 purpose (1 messages, 2 snapshot, 3 lookup)   2 cluster id   3 sender's member id
+//              1 purpose (1 messages, 2 snapshot, 3 lookup, 4 control)   2 cluster id   3 sender's member id
 //              4 target's member id   5 sender's name   6 sender's peer URLs*   7 product version
 //              8 lowest product version   9 cluster token   10 plugin digest
 //              14 incarnation of the data directory   15 random number of this run of the process
@@ -13,6 +13,7 @@
 //              rejection: 12 code   13 text
 //              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
 //              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
+//              welcome to messages: 24 accepts a control connection
 
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -20,7 +21,7 @@ import MoonraftReplica
 import MoonraftStateMachine
 
 /// The purpose of a connection.
-enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup }
+enum PeerPurpose: UInt64 { case messages = 1, snapshot, lookup, control }
 
 /// Why a connection is refused. The numbers are part of the protocol.
 enum RejectionCode: UInt64 {
@@ -95,6 +96,7 @@ struct Hello: Equatable {
     var targetID: NodeID
     var members: [Member] = []
     var rejection: Rejection?
+    var acceptsControl = false
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 256)
@@ -121,6 +123,7 @@ struct Hello: Equatable {
         for feed in sender.feeds { writer.string(21, feed) }
         for rate in sender.rates { writer.string(22, rate) }
         for backup in sender.backups { writer.string(23, backup) }
+        writer.bool(24, acceptsControl)
         if let rejection {
             writer.uint64(12, rejection.code?.rawValue ?? 0)
             writer.string(13, rejection.message)
@@ -161,6 +164,7 @@ extension Hello {
         var members: [Member] = []
         var code: UInt64 = 0
         var text = ""
+        var acceptsControl = false
         var reader = ProtoReader(fields)
         while let tag = try reader.next() {
             switch tag.field {
@@ -184,6 +188,7 @@ extension Hello {
             case 16: sender.peerInfo.isWaiting = try reader.bool(tag)
             case 18: sender.peerInfo.newestCommand = UInt8(clamping: try reader.uint64(tag))
             case 19: sender.peerInfo.membershipIndex = try reader.uint64(tag)
+            case 24: acceptsControl = try reader.bool(tag)
             case 17:
                 guard try sender.peerInfo.incarnations.take(try reader.slice(tag)) else { throw Malformed() }
             case 20:
@@ -205,6 +210,7 @@ extension Hello {
         self.init(
             purpose: purpose, sender: sender, targetID: target, members: members,
             rejection: isRejection ? Rejection(code: RejectionCode(rawValue: code), message: text) : nil)
+        self.acceptsControl = acceptsControl
     }
 
     private static func text(_ reader: inout ProtoReader, _ tag: ProtoTag) throws -> String {

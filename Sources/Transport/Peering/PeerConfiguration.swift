@@ -1,5 +1,6 @@
 // The limits and timeouts of the peer transport, and what happens when they are reached.
 
+import MoonraftDNS
 import NIOCore
 
 /// The limits of a `PeerTransport`.
@@ -14,7 +15,9 @@ package struct PeerConfiguration: Sendable {
     /// Longest time from accepting or connecting until the end of the handshake. After that the connection is
     /// closed.
     package var handshakeTimeout = TimeAmount.seconds(5)
+    /// Longest time for a connection to a known address. The lookup of a host name has its own limit.
     package var connectTimeout = TimeAmount.seconds(3)
+    package var names = HostResolver.Configuration()
     /// If a new member has not been reached after this time, this is reported.
     package var firstContactGrace = TimeAmount.seconds(10)
     /// The maximum number of accepted connections with an unfinished handshake. Further ones are closed at once.
@@ -35,7 +38,13 @@ package struct PeerConfiguration: Sendable {
     /// Encoding pauses when this many encoded bytes wait for the socket.
     package var writeHighWaterBytes = 1 << 20
 
-    /// How often the round-trip time is measured, and after how long without a response the dialling side closes the
+    /// While more than this many bytes are queued or under way to a peer, heartbeats, votes and responses take the
+    /// control connection.
+    package var maxBacklogBytes = 64 << 10
+    /// How often the host learns that a long message is still arriving. Far below any useful election timeout.
+    package var signOfLifeInterval = TimeAmount.milliseconds(20)
+
+    /// How often the round-trip time is measured, and after how long without any input the dialling side closes the
     /// connection.
     package var pingInterval = TimeAmount.seconds(1)
     package var pingTimeout = TimeAmount.seconds(5)

@@ -39,7 +39,7 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     private(set) var securityRejection: String?
     private var isPaused: Bool
     private var readIsPending = false
-    private var address: SocketAddress?
+    private(set) var address: SocketAddress?
 
     /// Without an owner, nothing is read until `attach`.
     init(owner: (any PeerConnectionOwner)?, maxFrameBytes: Int) {
@@ -63,6 +63,11 @@ final class PeerConnection: ChannelInboundHandler, @unchecked Sendable {
     var remoteHost: String { address?.ipAddress ?? "?" }
 
     var isOpen: Bool { context != nil && closeReason == nil && failure == nil && securityRejection == nil }
+
+    /// Whether the first bytes of a message have arrived, and the rest is still missing.
+    var isInsideMessage: Bool {
+        input.getInteger(at: input.readerIndex + Frame.headerBytes - 1, as: UInt8.self) == FrameKind.message.rawValue
+    }
 
     var isWritable: Bool { isOpen && context?.channel.isWritable == true }
 

@@ -1,6 +1,7 @@
 // What all connections of the transport share: settings, this member's identity, the membership, and the host's
 // callbacks.
 
+import MoonraftDNS
 import MoonraftRaftCore
 import MoonraftReplica
 import NIOCore
@@ -12,6 +13,7 @@ final class PeerContext: @unchecked Sendable {
     let configuration: PeerConfiguration
     let inbox: any PeerInbox
     let queues: PeerQueues
+    let resolver: HostResolver
     /// One thread for snapshot files. It runs its jobs in order.
     let disk: NIOThreadPool
     let snapshotDirectory: String
@@ -34,6 +36,7 @@ final class PeerContext: @unchecked Sendable {
         self.configuration = configuration
         self.inbox = inbox
         self.queues = queues
+        resolver = HostResolver(configuration.names) { inbox.note($0.isFailure ? .warning : .info, $0.description) }
         self.disk = disk
         self.snapshotDirectory = snapshotDirectory
     }
@@ -49,7 +52,9 @@ final class PeerContext: @unchecked Sendable {
     }
 
     func dial(_ url: String) -> EventLoopFuture<PeerConnection>.Isolated {
-        dialPeer(url, loop: loop, configuration: configuration).assumeIsolated()
+        resolvePeer(url, with: resolver, loop: loop)
+            .flatMap { [loop, configuration] in dialPeer($0, loop: loop, configuration: configuration) }
+            .assumeIsolated()
     }
 
     /// Sends the dialler's first frame.

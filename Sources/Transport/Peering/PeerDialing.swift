@@ -1,13 +1,27 @@
+import MoonraftDNS
 import NIOCore
 import NIOPosix
 
-/// Dials one URL. The future belongs to `loop` and succeeds with a connection that has no owner yet.
-func dialPeer(
-    _ url: String, loop: any EventLoop, configuration: PeerConfiguration
-) -> EventLoopFuture<PeerConnection> {
+/// A peer URL with the addresses of its host.
+struct ResolvedPeer: Sendable {
+    let endpoint: PeerEndpoint
+    let addresses: [SocketAddress]
+}
+
+func resolvePeer(_ url: String, with resolver: HostResolver, loop: any EventLoop) -> EventLoopFuture<ResolvedPeer> {
     guard let endpoint = PeerEndpoint(url: url) else {
         return loop.makeFailedFuture(InvalidPeerURL(url: url))
     }
+    return resolver.resolve(endpoint.host, port: endpoint.port, on: loop).map {
+        ResolvedPeer(endpoint: endpoint, addresses: $0)
+    }
+}
+
+/// Dials one URL. The future belongs to `loop` and succeeds with a connection that has no owner yet.
+func dialPeer(
+    _ peer: ResolvedPeer, loop: any EventLoop, configuration: PeerConfiguration
+) -> EventLoopFuture<PeerConnection> {
+    let endpoint = peer.endpoint
     return ClientBootstrap(group: loop)
         .connectTimeout(configuration.connectTimeout)
         .channelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -23,7 +37,7 @@ func dialPeer(
                     PeerConnection(owner: nil, maxFrameBytes: configuration.maxHandshakeBytes))
             }
         }
-        .connect(host: endpoint.host, port: endpoint.port)
+        .connect(host: endpoint.host, port: endpoint.port, at: peer.addresses, on: loop)
         .flatMapThrowing { channel in
             try channel.pipeline.syncOperations.handler(type: PeerConnection.self)
         }

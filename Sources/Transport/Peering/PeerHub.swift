@@ -1,6 +1,7 @@
 // The parts of the transport that run on its event loop: links, accepted connections, running snapshot transfers,
 // the membership, and the timer that ends operations that take too long.
 
+import MoonraftDNS
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStateMachine
@@ -106,6 +107,9 @@ final class PeerHub: @unchecked Sendable {
 
     func counters(_ id: NodeID) -> PeerCounters? { links[id]?.counters }
 
+    /// The connection on which a peer sends its messages.
+    func sender(_ id: NodeID) -> AcceptedConnection? { senders[id] }
+
     // MARK: Accepting
 
     func accept(_ channel: any Channel, isSecure: Bool) throws {
@@ -178,6 +182,10 @@ final class PeerHub: @unchecked Sendable {
         let id = peer.memberID
         loggedRejections[id] = nil
         rivals[id] = nil
+        // After a restart, this may be all that this member can learn about the peer's address while DNS is down.
+        if let address = connection.connection?.address {
+            for host in context.directory.hosts(of: id) { context.resolver.suggest(address, for: host) }
+        }
         // The peer is running, so dial it now instead of waiting for the next attempt.
         links[id]?.heard(peer.peerURLs)
         links[id]?.hurry()
@@ -247,6 +255,7 @@ final class PeerHub: @unchecked Sendable {
     /// Closes everything. `ended` succeeds once all connections are gone.
     func close(_ ended: EventLoopPromise<Void>) {
         context.isClosed = true
+        defer { context.resolver.cancel() }
         sweeper?.cancel()
         sweeper = nil
         for link in links.values {

@@ -11,6 +11,8 @@ package protocol PeerInbox: AnyObject, Sendable {
     /// Handles the messages of one read, in the order in which they were sent. `from` is the authenticated sender
     /// and the sender of every message; `to` is always this member.
     func received(_ messages: [PeerMessage], from: NodeID)
+    /// A part of a message has arrived. Called at most once per `PeerConfiguration.signOfLifeInterval` and peer.
+    func receiving(from id: NodeID)
     /// Handles a peer's Hello or its response to this member's Hello. If the Hello has a handshake number, it waits for
     /// `PeerTransport.respond`.
     func introduced(_ hello: PeerHello)

@@ -47,8 +47,14 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     private var reportedDrops = false
     /// Whether this member's Hello has changed since the current handshake began.
     private var owesHello = false
-    private var pingSentAt: NIODeadline?
-    private var nextPingAt = NIODeadline.now()
+    private var pinger = Pinger()
+    /// The size of the messages that were encoded after the last ping, and of those that its pong will confirm.
+    private var bytesSincePing = 0
+    private var bytesBeforePing = 0
+    /// The URL of the current connection.
+    private var url = ""
+    /// Exists while the connection is open, unless the peer is too old for it.
+    private var control: ControlLink?
 
     init(_ member: Member, context: PeerContext) {
         id = member.id
@@ -103,6 +109,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         guard case .waiting = state else { return }
         guard let url = addresses.next else { return failed("it has no peer URL") }
         state = .dialling
+        self.url = url
         context.dial(url).whenComplete { [self] result in
             guard case .dialling = state else {
                 // The link was stopped in the meantime.
@@ -172,7 +179,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         switch (kind, state) {
         case (.welcome, .handshaking): welcomed(payload, connection)
         case (.rejection, .handshaking), (.rejection, .open): rejected(payload, connection)
-        case (.pong, .open): receivedPong(payload)
+        case (.pong, .open): receivedPong(payload, connection)
         default: connection.close("unexpected frame of kind \(kind)")
         }
     }
@@ -198,8 +205,11 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
                 .peerBack(name, after: UInt64(max(0, (openedAt - downSince).nanoseconds))))
         }
         reportedRejection = nil
-        pingSentAt = nil
-        nextPingAt = .now()
+        pinger = Pinger()
+        bytesSincePing = 0
+        if (try? Hello(decoding: payload, isRejection: false))?.acceptsControl == true {
+            control = ControlLink(url: url, counters: counters, context: context)
+        }
         counters.set(.isActive, 1)
         failuresAtOpen = counters.sentFailures
         reportedDrops = false
@@ -238,13 +248,22 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         connection.close(text)
     }
 
-    private func receivedPong(_ payload: UnsafeRawBufferPointer) {
-        guard let sent = pingSentAt,
-            payload.elementsEqual(littleEndianBytes(sent.uptimeNanoseconds))
-        else { return }
-        pingSentAt = nil
-        let nanoseconds = (NIODeadline.now() - sent).nanoseconds
-        counters.roundTrip.observe(nanoseconds: UInt64(max(0, nanoseconds)))
+    private func receivedPong(_ payload: UnsafeRawBufferPointer, _ connection: PeerConnection) {
+        guard let nanoseconds = pinger.pong(payload, at: .now()) else { return }
+        context.queues.confirmed(id, bytes: bytesBeforePing)
+        // Here a ping also measures the data before it, so the control connection has the better figure.
+        if control?.isOpen != true { counters.roundTrip.observe(nanoseconds: nanoseconds) }
+        if needsConfirmation { ping(connection, now: .now()) }
+    }
+
+    /// Whether so much was sent that a ping should find out when the peer has read it.
+    private var needsConfirmation: Bool {
+        control != nil && !pinger.isWaiting && bytesSincePing > context.configuration.maxBacklogBytes
+    }
+
+    private func ping(_ connection: PeerConnection, now: NIODeadline) {
+        (bytesBeforePing, bytesSincePing) = (bytesSincePing, 0)
+        connection.send(.ping, pinger.ping(at: now, interval: context.configuration.pingInterval))
     }
 
     func closed(_ connection: PeerConnection, reason: String) {
@@ -274,6 +293,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
     /// Drops the waiting messages. They may be outdated when the peer returns, and the replica is notified that the
     /// peer is unreachable.
     private func lost() {
+        control?.stop()
+        control = nil
         context.queues.close(id)
         sending = []
         nextToSend = 0
@@ -287,6 +308,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
 
     /// Encodes waiting messages as long as the socket accepts them.
     func flush() {
+        control?.flush()
         guard case .open(let connection) = state, connection.isWritable else { return }
         let arrived = context.queues.take(id)
         if nextToSend == sending.count {
@@ -315,7 +337,8 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
             sending = []
             nextToSend = 0
         }
-        connection.flush()
+        bytesSincePing += encodedBytes
+        if needsConfirmation { ping(connection, now: .now()) } else { connection.flush() }
     }
 
     /// The size of the next chunk's frames, so that its buffer need not grow.
@@ -341,15 +364,13 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
                 reportedDrops = true
                 context.note(.warning, "messages to member \(hex(id)) are dropped: the connection does not keep up")
             }
-            if let sent = pingSentAt {
-                if sent + context.configuration.pingTimeout <= now {
-                    connection.close("no sign of life")
-                }
-            } else if nextPingAt <= now {
-                pingSentAt = now
-                nextPingAt = now + context.configuration.pingInterval
-                connection.send(.ping, littleEndianBytes(now.uptimeNanoseconds))
+            let timeout = context.configuration.pingTimeout
+            if pinger.hasTimedOut(at: now, lastReadAt: connection.lastReadAt, timeout: timeout) {
+                connection.close("no sign of life")
+            } else if pinger.isDue(at: now) {
+                ping(connection, now: now)
             }
+            control?.sweep(now: now)
         case .waiting, .dialling, .stopped: break
         }
     }

@@ -20,6 +20,10 @@ final class PeerQueues: Sendable {
         /// Number and size of all messages that are not encoded yet, taken or not.
         var messages = 0
         var bytes = 0
+        /// The size of the encoded messages that the peer is not known to have read.
+        var unconfirmedBytes = 0
+        /// Messages for the control connection that the event loop has not taken yet; nil without that connection.
+        var control: [Queued]?
     }
 
     fileprivate struct State {
@@ -31,12 +35,14 @@ final class PeerQueues: Sendable {
     private let maxMessages: Int
     private let maxBytes: Int
     private let maxMessageBytes: Int
+    private let maxBacklogBytes: Int
 
     init(_ configuration: PeerConfiguration) {
         maxMessages = configuration.maxQueuedMessages
         maxBytes = configuration.maxQueuedBytes
         // The frame's kind takes one byte.
         maxMessageBytes = configuration.maxFrameBytes - 1
+        maxBacklogBytes = configuration.maxBacklogBytes
     }
 
     /// Queues messages. Drops and counts messages for which there is no room. A message larger than the limit in
@@ -47,9 +53,9 @@ final class PeerQueues: Sendable {
         state.withLockedValue { state in
             var hasQueued = false
             for message in messages {
-                if state.queues[message.to]?.push(message, maxMessages, maxBytes, maxMessageBytes) == true {
-                    hasQueued = true
-                }
+                let isQueued = state.queues[message.to]?.push(
+                    message, maxMessages, maxBytes, maxMessageBytes, maxBacklogBytes)
+                if isQueued == true { hasQueued = true }
             }
             guard hasQueued, !state.isScheduled else { return false }
             state.isScheduled = true
@@ -70,6 +76,30 @@ final class PeerQueues: Sendable {
         state.withLockedValue { state in
             state.queues[id]?.messages -= messages
             state.queues[id]?.bytes -= bytes
+            state.queues[id]?.unconfirmedBytes += bytes
+        }
+    }
+
+    /// Records that the peer has read this many of the encoded bytes.
+    func confirmed(_ id: NodeID, bytes: Int) {
+        state.withLockedValue { $0.queues[id]?.unconfirmedBytes -= bytes }
+    }
+
+    /// Takes all messages for the control connection of one peer.
+    func takeControl(_ id: NodeID) -> [Queued] {
+        state.withLockedValue { state in
+            guard let taken = state.queues[id]?.control, !taken.isEmpty else { return [] }
+            state.queues[id]?.control = []
+            return taken
+        }
+    }
+
+    /// Starts or ends the use of a peer's control connection. Messages that wait for it count as failed.
+    func setControl(_ id: NodeID, isOpen: Bool) {
+        state.withLockedValue { state in
+            guard let queue = state.queues[id] else { return }
+            queue.counters.addDropped(queue.control?.count ?? 0)
+            state.queues[id]?.control = isOpen ? [] : nil
         }
     }
 
@@ -86,7 +116,7 @@ final class PeerQueues: Sendable {
     func close(_ id: NodeID) {
         state.withLockedValue { state in
             guard let queue = state.queues[id] else { return }
-            queue.counters.addDropped(queue.messages)
+            queue.counters.addDropped(queue.messages + (queue.control?.count ?? 0))
             state.queues[id] = Queue(counters: queue.counters)
         }
     }
@@ -107,7 +137,7 @@ extension PeerQueues.Queue {
     }
 
     fileprivate mutating func push(
-        _ message: PeerMessage, _ maxMessages: Int, _ maxBytes: Int, _ maxMessageBytes: Int
+        _ message: PeerMessage, _ maxMessages: Int, _ maxBytes: Int, _ maxMessageBytes: Int, _ maxBacklogBytes: Int
     ) -> Bool {
         // A snapshot message is sent with its file, on a separate connection.
         if case .raft(let raft) = message, case .snapshot = raft.body {
@@ -115,6 +145,14 @@ extension PeerQueues.Queue {
             return false
         }
         let size = message.encodedSizeBound
+        if bytes + unconfirmedBytes > maxBacklogBytes, message.mayOvertake, let count = control?.count {
+            guard count < maxMessages else {
+                counters.addDropped(1)
+                return false
+            }
+            control?.append(PeerQueues.Queued(message: message, size: size))
+            return true
+        }
         let hasRoom = messages < maxMessages && (bytes + size <= maxBytes || messages == 0)
         guard isOpen, hasRoom, size <= maxMessageBytes else {
             counters.addDropped(1)
@@ -124,5 +162,22 @@ extension PeerQueues.Queue {
         messages += 1
         bytes += size
         return true
+    }
+}
+
+extension PeerMessage {
+    /// Whether the message is small and does not depend on earlier ones.
+    ///
+    /// A heartbeat carries no commit index beyond what its receiver has acknowledged, and a read waits until its index
+    /// is applied. But appends continue each other, a leader drops a request that arrives after a later one, and the
+    /// target of `timeoutNow` needs the entries that were sent before.
+    var mayOvertake: Bool {
+        guard case .raft(let message) = self else { return false }
+        switch message.body {
+        case .append, .snapshot, .timeoutNow: return false
+        case .heartbeat, .heartbeatResponse, .appendResponse, .voteRequest, .voteResponse, .newerTerm, .readRequest,
+            .readResponse:
+            return true
+        }
     }
 }

@@ -113,9 +113,9 @@ package final class PeerTransport: Sendable {
         loop.execute { [hub] in hub.updateIdentity { $0.backups = backups } }
     }
 
-    /// Sends messages in order, or drops them (`PeerConfiguration.maxQueuedMessages`). On the event loop, outside
-    /// of a channel's events, it sends them at once; on other threads it wakes the event loop at most once. Only
-    /// one thread at a time may call this.
+    /// Sends messages, or drops them (`PeerConfiguration.maxQueuedMessages`). They stay in order, except that some may
+    /// overtake a backlog (`ControlLink`). On the event loop, outside of a channel's events, it sends them at once; on
+    /// other threads it wakes the event loop at most once. Only one thread at a time may call this.
     package func send(_ messages: [PeerMessage]) {
         guard !messages.isEmpty, queues.push(messages) else { return }
         if loop.inEventLoop {

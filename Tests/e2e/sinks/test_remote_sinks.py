@@ -70,6 +70,14 @@ def recipe(directory, url):
     return path
 
 
+@pytest.mark.parametrize("url", ["http://nowhere.invalid/in", "udp://nowhere.invalid"])
+def test_a_name_that_does_not_resolve_is_logged(tmp_path, binary, url):
+    member = started(tmp_path, **{"url" if url.startswith("http") else "syslog": url})
+    put(member, ["/config/a"])
+    eventually(lambda: 'msg="cannot resolve nowhere.invalid' in member.log_text(), 20)
+    member.stop()
+
+
 def test_three_members_send_every_change_once(tmp_path, binary):
     with Webhook() as hook, Cluster(
             tmp_path, flags=[*FLAGS, "--config", str(recipe(tmp_path, hook.url))]) as cluster:

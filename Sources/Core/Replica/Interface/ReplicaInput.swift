@@ -29,6 +29,8 @@ package enum ReplicaInput: Sendable {
     case defragment(any ResponseWaiter)
     /// A message from a peer. The transport has authenticated the sender.
     case received(PeerMessage)
+    /// A part of a message has arrived from a peer.
+    case receiving(from: NodeID)
     /// A peer has sent its Hello, or has responded to this member's Hello.
     case receivedHello(PeerHello)
     /// A peer can be reached again.

@@ -1,4 +1,5 @@
 import Glibc
+import MoonraftDNS
 import MoonraftTLS
 import NIOCore
 import NIOPosix
@@ -9,13 +10,16 @@ struct Dialer: Sendable {
     let timeout: TimeAmount
     private let credentials: TLSCredentials
     private let threads: HandshakeThreads
+    private let resolver: HostResolver
 
     /// Reads the certificates, so that an error in them is found when the sink is opened.
     init(
-        on loop: any EventLoop, _ options: DeliveryOptions, protocols: [String] = [], threads: HandshakeThreads
+        on loop: any EventLoop, _ options: DeliveryOptions, protocols: [String] = [], threads: HandshakeThreads,
+        resolver: HostResolver
     ) throws(SinkError) {
         self.loop = loop
         self.threads = threads
+        self.resolver = resolver
         timeout = .microseconds(Int64(options.timeout * 1e6))
         credentials = try Self.credentials(options, protocols: protocols)
     }
@@ -38,6 +42,14 @@ struct Dialer: Sendable {
     func connect(
         _ host: String, _ port: Int, isSecure: Bool, _ handlers: @escaping @Sendable () -> [any ChannelHandler]
     ) -> EventLoopFuture<any Channel> {
+        resolver.resolve(host, port: port, on: loop).flatMap { addresses in
+            bootstrap(host, isSecure: isSecure, handlers).connect(host: host, port: port, at: addresses, on: loop)
+        }
+    }
+
+    private func bootstrap(
+        _ host: String, isSecure: Bool, _ handlers: @escaping @Sendable () -> [any ChannelHandler]
+    ) -> ClientBootstrap {
         ClientBootstrap(group: loop)
             .connectTimeout(timeout)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -52,7 +64,6 @@ struct Dialer: Sendable {
                     try pipeline.addHandlers(handlers())
                 }
             }
-            .connect(host: host, port: port)
     }
 
     /// A human-readable description of the error.
@@ -60,9 +71,7 @@ struct Dialer: Sendable {
         switch error {
         case let error as IOError: return String(cString: strerror(error.errnoCode))
         case let error as TLSRejection: return "TLS: \(error.description)"
-        case let all as NIOConnectionError:
-            if let first = all.connectionErrors.first { return reason(first.error) }
-            return "the host \(all.host) is unknown"
+        case let all as NIOConnectionError: return all.connectionErrors.first.map { reason($0.error) } ?? "\(all)"
         case ChannelError.connectTimeout: return "no connection in time"
         case is ChannelError: return "the connection was closed"
         default: return "\(error)"

@@ -1,3 +1,4 @@
+import MoonraftDNS
 import MoonraftLogging
 import MoonraftTLS
 import NIOCore
@@ -19,6 +20,8 @@ package final class OutboundSinks: Sendable {
     /// Started with the first sink that needs it.
     private let network = Mutex<Network?>(nil)
     private let exporters = Mutex([String: Exporter]())
+    /// One for each plugin, so its log lines name the plugin. The known addresses outlive a reload too.
+    private let resolvers = Mutex([String: HostResolver]())
 
     package init(directory: String, log: @escaping @Sendable (PluginLogEntry) -> Void) {
         self.directory = directory
@@ -31,19 +34,21 @@ package final class OutboundSinks: Sendable {
         case .webhook(let target):
             let network = start()
             let dialer = try Dialer(
-                on: network.loop, target.delivery, protocols: ["http/1.1"], threads: network.threads)
+                on: network.loop, target.delivery, protocols: ["http/1.1"], threads: network.threads,
+                resolver: resolver(of: options.owner))
             let exporter = try exporter(options, "webhook", target.delivery, network)
             exporter.start({ WebhookTransport(target, dialer) }, most: target.batch, patience: target.delivery.patience)
             return RemoteSink(exporter)
         case .syslog(let target):
             let network = start()
+            let resolver = resolver(of: options.owner)
             let exporter: Exporter
             let transport: @Sendable () -> any ExportTransport
             if case .tcp(let host, let port, let isSecure) = target.transport {
-                let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads)
+                let dialer = try Dialer(on: network.loop, target.delivery, threads: network.threads, resolver: resolver)
                 transport = { SyslogStream(host, port, isSecure: isSecure, dialer) }
             } else {
-                transport = { SyslogDatagrams(target.transport, on: network.loop) }
+                transport = { SyslogDatagrams(target.transport, on: network.loop, resolver: resolver) }
             }
             exporter = try self.exporter(options, "syslog", target.delivery, network)
             exporter.start(transport, most: Self.syslogLines, patience: target.delivery.patience)
@@ -69,6 +74,20 @@ package final class OutboundSinks: Sendable {
                 loop: MultiThreadedEventLoopGroup(numberOfThreads: 1).next(), threads: HandshakeThreads(count: 1))
             network = new
             return new
+        }
+    }
+
+    private func resolver(of plugin: String) -> HostResolver {
+        resolvers.withLock { resolvers in
+            if let known = resolvers[plugin] { return known }
+            let resolver = HostResolver { [log] event in
+                log(
+                    PluginLogEntry(
+                        plugin: plugin, level: event.isFailure ? .warning : .info, message: event.description,
+                        fields: []))
+            }
+            resolvers[plugin] = resolver
+            return resolver
         }
     }
 

@@ -1,6 +1,6 @@
 import Glibc
+import MoonraftDNS
 import NIOCore
-import NIOPosix
 
 /// Sends each message as one datagram, over UDP (RFC 5426) or to a Unix socket such as `/dev/log`. Confined to its
 /// event loop.
@@ -15,13 +15,15 @@ final class SyslogDatagrams: ExportTransport, @unchecked Sendable {
 
     private let transport: SyslogTarget.Transport
     private let loop: any EventLoop
+    private let resolver: HostResolver
     private var socket: Int32 = -1
     /// How often the connection was closed.
     private var closings = 0
 
-    init(_ transport: SyslogTarget.Transport, on loop: any EventLoop) {
+    init(_ transport: SyslogTarget.Transport, on loop: any EventLoop, resolver: HostResolver) {
         self.transport = transport
         self.loop = loop
+        self.resolver = resolver
     }
 
     deinit { if socket >= 0 { Glibc.close(socket) } }
@@ -39,17 +41,23 @@ final class SyslogDatagrams: ExportTransport, @unchecked Sendable {
     func send(_ batch: ExportBatch, _ done: @escaping (ExportOutcome) -> Void) {
         if socket >= 0 { return done(write(batch)) }
         let number = closings
-        // Resolving a host name can take seconds, so it must not run on an event loop.
-        let opened = NIOThreadPool.singleton.runIfActive(eventLoop: loop) { [transport] in Self.open(transport) }
-        opened.assumeIsolated().whenComplete { [self] result in
-            switch result {
-            case .success(.success(let socket)):
-                if number != closings { return _ = Glibc.close(socket) }
-                self.socket = socket
+        addresses().assumeIsolated().whenComplete { [self] result in
+            guard number == closings else { return }
+            do {
+                socket = try Self.open(result.get()[0])
                 done(write(batch))
-            case .success(.failure(let error)): done(.failed(error.message, after: nil))
-            case .failure(let error): done(.failed("\(error)", after: nil))
+            } catch {
+                done(.failed(Dialer.reason(error), after: nil))
             }
+        }
+    }
+
+    /// At least one address of the server.
+    private func addresses() -> EventLoopFuture<[SocketAddress]> {
+        switch transport {
+        case .unix(let path): loop.submit { [try SocketAddress(unixDomainSocketPath: path)] }
+        case .udp(let host, let port), .tcp(let host, let port, _):
+            loop.flatSubmit { [resolver, loop] in resolver.resolve(host, port: port, on: loop) }
         }
     }
 
@@ -76,31 +84,14 @@ final class SyslogDatagrams: ExportTransport, @unchecked Sendable {
     }
 
     /// A socket that is connected to the server.
-    private static func open(_ transport: SyslogTarget.Transport) -> Result<Int32, SinkError> {
-        do {
-            let address: SocketAddress
-            switch transport {
-            case .unix(let path): address = try SocketAddress(unixDomainSocketPath: path)
-            case .udp(let host, let port), .tcp(let host, let port, _):
-                address = try SocketAddress.makeAddressResolvingHost(host, port: port)
-            }
-            let family: Int32
-            switch address {
-            case .v4: family = AF_INET
-            case .v6: family = AF_INET6
-            case .unixDomainSocket: family = AF_UNIX
-            }
-            let socket = Glibc.socket(family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-            guard socket >= 0 else { return .failure(SinkError(String(cString: strerror(errno)))) }
-            let status = address.withSockAddr { connect(socket, $0, socklen_t($1)) }
-            guard status == 0 else {
-                let reason = String(cString: strerror(errno))
-                Glibc.close(socket)
-                return .failure(SinkError(reason))
-            }
-            return .success(socket)
-        } catch {
-            return .failure(SinkError("the host is unknown: \(error)"))
+    private static func open(_ address: SocketAddress) throws(IOError) -> Int32 {
+        let socket = Glibc.socket(address.protocol.rawValue, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard socket >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
+        guard address.withSockAddr({ connect(socket, $0, socklen_t($1)) }) == 0 else {
+            let error = IOError(errnoCode: errno, reason: "connect")
+            Glibc.close(socket)
+            throw error
         }
+        return socket
     }
 }
