@@ -74,7 +74,7 @@ def recipe(directory, url):
 def test_a_name_that_does_not_resolve_is_logged(tmp_path, binary, url):
     member = started(tmp_path, **{"url" if url.startswith("http") else "syslog": url})
     put(member, ["/config/a"])
-    eventually(lambda: 'msg="cannot resolve nowhere.invalid' in member.log_text(), 20)
+    eventually(lambda: '"msg":"cannot resolve nowhere.invalid' in member.log_text(), 20)
     member.stop()
 
 
