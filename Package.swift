@@ -302,8 +302,8 @@ let package = Package(
         .testTarget(
             name: "MoonraftReplicaTests",
             dependencies: [
-                "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation", "MoonraftStateMachine",
-                "MoonraftStorage",
+                "MoonraftKVCodec", "MoonraftMVCC", "MoonraftRaftCore", "MoonraftReplica", "MoonraftSimulation",
+                "MoonraftStateMachine", "MoonraftStorage",
             ],
             path: "Tests/ReplicaTests"),
         .testTarget(
@@ -322,7 +322,7 @@ let package = Package(
             path: "Tests/StateMachineTests"),
         .testTarget(
             name: "MoonraftStorageTests",
-            dependencies: ["CMoonraftSupport", "MoonraftStorage"],
+            dependencies: ["CMoonraftLMDB", "CMoonraftSupport", "MoonraftKVCodec", "MoonraftStorage"],
             path: "Tests/StorageTests"),
         .testTarget(
             name: "MoonraftTLSTests",

@@ -92,7 +92,7 @@ private final class TestThread: @unchecked Sendable {
         func value(_ number: Int) -> Int {
             account(number).withUnsafeBytes { key in
                 guard let metadata = store.metadata(inTransaction: key),
-                    let view = try? KeyValueView(store.record(of: metadata))
+                    let record = store.record(of: metadata), let view = try? KeyValueView(record)
                 else { return 0 }
                 return Int(String(decoding: view.value, as: UTF8.self)) ?? 0
             }

@@ -147,7 +147,7 @@ private struct RandomRun {
         let previous = store.put(key, value, lease: lease)
         compare(previous, expected)
         if let previous, previous.modRevision < store.transactionRevision {
-            #expect(Bytes(store.record(of: previous)) == expected?.encoded)
+            #expect(store.record(of: previous).map { Bytes($0) } == expected?.encoded)
         }
     }
 

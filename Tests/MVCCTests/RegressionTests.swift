@@ -125,12 +125,12 @@ import Testing
         put("k", "1")
         let batch = try #require(store.transact(records) { $0.put(bytes("k"), bytes("2")) })
         let event = batch.events[0]
-        let before = store.previousRecord(of: event, at: batch.revision, reader: reader)
+        let before = try store.previousRecord(of: event, at: batch.revision, reader: reader)
         #expect(before == Pair(key: bytes("k"), value: bytes("1"), create: 2, mod: 2, version: 1, lease: 0).encoded)
         try store.compact(to: 2)
-        #expect(store.previousRecord(of: event, at: batch.revision, reader: reader) != nil)
+        #expect(try store.previousRecord(of: event, at: batch.revision, reader: reader) != nil)
         try store.compact(to: 3)
-        #expect(store.previousRecord(of: event, at: batch.revision, reader: reader) == nil)
+        #expect(try store.previousRecord(of: event, at: batch.revision, reader: reader) == nil)
     }
 
     @Test func aCrashBetweenTwoCompactionTransactionsNeverRevivesADeletedKey() throws {
@@ -268,7 +268,7 @@ import Testing
             try bytes("b").withUnsafeBytes { key in
                 let metadata = try #require(view.metadata(of: key))
                 responses.append("\(metadata)")
-                responses.append(printable(Bytes(view.record(at: metadata.revision))))
+                responses.append(printable(view.record(at: metadata.revision).map { Bytes($0) } ?? []))
                 var writer = ByteWriter()
                 let result = try view.range(
                     RangeQuery(key: key, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0)),
@@ -312,7 +312,7 @@ private protocol KeyView {
         key: UnsafeRawBufferPointer, rangeEnd: UnsafeRawBufferPointer,
         _ body: (_ key: UnsafeRawBufferPointer, KeyMetadata) -> Bool)
     /// The record at a revision from `metadata`. Valid as long as this state.
-    mutating func record(at revision: Revision) -> UnsafeRawBufferPointer
+    mutating func record(at revision: Revision) -> UnsafeRawBufferPointer?
     /// Like `MVCCStore.range`, but for this state and in one step.
     mutating func range(
         _ query: RangeQuery, into writer: inout ByteWriter
@@ -341,7 +341,7 @@ private struct TransactionView: KeyView {
         store.metadataInRange(key: key, rangeEnd: rangeEnd, body)
     }
 
-    mutating func record(at revision: Revision) -> UnsafeRawBufferPointer {
+    mutating func record(at revision: Revision) -> UnsafeRawBufferPointer? {
         store.record(inTransaction: revision)
     }
 

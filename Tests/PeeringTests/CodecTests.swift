@@ -16,6 +16,10 @@ struct SplitMix: RandomNumberGenerator {
     }
 }
 
+private let integrityBodies: [IntegrityMessage.Body] = [
+    .hashRequest(round: -1, index: .max), .hash(round: 3, hash: .max), .diverged, .repairRequest(index: 9),
+]
+
 /// One message of every kind and shape.
 func sampleMessages(from: NodeID = 0x8e9e_05c5_2164_694d, to: NodeID = 3) -> [PeerMessage] {
     let known = Message.CommitPoint(index: 7, term: .max)
@@ -58,6 +62,7 @@ func sampleMessages(from: NodeID = 0x8e9e_05c5_2164_694d, to: NodeID = 3) -> [Pe
         + requests.map { .request(PeerRequest(from: from, to: to, term: 5, run: .max, number: 300, body: $0)) }
         + responses.map { .response(PeerResponse(from: from, to: to, run: 1, number: 2, count: 3, body: $0)) }
         + [.report(CompactionReport(from: from, to: to, compactRevision: -5, hash: .max))]
+        + integrityBodies.map { PeerMessage.integrity(IntegrityMessage(from: from, to: to, body: $0)) }
 }
 
 private func decode(_ bytes: [UInt8]) throws(PeerMessageError) -> PeerMessage {

@@ -205,6 +205,9 @@ final class Cluster {
         logEvents[id, default: []] += effects.logEvents
         handshakes += effects.handshakes
         for case .record(let incarnations) in effects.handshakes { try entry.incarnations?.save(incarnations) }
+        for case .saveMembership(let membership) in effects.handshakes {
+            try MembershipStore(disk: entry.member.disk, directory: "/").save(membership)
+        }
         for message in effects.messages {
             sent.append(message)
             if passes(message) { wire.append(message) }

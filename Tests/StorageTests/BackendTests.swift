@@ -1,3 +1,4 @@
+import CMoonraftLMDB
 import Foundation
 import MoonraftStorage
 import Testing
@@ -297,19 +298,16 @@ extension BackendReader {
     }
 
     @Test func rejections() throws {
-        let newer = try open("newer")
-        try newer.update { transaction throws(BackendError) in
-            let key = Array(Backend.formatKey.utf8)
-            let value: [UInt8] = [0, 0, 0, 9]
-            try key.withUnsafeBufferPointer { key throws(BackendError) in
-                try value.withUnsafeBufferPointer { value throws(BackendError) in
-                    try transaction.put(
-                        .meta, key: UnsafeRawBufferPointer(key), value: UnsafeRawBufferPointer(value))
-                }
-            }
+        var plain = BackendConfiguration(mapBytes: 1 << 20)
+        plain.checksums = false
+        let newer = try open("newer", configuration: plain).environment
+        let transaction = try newer.begin(writing: true)
+        try Array(Backend.formatKey.utf8).withUnsafeBytes { key in
+            try newer.reserve(transaction, .meta, key, byteCount: 4).copyBytes(from: [0, 0, 0, 9])
         }
+        #expect(mdb_txn_commit(transaction) == 0)
         let path = temporary.path + "/newer"
-        #expect(throws: BackendError.unsupportedFormat(path: path, found: 9, supported: 1)) {
+        #expect(throws: BackendError.unsupportedFormat(path: path, found: 9, supported: 2)) {
             try open("newer")
         }
         let damaged = temporary.path + "/damaged"

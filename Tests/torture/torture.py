@@ -20,6 +20,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent / "e2e/support")]
 
 import grpc  # noqa: E402
 
+import bitrot  # noqa: E402
 import clients  # noqa: E402
 import faultfs  # noqa: E402
 import harness  # noqa: E402
@@ -250,6 +251,7 @@ def main():
     parser.add_argument("--members", type=int, default=3)
     parser.add_argument("--workers", type=int, default=10, help="clients that read and write")
     parser.add_argument("--no-disk-faults", action="store_true")
+    parser.add_argument("--bit-flips", type=int, help="instead of the usual run, flip this many bits in databases")
     parser.add_argument("--directory", help="where data and logs are kept; by default a temporary one")
     options = parser.parse_args()
     seed = options.seed if options.seed is not None else random.SystemRandom().randrange(1 << 31)
@@ -257,8 +259,12 @@ def main():
     disks = not options.no_disk_faults and not harness.IS_ETCD and faultfs.library() is not None
     directory = options.directory or tempfile.mkdtemp(prefix="torture-")
     print("seed %d, %d members of %s, logs in %s" % (seed, options.members, harness.SERVER_BINARY, directory), flush=True)
-    violations, run = torture(directory, seed, options.seconds, options.actions and options.actions.split(","),
-                              options.members, disks, workers=options.workers)
+    if options.bit_flips:
+        violations, outcomes = bitrot.flip_bits(directory, seed, options.bit_flips)
+        print(", ".join("%d %s" % (count, outcome) for outcome, count in outcomes.most_common()))
+    else:
+        violations, _ = torture(directory, seed, options.seconds, options.actions and options.actions.split(","),
+                                options.members, disks, workers=options.workers)
     for violation in violations[:SHOWN]:
         print("VIOLATION  %s" % violation)
     if len(violations) > SHOWN:

@@ -23,6 +23,10 @@ enum FaultKind: CaseIterable {
     case flipBit
     /// The leader commits with a bare majority and crashes, and the last write of one of these followers is damaged.
     case damageLastWrite
+    /// Records in the database of a running member fail their checksums.
+    case damageRecords
+    /// A member returns with its log, but without its database.
+    case loseDatabase
     /// A member returns with an empty disk.
     case emptyDisk
 }
@@ -33,6 +37,8 @@ enum FaultEnd {
     case resume(NodeID, run: Int)
     case heal([(from: NodeID, to: NodeID)])
     case transfersWork
+    /// The scrub reads a member's database.
+    case scrub(NodeID)
     /// The second step of `damageLastWrite`.
     case damageLastWrite(of: NodeID, leader: NodeID)
 }

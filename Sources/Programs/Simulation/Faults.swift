@@ -53,6 +53,8 @@ extension Simulation {
         case .failDisk where knobs.breaksDisks: failDisk(faultRandom.pick(running))
         case .flipBit where knobs.breaksDisks: flipBit()
         case .damageLastWrite: commitWithBareMajority()
+        case .damageRecords: damageRecords()
+        case .loseDatabase: loseDatabase()
         case .emptyDisk where knobs.emptiesDisks: emptyDisk()
         case .failDisk, .flipBit, .emptyDisk: break
         }
@@ -107,7 +109,7 @@ extension Simulation {
     /// Three voters can tolerate the loss of one member's data, until that member is repaired or has left the
     /// membership.
     private var mayLoseData: Bool {
-        let lost = members.filter { $0.isDamaged || $0.isEmptied }
+        let lost = members.filter { $0.isDamaged || $0.isEmptied || $0.backend.state.needsRepair }
         let memberships = running.compactMap { $0.process?.replica.raft.confState }.filter { !$0.voters.isEmpty }
         return running.count >= 3 && lost.count < 2 && !isChangingMembership
             && memberships.allSatisfy { membership in
@@ -150,6 +152,34 @@ extension Simulation {
         // Sometimes the leader stays in office and still counts on the damaged write.
         if leader.isRunning, faultRandom.chance(700) { crash([leader]) }
         schedule(.endFault(.restart(victim.id)), after: faultRandom.within(millisecond...knobs.electionTimeout))
+    }
+
+    /// One record, or so many that the next entry probably needs one of them. The leader is hit more often.
+    private func damageRecords() {
+        guard mayLoseData else { return }
+        let victim = faultRandom.chance(300) ? leader ?? faultRandom.pick(running) : faultRandom.pick(running)
+        let revisions = victim.backend.state.records.map(\.revision)
+        guard !revisions.isEmpty, victim.process?.replica.raft.snapshotBeingInstalled == nil else { return }
+        victim.backend.state.damaged = faultRandom.chance(700) ? revisions : [faultRandom.pick(revisions)]
+        trace.write(now, "m\(victim.id) has \(victim.backend.state.damaged.count) damaged records")
+        schedule(.endFault(.scrub(victim.id)), after: faultDuration())
+    }
+
+    private func loseDatabase() {
+        guard mayLoseData else { return }
+        let victim = faultRandom.pick(running)
+        guard victim.backend.state.appliedIndex > 0, victim.process?.membership.load() != nil else { return }
+        stop(victim, losesPower: faultRandom.chance(knobs.powerLossPerMille))
+        victim.backend.state = .lost
+        trace.write(now, "m\(victim.id) has lost its database")
+    }
+
+    /// Reports damaged records as the node's scrub does, until they are gone.
+    func scrub(_ member: SimulatedMember) {
+        let damaged = member.backend.state.damaged
+        guard !damaged.isEmpty, member.fate == .alive else { return }
+        post(.damaged(.records(damaged)), to: member)
+        schedule(.endFault(.scrub(member.id)), after: 5 * knobs.electionTimeout)
     }
 
     // MARK: Network
@@ -205,6 +235,7 @@ extension Simulation {
         case .heal(let routes):
             for route in routes { network.heal(from: route.from, to: route.to) }
         case .transfersWork: breaksTransfers = false
+        case .scrub(let id): if let member = member(id) { scrub(member) }
         case .damageLastWrite(let victim, let leader):
             if let victim = member(victim), let leader = member(leader) { damageLastWrite(of: victim, leader: leader) }
         }

@@ -59,16 +59,21 @@ extension Simulation {
         nextHandshake += 1
     }
 
+    /// Writes a small file. The node stops after an error.
+    private func save(_ member: SimulatedMember, _ write: () throws -> Void) {
+        do {
+            try write()
+        } catch {
+            trace.write(now, "m\(member.id) cannot save: \(error)")
+            checker.require(member.disk.hasFailed, "member \(member.id): \(error)")
+            stop(member, losesPower: hostRandom.chance(knobs.powerLossPerMille))
+        }
+    }
+
     func perform(_ effect: HandshakeEffect, _ member: SimulatedMember, _ process: MemberProcess) {
         switch effect {
-        case .record(let incarnations):
-            do {
-                try process.incarnations.save(incarnations)
-            } catch {
-                trace.write(now, "m\(member.id) incarnations: \(error)")
-                checker.require(member.disk.hasFailed, "member \(member.id): \(error)")
-                stop(member, losesPower: hostRandom.chance(knobs.powerLossPerMille))
-            }
+        case .record(let incarnations): save(member) { try process.incarnations.save(incarnations) }
+        case .saveMembership(let membership): save(member) { try process.membership.save(membership) }
         case .sendHelloAs(let peerInfo):
             // New connections get it from the replica. Existing ones are informed here.
             let peer = PeerRun(id: member.id, run: member.run)

@@ -92,6 +92,13 @@ extension Simulation {
             !process.rejectedPeers.contains(transfer.from),
             process.admitted.contains(PeerRun(id: transfer.from, run: transfer.fromRun))
         else { return snapshotEnds(transfer, false) }
+        // The receiver verifies the file. After a failure the sender verifies its own.
+        guard transfer.file.state.damaged.isEmpty else {
+            if let sender = self.member(transfer.from) {
+                post(.damaged(.records(sender.backend.state.damaged)), to: sender)
+            }
+            return snapshotEnds(transfer, false)
+        }
         if !member.snapshots.contains(where: { $0.metadata == transfer.file.metadata }) {
             member.snapshots.append(transfer.file)
         }

@@ -64,6 +64,10 @@ extension Simulation {
             checker.fail("member \(member.id) stops itself: \(reason)")
             return
         }
+        for case .databaseDamaged(let reason, _) in effects.logEvents {
+            checker.require(member.backend.state.needsRepair || member.isDamaged, "member \(member.id): \(reason)")
+        }
+        for case .repairFinished in effects.logEvents { repairs += 1 }
         for effect in effects.handshakes where member.process === process { perform(effect, member, process) }
         guard member.process === process else { return }
         if let peers = effects.peers {
@@ -145,7 +149,7 @@ extension Simulation {
             process.commitIndex = max(commit, process.commitIndex)
         }
         process.leadsTerm = replica.role == .leader ? replica.term : 0
-        if replica.raft.snapshotBeingInstalled == nil, replica.machine.appliedIndex > 0 {
+        if replica.raft.snapshotBeingInstalled == nil, !replica.isRepairing, replica.machine.appliedIndex > 0 {
             checker.membership(
                 replica.raft.confState, listed: replica.machine.members, by: member.id)
         }

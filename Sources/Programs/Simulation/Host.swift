@@ -14,6 +14,8 @@ extension Simulation {
         guard member.fate == .alive, !member.isRunning else { return }
         member.run += 1
         let clockOffset = hostRandom.within(0...1_000 * second)
+        // The node may also keep a file with damaged records, but that is the same as damage directly after the start.
+        if !member.backend.state.damaged.isEmpty { member.backend.state = .lost }
         let machine = StateMachine(
             store: MVCCStore(configuration: storeConfiguration),
             reader: BackendStateRecordReader(member.backend), configuration: machineConfiguration)
@@ -25,7 +27,9 @@ extension Simulation {
                 recovered, reader: BackendStateRecordReader(member.backend), clockOffset: clockOffset)
             checkRecovered(member, process)
             member.process = process
-            if member.initialMembers.isEmpty {
+            if machine.members.isEmpty, let saved = process.membership.load()?.members, !saved.isEmpty {
+                connect(member, process, to: saved)
+            } else if member.initialMembers.isEmpty {
                 let found = lookup(for: member)
                 process.replica.join(found)
                 connect(member, process, to: found)
@@ -55,7 +59,7 @@ extension Simulation {
         // There are hundreds of small stores, so use small chunks.
         configuration.indexChunkBytes = 64 << 10
         configuration.recordChunkBytes = 1 << 10
-        configuration.recentRecordBytes = 4 << 10
+        configuration.recentRecordBytes = hostRandom.chance(500) ? 4 << 10 : 0
         configuration.pinnedReaders = 4
         return configuration
     }

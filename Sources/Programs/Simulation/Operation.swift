@@ -123,6 +123,15 @@ extension Operation.Kind {
             compare.data(3, key)
             compare.int64(6, expected)
         }
+        // This holds for every key that exists. It makes the outcome depend on a stored record, which may be damaged.
+        if expected != 0 {
+            writer.nested(1) { compare in
+                compare.int64(1, Int64(CompareResult.notEqual))
+                compare.int64(2, Int64(CompareTarget.value))
+                compare.data(3, key)
+                compare.data(7, [0])
+            }
+        }
         writer.nested(2) { operation in
             operation.nested(2) { put in
                 put.data(1, key)

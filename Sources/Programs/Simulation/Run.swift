@@ -23,6 +23,7 @@ package struct SimulationResult: Sendable {
     package var faults: Int
     package var compared: Int
     package var snapshots: Int
+    package var repairs: Int
     package var simulatedSeconds: Int
 }
 
@@ -134,7 +135,8 @@ extension Simulation {
             guard let process = member.process else { return false }
             let replica = process.replica
             if replica.role == .leader { leaders += 1 }
-            guard replica.leader == leader, replica.term == first.replica.term,
+            guard !member.backend.state.needsRepair, !replica.isRepairing, replica.leader == leader,
+                replica.term == first.replica.term,
                 replica.machine.appliedIndex == first.replica.machine.appliedIndex,
                 replica.machine.appliedIndex == replica.lastIndex,
                 replica.machine.leaseCount == 0, replica.pendingRequests == 0, replica.machine.plugins.pending == nil
@@ -161,7 +163,7 @@ extension Simulation {
             answered: checker.operationsAnswered, writes: checker.writesAcknowledged,
             denied: checker.writesDenied, reads: checker.readsChecked, events: eventsHandled,
             faults: faults.values.reduce(0, +),
-            compared: checker.stateHashesCompared, snapshots: snapshotsInstalled,
+            compared: checker.stateHashesCompared, snapshots: snapshotsInstalled, repairs: repairs,
             simulatedSeconds: Int(now / second))
     }
 }

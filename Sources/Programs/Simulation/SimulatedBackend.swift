@@ -34,6 +34,18 @@ struct BackendState: StateReader, Sendable {
     private(set) var records: [BackendRecord] = []
     /// Ascending by key.
     private var buckets: [StateBucket: [Pair]] = [:]
+    /// The records that fail their checksums.
+    var damaged: [Revision] = []
+    private var isLost = false
+
+    /// The empty database that takes the place of one that is missing or cannot be opened.
+    static var lost: BackendState {
+        var state = BackendState()
+        state.isLost = true
+        return state
+    }
+
+    var needsRepair: Bool { isLost || !damaged.isEmpty }
 
     /// Applies one transaction: first the records, then the deletions, then the buckets.
     mutating func apply(_ commit: PendingCommit) {
@@ -43,6 +55,7 @@ struct BackendState: StateReader, Sendable {
         if !commit.deletedRevisions.isEmpty {
             let gone = Set(commit.deletedRevisions)
             records.removeAll { gone.contains($0.revision) }
+            damaged.removeAll(where: gone.contains)
         }
         for change in commit.changes {
             set(change.bucket, change.key, change.value)
@@ -118,16 +131,16 @@ final class BackendStateRecordReader: RecordReader {
         guard let snapshot else { preconditionFailure("a read outside begin and end") }
         let position = snapshot.lowerBound(revision)
         guard position < snapshot.records.count,
-            snapshot.records[position].revision == revision
+            snapshot.records[position].revision == revision, !snapshot.damaged.contains(revision)
         else { return nil }
         return snapshot.records[position].bytes
     }
 
-    func scan(from: Revision, _ body: (Revision, Bool, UnsafeRawBufferPointer) -> Bool) {
+    func scan(from: Revision, _ body: (Revision, Bool, UnsafeRawBufferPointer) -> Bool) throws(MVCCError) {
         guard let snapshot else { preconditionFailure("a read outside begin and end") }
-        for record in snapshot.records[snapshot.lowerBound(from)...]
-        where !body(record.revision, record.isTombstone, record.bytes) {
-            return
+        for record in snapshot.records[snapshot.lowerBound(from)...] {
+            if snapshot.damaged.contains(record.revision) { throw .corruptRecord(record.revision) }
+            guard body(record.revision, record.isTombstone, record.bytes) else { return }
         }
     }
 }

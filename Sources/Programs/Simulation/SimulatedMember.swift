@@ -39,6 +39,7 @@ final class MemberProcess {
     let replica: Replica
     let wal: WAL
     let incarnations: IncarnationStore
+    let membership: MembershipStore
     /// Used for clients' reads. The replica has its own reader.
     let reader: BackendStateRecordReader
     /// The value of this process's monotonic clock at the start of the simulation.
@@ -78,6 +79,7 @@ final class MemberProcess {
         replica = recovered.replica
         wal = recovered.wal
         incarnations = recovered.incarnationStore
+        membership = recovered.membershipStore
         self.reader = reader
         self.clockOffset = clockOffset
         commitIndex = replica.commitIndex
@@ -125,6 +127,7 @@ final class SimulatedMember {
     }
 
     var isRunning: Bool { process != nil }
+    var servesClients: Bool { process?.replica.isRepairing == false }
 
     /// Deletes all of the member's data. Its process must not be running.
     func emptyDisk() {

@@ -94,6 +94,7 @@ package final class Simulation {
     var faults: [FaultKind: Int] = [:]
     var eventsHandled = 0
     var snapshotsInstalled = 0
+    var repairs = 0
 
     init(seed: UInt64, operations: Int, isTraced: Bool) {
         self.seed = seed
@@ -173,7 +174,9 @@ package final class Simulation {
     }
 
     func takeStateHash(_ member: SimulatedMember) {
-        guard let process = member.process else { return }
+        guard let process = member.process, !member.backend.state.needsRepair, !process.replica.isRepairing else {
+            return
+        }
         let machine = process.replica.machine
         checker.stateHash(machine.stateHash(), at: machine.appliedIndex, of: member.id)
     }

@@ -14,7 +14,7 @@ extension Simulation {
 
     func clientTurn(_ client: Int) {
         if issued >= knobs.operations { return }
-        let candidates = members.filter { $0.isRunning }
+        let candidates = members.filter(\.servesClients)
         guard !candidates.isEmpty else { return rest(client) }
         // Often choose a member that considers itself the leader, rightly or not.
         let leaders = candidates.filter { $0.process?.replica.role == .leader }
@@ -201,6 +201,7 @@ extension Simulation {
             checker.require(
                 asked > 0 && asked < compacted && compacted <= checker.compactRevision,
                 "read \(operation.number) at \(asked) is rejected as compacted at \(compacted)")
+        case .failure(.corruptRecord) where member.backend.state.needsRepair: break
         case .failure(let error):
             checker.fail("read \(operation.number) at \(asked) on member \(member.id): \(error)")
         }
@@ -213,7 +214,9 @@ extension Simulation {
         guard knobs.changesMembership, !isQuiet, issued < knobs.operations else { return }
         // Usually one change after the other; sometimes the next one starts before the last has completed.
         if isChangingMembership, !workRandom.chance(300) { return }
-        let running = members.filter { $0.isRunning }
+        // An operator who removed healthy members now might leave no good copy.
+        if members.contains(where: { $0.fate == .alive && $0.backend.state.needsRepair }) { return }
+        let running = members.filter(\.servesClients)
         guard !running.isEmpty else { return }
         let asked = workRandom.pick(running)
         guard let process = asked.process else { return }

@@ -80,7 +80,7 @@ struct SimulatorCommand: ParsableCommand {
                 print(
                     "seed \(seed): digest \(String(result.digest, radix: 16)), \(result.simulatedSeconds) s simulated, "
                         + "\(result.operations) operations, \(result.answered) answered, \(result.writes) writes, \(result.denied) denied, "
-                        + "\(result.reads) reads, \(result.faults) faults, \(result.snapshots) snapshots, "
+                        + "\(result.reads) reads, \(result.faults) faults, \(result.snapshots) snapshots, \(result.repairs) repairs, "
                         + "\(result.compared) states compared, \(result.events) events")
             }
             if let failure = result.failure {

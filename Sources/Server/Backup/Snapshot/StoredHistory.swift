@@ -175,7 +175,7 @@ package final class StoredHistory {
         var bytes = 0
         reader.begin()
         defer { reader.end() }
-        reader.scan(from: Revision(main: store.currentRevision + 1, sub: 0)) { revision, isTombstone, record in
+        try reader.scan(from: Revision(main: store.currentRevision + 1, sub: 0)) { revision, isTombstone, record in
             // The restore has checked the older records only.
             guard let view = try? KeyValueView(record) else { fatal("revision \(revision.main) cannot be read") }
             let isNew = steps.last?.revision != revision.main

@@ -1,0 +1,202 @@
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftRaftCore
+import MoonraftStateMachine
+import Testing
+
+@testable import MoonraftReplica
+@testable import MoonraftSimulation
+
+/// A member with a damaged database halts, keeps its log and its vote, and gets a good copy from the leader.
+@Suite struct RepairTests {
+    /// The members know each other's releases, and their backends have the key "a". Member 1 leads.
+    private func cluster(_ count: Int = 3) throws -> Cluster {
+        let cluster = Cluster(count)
+        try cluster.startAll()
+        try cluster.pass(ticks: 1)
+        try cluster.exchangeHellos()
+        try cluster.elect(1)
+        try cluster.put("a", by: 1)
+        try cluster.pass(ticks: 2)
+        return cluster
+    }
+
+    @Test func aDamagedFollowerStillCountsForTheQuorumAndIsRepaired() throws {
+        let cluster = try cluster()
+        cluster.crash(3)
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        #expect(try cluster.replica(2).isRepairing)
+        #expect(try cluster.put("b", by: 1).wasApplied)
+        #expect(try cluster.version(of: "b", at: 2) == 0)
+
+        try cluster.expectRepair(of: 2)
+        #expect(try cluster.version(of: "b", at: 2) == 1)
+        #expect(try cluster.put("c", by: 2).wasApplied)
+    }
+
+    @Test func aRepairKeepsTheEntriesAfterItsSnapshot() throws {
+        let cluster = try cluster()
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        // The leader's backend does not get this entry before the copy is made.
+        try cluster.put("later", by: 1)
+        let last = try cluster.replica(2).lastIndex
+        cluster.passes = { _ in false }
+        try cluster.sendSnapshots()
+        #expect(try !cluster.replica(2).isRepairing && cluster.replica(2).lastIndex == last)
+        #expect(try cluster.version(of: "later", at: 2) == 1)
+    }
+
+    @Test func aDamagedLeaderHandsOverToAHealthyMember() throws {
+        let cluster = try cluster()
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        _ = try cluster.failSnapshots()
+        try cluster.give(.damaged(.file("bad page")), to: 1)
+        #expect(try cluster.replica(3).role == .leader)
+        try cluster.expectRepair(of: 1)
+        try cluster.expectRepair(of: 2)
+    }
+
+    @Test func aDamagedMemberWithTheOnlyNewestLogPassesItOn() throws {
+        let cluster = try cluster()
+        cluster.crash(3)
+        #expect(try cluster.put("b", by: 1).wasApplied)
+        cluster.crash(1)
+        try cluster.loseDatabase(of: 2)
+        try cluster.start(3)
+        try cluster.expectRepair(of: 2)
+        #expect(try cluster.replica(3).role == .leader && cluster.version(of: "b", at: 2) == 1)
+    }
+
+    @Test func aMemberWithoutItsDatabaseKeepsItsVote() throws {
+        let cluster = try cluster()
+        let before = try cluster.replica(2).raft.hardState
+        try cluster.loseDatabase(of: 2)
+        let replica = try cluster.replica(2)
+        #expect(replica.isRepairing && replica.raft.confState.voters == [1, 2, 3])
+        #expect(replica.term == before.term && replica.raft.vote == before.vote)
+        try cluster.expectRepair(of: 2)
+        #expect(try cluster.version(of: "a", at: 2) == 1)
+    }
+
+    @Test func aComparisonWithADamagedValueHaltsTheMemberBeforeItsNextCommit() throws {
+        let cluster = try cluster()
+        try cluster.damageRecords(of: 2)
+        let committed = cluster.members[2]?.member.backend.state.appliedIndex
+        #expect(try cluster.propose(Self.putIfValueIsKept("a"), by: 1).wasApplied)
+        try cluster.pass(ticks: 3)
+        #expect(try cluster.replica(2).isRepairing)
+        #expect(cluster.members[2]?.member.backend.state.appliedIndex == committed)
+        #expect(cluster.logEvents[2]?.contains(.recordDamaged(revision: 2, key: [0x61], isRepairable: true)) == true)
+
+        try cluster.expectRepair(of: 2)
+        #expect(try cluster.version(of: "a", at: 2) == 2)
+    }
+
+    @Test func aSoleVoterRejectsOnlyWhatNeedsTheDamagedRecord() throws {
+        let cluster = try cluster(1)
+        try cluster.damageRecords(of: 1)
+        let asked = try cluster.propose(Self.putIfValueIsKept("a"), by: 1)
+        guard case .applied(let result, _, _)? = asked.responses.first else { throw MVCCError.sealed }
+        #expect(try result.error == .dataLoss && cluster.version(of: "a", at: 1) == 1)
+        #expect(try cluster.put("b", by: 1).wasApplied)
+        try cluster.pass(ticks: 1)
+        #expect(try cluster.replica(1).isDamaged && !cluster.replica(1).isRepairing)
+        #expect(cluster.logEvents[1]?.contains(.recordDamaged(revision: 2, key: [0x61], isRepairable: false)) == true)
+
+        try cluster.give(.scrubbed, to: 1)
+        #expect(try !cluster.replica(1).isDamaged)
+    }
+
+    // MARK: Running hashes
+
+    @Test(arguments: [1, 3] as [NodeID]) func aMemberThatSilentlyDivergedIsRepairedWithoutAnAlarm(id: NodeID) throws {
+        let cluster = try cluster()
+        try cluster.diverge(id)
+        #expect(try cluster.ticks { cluster.members[id]?.replica?.isRepairing == true } != nil)
+        try cluster.expectRepair(of: id)
+        try cluster.pass(ticks: 30)
+        for member in cluster.ids {
+            let replica = try cluster.replica(member)
+            #expect(replica.machine.alarms.isEmpty && replica.statistics.repairsStarted == (member == id ? 1 : 0))
+        }
+        #expect(try cluster.version(of: "stray", at: id) == 0)
+    }
+
+    @Test func withoutAMajorityNoCopyWinsAndTheAlarmIsRaised() throws {
+        let cluster = try cluster(2)
+        try cluster.diverge(2)
+        try cluster.pass(ticks: 30)
+        #expect(try cluster.replica(1).machine.alarms.map(\.member) == [1, 2])
+        #expect(try !cluster.replica(1).isRepairing && !cluster.replica(2).isRepairing)
+    }
+
+    @Test func aMemberOfAnEarlierReleaseGetsNoMessageThatItCannotDecode() throws {
+        let cluster = try Cluster.led()
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        try cluster.pass(ticks: 30)
+        #expect(!cluster.sent.contains { if case .integrity = $0 { true } else { false } })
+    }
+
+    /// if value(key) == "x" { put(key, "y") }
+    private static func putIfValueIsKept(_ key: String) -> [UInt8] {
+        let body = ByteWriter.encode { writer in
+            writer.nested(1) { compare in
+                compare.int64(2, Int64(CompareTarget.value))
+                compare.string(3, key)
+                compare.string(7, "x")
+            }
+            writer.nested(2) { operation in
+                operation.nested(2) { put in
+                    put.string(1, key)
+                    put.string(2, "y")
+                }
+            }
+        }
+        return Command.encode(kind: .txn, body: body)
+    }
+}
+
+extension Cluster {
+    fileprivate func exchangeHellos() throws {
+        for host in ids {
+            for guest in ids where guest != host {
+                let hello = PeerHello(peer: guest, peerInfo: try replica(guest).peerInfo, handshake: 1)
+                try give(.receivedHello(hello), to: host)
+            }
+        }
+    }
+
+    /// Restarts the member first, so that no record is in its memory.
+    fileprivate func damageRecords(of id: NodeID) throws {
+        crash(id)
+        try start(id)
+        if ids.count == 1 { try elect(id) }
+        let backend = try #require(members[id]?.member.backend)
+        backend.state.damaged = backend.state.records.map(\.revision)
+    }
+
+    fileprivate func loseDatabase(of id: NodeID) throws {
+        crash(id)
+        members[id]?.member.backend.state = .lost
+        try start(id)
+    }
+
+    /// Writes a key on one member only.
+    fileprivate func diverge(_ id: NodeID) throws {
+        let store = try replica(id).machine.store
+        store.beginBatch()
+        store.begin(reader: BackendStateRecordReader(try #require(members[id]?.member.backend)))
+        Array("stray".utf8).withUnsafeBytes { _ = store.put(key: $0, value: $0, lease: 0) }
+        store.commit(reason: .client)
+        store.endBatch()
+    }
+
+    fileprivate func expectRepair(of id: NodeID, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        for _ in 0..<200 where try replica(id).isRepairing {
+            try sendSnapshots()
+            try pass(ticks: 1)
+        }
+        try pass(ticks: 2)
+        #expect(try !replica(id).isRepairing, sourceLocation: sourceLocation)
+    }
+}

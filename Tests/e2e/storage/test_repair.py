@@ -1,0 +1,212 @@
+"""No damaged record reaches a client, a snapshot or a backup, and a member of a cluster repairs itself.
+
+Method: flip bits in the database files of real members, while they run and while they are stopped.
+"""
+
+import hashlib
+import json
+import re
+import shutil
+import time
+
+import pytest
+
+import bitrot
+from bitrot import metric
+from cluster import Cluster
+from clusters import FLAGS, accepts, ctl, http_status, leader_and_followers
+from harness import Server, compare, eventually, moonctl_binary, put_op, refused, run
+
+pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
+KEY, VALUE = b"/account/alice", b"balance=100 and nothing else"
+PLAIN = ["--storage.checksums=false"]
+#: Only the read under test may find the damage.
+NO_SCRUB = ["--corrupt-check-time", "1h"]
+
+
+def flip(path, text=VALUE):
+    """Flips a bit of this text wherever the file holds it, because a free page may have an older copy."""
+    with open(path, "r+b") as file:
+        content = file.read()
+        places = [found.start() for found in re.finditer(re.escape(text), content)]
+        for at in places:
+            file.seek(at + 8)
+            file.write(bytes([content[at + 8] ^ 8]))
+    assert places
+
+
+def database(member):
+    return member.data / "member/db/data.mdb"
+
+
+def write(cluster):
+    """Returns when all databases have the key."""
+    cluster.wait_leader().client.put(KEY, VALUE)
+    for member in cluster.list():
+        eventually(lambda: VALUE in database(member).read_bytes(), 20)
+
+
+def wait_for_repairs(member, count=1):
+    eventually(lambda: member.log_text().count("repair finished") >= count, 40)
+    eventually(lambda: accepts(member), 20)
+    assert member.client.get(KEY).value == VALUE
+    assert http_status(member.url + "/readyz")[0] == 200
+
+
+# ------------------------------------------------------------------------------------------------------- a cluster
+
+
+def test_a_leader_finds_damage_that_nobody_reads_and_repairs_itself(tmp_path, binary):
+    with Cluster(tmp_path, flags=["--corrupt-check-time", "200ms"]) as cluster:
+        write(cluster.start())
+        leader = cluster.wait_leader()
+        with leader.client.watch() as stream:
+            stream.open(b"/elsewhere")
+            flip(database(leader))
+            assert stream.ended(20) == ("UNAVAILABLE", "moonraft: this member is repairing its database; use another one")
+        wait_for_repairs(leader)
+        assert cluster.wait_leader() is not leader
+        assert any("a record is damaged" in line and KEY.decode() in line for line in leader.log_text().splitlines())
+        assert b"balance=900" in (leader.data / "member/damaged.mdb").read_bytes()
+        assert metric(leader, "moonraft_database_repairs_total") == 1 and metric(leader, "moonraft_database_damaged") == 0
+        assert ctl(cluster, "alarm", "list").stdout == ""
+
+
+def test_a_database_that_is_damaged_or_missing_at_a_start_is_replaced_while_the_member_votes(tmp_path, binary):
+    with Cluster(tmp_path) as cluster:
+        write(cluster.start())
+        _, (victim, gone) = leader_and_followers(cluster)
+        gone.kill()
+        damages = [
+            lambda: flip(database(victim)),
+            lambda: database(victim).write_bytes(b"garbage! " * 1000),
+            lambda: shutil.rmtree(database(victim).parent),
+        ]
+        for count, damage in enumerate(damages, 1):
+            victim.kill()
+            damage()
+            victim.spawn()
+            wait_for_repairs(victim, count)
+
+
+def test_a_damaged_snapshot_replaces_nothing(tmp_path, binary):
+    with Cluster(tmp_path, flags=FLAGS + NO_SCRUB) as cluster:
+        write(cluster.start())
+        leader, (away, _) = leader_and_followers(cluster)
+        away.terminate()
+        for _ in range(15):
+            for call in [leader.client.future("KV.Put", key=b"/other") for _ in range(100)]:
+                call.result()
+            time.sleep(0.1)  # The leader keeps its log for a member that has only just left.
+        flip(database(leader))
+        away.spawn()
+        eventually(lambda: "the snapshot is damaged" in away.log_text(), 30)
+        wait_for_repairs(leader)
+        eventually(lambda: accepts(away), 30)
+        assert away.client.get(KEY).value == VALUE and "repair started" not in away.log_text()
+
+
+def test_a_value_that_changed_before_the_upgrade_is_found_by_comparison(tmp_path, binary):
+    """Without checksums nothing is wrong with the file, and the conversion gives the wrong value a right checksum."""
+    with Cluster(tmp_path, flags=PLAIN) as cluster:
+        write(cluster.start())
+        victim = cluster.followers()[0]
+        victim.terminate()
+        flip(database(victim))
+        cluster.flags = []
+        victim.spawn()
+        wait_for_repairs(victim)
+        assert "differs from that of the majority" in victim.log_text()
+        # The good copy came from a member without checksums.
+        eventually(lambda: metric(victim, "moonraft_database_checksums") == 1, 20)
+        assert ctl(cluster, "alarm", "list").stdout == ""
+
+
+def test_two_members_that_differ_raise_the_alarm(tmp_path, binary):
+    with Cluster(tmp_path, size=2, flags=PLAIN) as cluster:
+        write(cluster.start())
+        victim = cluster.followers()[0]
+        victim.terminate()
+        flip(database(victim))
+        victim.spawn()
+        for member in cluster.list():
+            eventually(lambda: metric(member, 'moonraft_alarms{type="CORRUPT"}') == 1, 30)
+            status, body = http_status(member.url + "/health")
+            assert status == 503 and json.loads(body) == {"health": "false", "reason": "ALARM CORRUPT"}
+            assert any("CORRUPT" in error for error in member.status().errors)
+            assert "repair started" not in member.log_text()
+            with refused("DATA_LOSS", "etcdserver: corrupt cluster"):
+                member.client.put(KEY)
+
+
+@pytest.mark.parametrize("flips", [8, pytest.param(100, marks=[pytest.mark.long, pytest.mark.timeout(1500)])])
+def test_random_flipped_bits_give_no_wrong_response(tmp_path, binary, flips):
+    violations, outcomes = bitrot.flip_bits(tmp_path, 1, flips)
+    assert violations == [], outcomes
+
+
+# ------------------------------------------------------------------------------------------------- a single member
+
+
+@pytest.fixture
+def single(tmp_path, binary):
+    """A stopped member with the key and one other."""
+    member = Server(tmp_path, flags=NO_SCRUB).start()
+    with member.client() as client:
+        client.put(b"/intact", b"yes")
+        client.put(KEY, VALUE)
+    member.terminate()
+    yield member
+    member.stop()
+
+
+@pytest.mark.parametrize("text", [VALUE, KEY], ids=["value", "key"])
+def test_a_single_member_answers_data_loss_for_the_damaged_key_only(single, text):
+    flip(database(single), text)
+    single.flags = ["--corrupt-check-time", "200ms"]
+    with single.start().client() as client:
+        assert client.get(b"/intact").value == b"yes"
+        for call in (lambda: client.get(KEY), lambda: client.prefix(b"/"), lambda: client.put(KEY, ignore_value=True),
+                     lambda: client.txn([compare(KEY, "VALUE", "NOT_EQUAL", VALUE)]),
+                     lambda: client.txn([compare(KEY, "VALUE", "NOT_EQUAL", VALUE)], [put_op(b"/intact", b"no")])):
+            with refused("DATA_LOSS"):
+                call()
+        with client.watch() as stream:
+            stream.create(KEY, start_revision=1)
+            assert stream.ended()[0] == "DATA_LOSS"
+        assert client.get(b"/intact").value == b"yes"
+        assert any("a record is damaged" in line and KEY.decode() in line for line in single.log_text().splitlines())
+        assert http_status(single.url + "/readyz")[0] == 503 and http_status(single.url + "/livez")[0] == 200
+
+        # The advice in the log.
+        client.compact(client.put(KEY, b"balance=0").header.revision, physical=True)
+        eventually(lambda: http_status(single.url + "/readyz")[0] == 200, 20)
+
+
+def test_damage_reaches_no_backup(single, tmp_path):
+    def moonctl(*arguments):
+        return run([moonctl_binary(), *single.ctl_flags, *arguments], check=False)
+
+    backup = tmp_path / "backup.db"
+    single.start()
+    assert moonctl("snapshot", "save", str(backup)).returncode == 0
+    flip(database(single))
+    assert moonctl("snapshot", "save", str(tmp_path / "refused.db")).returncode != 0
+    assert not (tmp_path / "refused.db").exists()
+    eventually(lambda: "a record is damaged" in single.log_text(), 20)
+
+    # The digest of a backup is right if the value changed before it was computed.
+    flip(backup)
+    data = backup.read_bytes()[:-32]
+    backup.write_bytes(data + hashlib.sha256(data).digest())
+    result = run([single.command()[0], "snapshot", "verify", str(backup)], check=False)
+    assert result.returncode != 0 and "revision 3_0: the record fails its checksum" in result.stderr
+
+
+def test_the_database_is_converted_in_both_directions(single):
+    for flags, checksums in ((PLAIN, 0), ([], 1)):
+        single.flags = flags
+        with single.start().client() as client:
+            eventually(lambda: metric(single, "moonraft_database_checksums") == checksums, 20)
+            assert client.get(KEY).value == VALUE
+        single.terminate()
