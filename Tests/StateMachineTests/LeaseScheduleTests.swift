@@ -18,8 +18,8 @@ import Testing
         #expect(machine.checkpoint() == expected)
     }
 
-    @Test func aRenewedLeaseGetsACheckpointAfterTwoFifthsOfItsTime() {
-        machine.grant(1, ttl: 100)
+    @Test func aRenewedLeaseGetsACheckpointAfterTwoThirdsOfItsTime() {
+        machine.grant(1, ttl: 60)
         _ = machine.state.leaseRenew(1, now: machine.now)
         machine.clock = 39_999
         #expect(machine.checkpoint() == nil && deadline == 40_000)
@@ -28,7 +28,7 @@ import Testing
     }
 
     @Test func aNewLeaderTakesEveryLeaseForRenewed() {
-        machine.grant(1, ttl: 100)
+        machine.grant(1, ttl: 60)
         machine.state.promote(now: machine.now, extendMilliseconds: 700)
         #expect(deadline == 40_700)
     }

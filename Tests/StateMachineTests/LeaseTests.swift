@@ -287,7 +287,7 @@ import Testing
         }
         // A client that renews late again and again, so that a checkpoint must be undone each time.
         for _ in 0..<1000 {
-            machine.clock += 4_000_000_000_000
+            machine.clock += 7_000_000_000_000
             machine.checkpoint().map { _ = machine.apply($0) }
             if case .checkpointFirst(let entry) = machine.state.leaseRenew(1, now: machine.now) {
                 machine.apply(entry)
@@ -399,6 +399,19 @@ import Testing
         }
     }
 
+    /// Each renewal is up to a quarter early or late, and the leader changes in between.
+    @Test(arguments: [2, 3, 5, 6, 10, 30, 3600, 9_000_000] as [Int64])
+    func aLeaseThatIsRenewedAtHalfOfItsTTLCostsNoEntry(ttl: Int64) {
+        let machine = leader()
+        machine.grant(1, ttl: ttl)
+        for (round, percent) in ([100, 125, 75, 125, 125, 100, 110] as [Int64]).enumerated() {
+            #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: ttl))
+            if round == 3 { machine.state.promote(now: machine.now, extendMilliseconds: 0) }
+            machine.clock += 1000 * ttl / 2 * percent / 100
+            #expect(machine.checkpoint() == nil)
+        }
+    }
+
     @Test func oneCommandHoldsABoundedNumberOfCheckpoints() throws {
         let machine = leader { $0.leaseCheckpointsPerCommand = 10 }
         for id in 1...25 as ClosedRange<Int64> { machine.grant(id, ttl: 1000) }
@@ -432,8 +445,8 @@ import Testing
         machine.state.promote(now: machine.now, extendMilliseconds: 0)
         #expect(machine.secondsLeft(1) == 1000)
         // The next checkpoint is written as usual.
-        machine.clock += 400_000
-        #expect(try checkpoints(machine.checkpoint()).last == "1:600")
+        machine.clock += 700_000
+        #expect(try checkpoints(machine.checkpoint()).last == "1:300")
     }
 
     /// The log may be delayed for any time between the commands about a lease.
@@ -464,8 +477,8 @@ import Testing
         #expect(try checkpoints(machine.checkpoint(isRejected: true)) == ["0:1000", "1:499"])
         // There is no checkpoint in the log, so a renewal gets a response at once.
         #expect(machine.state.leaseRenew(1, now: machine.now) == .renewed(ttlSeconds: 500))
-        machine.clock = 301_000
-        #expect(try checkpoints(machine.checkpoint()) == ["0:301000", "1:200"])
+        machine.clock = 401_000
+        #expect(try checkpoints(machine.checkpoint()) == ["0:401000", "1:100"])
     }
 
     @Test func checkpointsOfUnknownLeasesPassAndWildNumbersAreTamed() throws {

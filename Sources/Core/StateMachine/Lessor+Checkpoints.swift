@@ -6,8 +6,9 @@
 // single number for all leases, and each checkpoint command advances it, whether or not it lists further leases.
 //
 // A renewal voids the checkpoint, and a new leader must know this before the client gets its response. The renewal
-// therefore proposes a checkpoint of 0 first and completes after that has been applied. A client that renews in time
-// never gets a checkpoint, so its renewals never wait for the log.
+// therefore proposes a checkpoint of 0 first and completes after that has been applied. A client that renews within two
+// thirds of the TTL gets no checkpoint, so its renewals do not wait for the log. Only the first renewal can: until then
+// the lease looks like one that nobody will renew.
 //
 //   t =  0 s   grant of 60 s          checkpoint: none
 //   t =  1 s   silent for a second    checkpoint: 59 s at clock 0
@@ -89,12 +90,12 @@ extension Lessor {
     }
 
     /// When the lease is due for a checkpoint if it is not renewed; nil when too little time would be left. Clients
-    /// renew after a third of the TTL, some after half of it.
+    /// renew after a third of the TTL, some after half of it. Two thirds leave room for their jitter and for delays.
     private func checkpointTime(_ lease: Lease) -> LeaseTime? {
         let ttl = 1000 * lease.ttlSeconds
         let silence =
             lease.isRenewed
-            ? max(ttl / 5 * 2, Self.silenceAfterGrantMilliseconds) : Self.silenceAfterGrantMilliseconds
+            ? max(ttl / 3 * 2, Self.silenceAfterGrantMilliseconds) : Self.silenceAfterGrantMilliseconds
         if ttl - silence < Self.leastRecordedMilliseconds { return nil }
         return lease.expiry.adding(milliseconds: silence - ttl)
     }
