@@ -20,7 +20,7 @@ extension Replica {
         }
         let requester = RequestOrigin.peer(request.from, run: request.run, number: request.number)
         switch request.body {
-        case .propose(let entries): take(entries, of: request, count: count)
+        case .propose(let entries): take(entries, of: request, count: count, now: now)
         case .changeMembership(let bytes):
             guard let changes = ChangeList(decoding: bytes) else {
                 return respond(to: request, count: 1, .rejected(.unhealthyCluster))
@@ -32,7 +32,7 @@ extension Replica {
         }
     }
 
-    private func take(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64) {
+    private func take(_ entries: [[UInt8]], of request: PeerRequest, count: UInt64, now: UInt64) {
         for (position, entry) in entries.enumerated() {
             let tag = EntryTag(run: request.run, number: request.number + UInt64(position))
             guard EntryTag(command: entry) == tag else {
@@ -44,8 +44,12 @@ extension Replica {
         guard backend.pendingBytes <= configuration.maxPendingBytes else {
             return respond(to: request, count: count, .rejected(.tooManyRequests))
         }
+        let space = findSpace(for: entries, now: now)
         do throws(ProposalError) {
-            _ = try raft.propose(entries)
+            let admitted = space.admitted(of: entries)
+            if !admitted.isEmpty { _ = try raft.propose(admitted) }
+            quotaLedger.charge(space.cost, through: raft.lastIndex)
+            postpone(space.postponed, of: request)
         } catch {
             switch error {
             case .notLeader, .transferring:
@@ -58,11 +62,22 @@ extension Replica {
         }
     }
 
-    private func respond(to request: PeerRequest, count: UInt64, _ body: PeerResponse.Body) {
+    /// Returns commands to their member, with one response for each run of ascending `positions`. After `leaderChanged`
+    /// a member of any version proposes a command again at its next tick.
+    private func postpone(_ positions: [Int], of request: PeerRequest) {
+        var start = 0
+        for end in positions.indices where end + 1 == positions.count || positions[end + 1] != positions[end] + 1 {
+            let first = UInt64(positions[start])
+            respond(to: request, skipping: first, count: UInt64(end + 1 - start), .rejected(.leaderChanged))
+            start = end + 1
+        }
+    }
+
+    private func respond(to request: PeerRequest, skipping: UInt64 = 0, count: UInt64, _ body: PeerResponse.Body) {
         effects.messages.append(
             .response(
                 PeerResponse(
-                    from: raft.id, to: request.from, run: request.run, number: request.number,
+                    from: raft.id, to: request.from, run: request.run, number: request.number + skipping,
                     count: count, body: body)))
     }
 

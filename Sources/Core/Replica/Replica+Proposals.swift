@@ -29,7 +29,11 @@ extension Replica {
             return reject(batch, .tooManyRequests)
         }
         if raft.role == .leader {
-            proposeHere(batch)
+            let space = findSpace(for: batch.lazy.map(\.proposal.entry), now: now)
+            for position in space.postponed { waiting.parked.append(.proposal(batch[position])) }
+            if !space.postponed.isEmpty { waiting.rejection = (term: raft.term, until: nextTick) }
+            let admitted = space.admitted(of: batch)
+            if !admitted.isEmpty, proposeHere(admitted) { quotaLedger.charge(space.cost, through: raft.lastIndex) }
         } else if let leader = raft.leader, leader != raft.id, !unreachable.contains(leader) {
             forward(batch, to: leader)
         } else {
@@ -167,7 +171,7 @@ extension Replica {
             guard let tagged = waiting.take(number) else { continue }
             if case .rejected(.leaderChanged) = response.body, tagged.term == raft.term {
                 // The receiver is no longer the leader or is transferring leadership, and its successor is not known
-                // yet.
+                // yet. Or it has postponed a write because of its quota.
                 waiting.rejection = (term: raft.term, until: nextTick)
             }
             switch (tagged.kind, response.body) {

@@ -78,6 +78,7 @@ package final class Replica {
     var reportedMembers: [Member]
     var autoCompactor: AutoCompactor
     var quotaCompactor: QuotaCompactor
+    var quotaLedger = QuotaLedger()
     /// Confirmed reads whose index is not applied yet, ascending by index.
     var waitingReads: [ReadState] = []
 

@@ -16,6 +16,19 @@ package enum QuotaCost {
         max(branch(request.success), branch(request.failure))
     }
 
+    /// The cost of the command in a log entry; 0 if it is malformed.
+    package static func entry(_ entry: [UInt8]) -> Int64 {
+        entry.withUnsafeBytes { bytes in
+            guard let command = try? Command.parse(bytes) else { return 0 }
+            switch command.kind {
+            case .put: return (try? PutRequestView(command.body)).map(put) ?? 0
+            case .txn: return (try? TxnRequestView(command.body)).map(txn) ?? 0
+            case .leaseGrant: return lease
+            default: return 0
+            }
+        }
+    }
+
     private static func branch(_ operations: [RequestOpView]) -> Int64 {
         var sum: Int64 = 0
         for operation in operations {

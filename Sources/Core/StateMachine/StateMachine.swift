@@ -140,6 +140,8 @@ package final class StateMachine {
 
     // MARK: Alarms and quota
 
+    package var hasNoSpaceAlarm: Bool { alarmSet.noSpace }
+
     /// - Throws: `corrupt` while a CORRUPT alarm is active.
     func rejectWhenCorrupt() throws(ApplyError) {
         if alarmSet.corrupt { throw .corrupt }

@@ -6,7 +6,7 @@
 package struct StateMachineConfiguration: Sendable {
     /// Largest size of the backend in bytes (etcd `quota-backend-bytes`). 0 means 2 GiB; a negative number means no
     /// limit. Above the quota a write is still applied but returns `noSpace`, so this setting only decides the
-    /// response, never the state.
+    /// response and what a leader appends, never how an entry changes the state.
     package var quotaBytes: Int64 = 0
     /// Shorter TTLs are raised to this value. Replicated. The proposer of a grant raises the TTL further according
     /// to the election timeout.

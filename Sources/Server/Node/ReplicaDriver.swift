@@ -76,7 +76,11 @@ final class ReplicaDriver {
         parts.mailbox.takeAll(into: &inputs)
         let now = monotonicNanoseconds()
         let proposedBefore = replica.statistics.proposedBytes
-        for input in inputs { replica.handle(input, now: now) }
+        for input in inputs {
+            replica.handle(input, now: now)
+            // The committed bytes are no longer pending, and the next input may be a write that needs space.
+            if case .backendCommitted = input { updateStorageBytes() }
+        }
         parts.status.queuedBytes.subtract(
             replica.statistics.proposedBytes &- proposedBefore, ordering: .relaxed)
         inputs.removeAll(keepingCapacity: true)
@@ -91,11 +95,7 @@ final class ReplicaDriver {
     /// Carries out effects until the replica has none left.
     private func settle(_ now: UInt64) {
         let status = parts.status
-        // The quota uses the backend's current size. That size decides only this member's response, never the
-        // replicated state.
-        if !replica.isCommitting {
-            replica.machine.storageBytes = Int64(clamping: status.measuredBytesInUse.load(ordering: .relaxed))
-        }
+        updateStorageBytes()
         while replica.hasEffects {
             let start = monotonicNanoseconds()
             let effects = replica.takeEffects(now: now)
@@ -107,6 +107,12 @@ final class ReplicaDriver {
             perform(effects, now)
         }
         status.publish(replica)
+    }
+
+    /// The quota uses the backend's current size. That size never decides how an entry changes the replicated state.
+    private func updateStorageBytes() {
+        if replica.isCommitting { return }
+        replica.machine.storageBytes = Int64(clamping: parts.status.measuredBytesInUse.load(ordering: .relaxed))
     }
 
     private func slowApply(_ entries: Int, _ index: LogIndex, _ took: UInt64) {

@@ -95,6 +95,35 @@ def test_writes_that_waited_together_do_not_all_take_the_same_space(tmp_path):
         assert slow.prefix(b"burst/", count_only=True).count * len(LARGE) < QUOTA * 1.25
 
 
+@pytest.mark.parametrize("size", [1_000_000, pytest.param(2100, marks=pytest.mark.long), 20_000])
+def test_concurrent_writes_through_all_members_exceed_the_quota_by_at_most_a_quarter(tmp_path, size):
+    """Each member gets more than the quota at once, and one of them lags. A value of 2,100 bytes takes a whole page."""
+    with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:
+        cluster.start()
+        leader, followers = leader_and_followers(cluster)
+        cluster.link(leader, followers[0], delay=[0.1, 0.1])
+        writes = [member.client.future("KV.Put", key=b"%d/%s" % (number, member.name.encode()), value=b"x" * size, timeout=60)
+                  for number in range(QUOTA // size + 1) for member in cluster.list()]
+        for write in writes:
+            write.exception()
+        # The writes that fit were not lost, whether or not the alarm has been raised yet.
+        assert sum(write.exception() is None for write in writes) * size > QUOTA * 0.4
+        for member in cluster.list():
+            member.client.get(b"caught up")
+            member.client.call("Maintenance.Hash", timeout=30)  # commits the database
+            eventually(lambda: member.status().dbSizeInUse > QUOTA * 0.75)
+            assert member.status().dbSizeInUse <= QUOTA * 1.25
+
+
+def test_concurrent_writes_that_fit_all_succeed(tmp_path):
+    with Cluster(tmp_path, 3, ["--quota-backend-bytes", str(QUOTA)]) as cluster:
+        cluster.start()
+        writes = [member.client.future("KV.Put", key=b"%d/%s" % (number, member.name.encode()), value=LARGE, timeout=30)
+                  for number in range(5) for member in cluster.list()]
+        assert [write.exception() for write in writes] == [None] * 15
+        assert alarms(cluster) == ""
+
+
 def test_a_write_is_dropped_if_its_client_gives_up_while_it_waits_for_space(tmp_path):
     with full_cluster(tmp_path, ["--backend-batch-interval", "2500ms"]) as cluster:
         free_space(cluster, tmp_path)

@@ -75,7 +75,7 @@ struct PendingRequests {
     /// When the last leader was lost; 0 for never.
     var leaderLostAt: UInt64 = 0
     /// The leader of this term has rejected requests. Parked requests go to it again at the next tick, not at once.
-    /// Otherwise both members would be busy with rejections until a new leader is found.
+    /// Otherwise both members would be busy with rejections until a new leader or space is found.
     var rejection: (term: Term, until: UInt64) = (0, 0)
     /// The last term in which pending requests to earlier leaders were withdrawn.
     var questionsTerm: Term = 0

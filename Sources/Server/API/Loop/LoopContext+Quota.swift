@@ -2,6 +2,7 @@
 //
 // A member knows only its own size and the alarms that it has applied. Both can be older than a compaction and a disarm
 // that another member has already acknowledged. So a write that does not seem to fit waits until the member is up to date.
+// The leader limits the writes of all members together (Replica+Quota.swift).
 
 import MoonraftNode
 import MoonraftRPC

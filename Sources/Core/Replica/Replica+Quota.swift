@@ -1,0 +1,66 @@
+// The leader keeps the writes of all members within its quota.
+//
+// The member that receives a write checks the quota, but it does not see the unfinished writes of other members, and it
+// may lag behind. Only the leader sees them all. It postpones a write that might not fit: the write returns to its
+// member and is proposed again at the next tick. If the database is really full, the leader appends the NOSPACE alarm
+// first, and every member rejects the write at apply. So the quota decides what enters the log, never how it is applied.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+extension Replica {
+    /// The leader's decision about a batch of commands.
+    struct SpaceDecision {
+        /// Positions in the batch of the commands that must not be appended now, ascending.
+        var postponed: [Int] = []
+        /// The cost of the other commands. Charge it to `quotaLedger` once they are in the log.
+        var cost: Int64 = 0
+
+        /// The elements of the batch that may be appended.
+        func admitted<Element>(of batch: [Element]) -> [Element] {
+            if postponed.isEmpty { return batch }
+            let skipped = Set(postponed)
+            return batch.indices.filter { !skipped.contains($0) }.map { batch[$0] }
+        }
+    }
+
+    /// Decides which commands the leader may append now. Appends the alarm if the database is full.
+    func findSpace(for entries: some Sequence<[UInt8]>, now: UInt64) -> SpaceDecision {
+        var decision = SpaceDecision()
+        guard let quota = machine.configuration.effectiveQuotaBytes else { return decision }
+        updateQuotaLedger()
+        var budget = QuotaBudget(
+            quotaBytes: quota, measuredBytes: machine.storageBytes,
+            unmeasuredBytes: Int64(backend.pendingBytes) + quotaLedger.unappliedCost, isCompacting: isCompacting)
+        // Behind an alarm, writes need no space: they fail at apply.
+        var isBehindAlarm = machine.hasNoSpaceAlarm
+        for (position, entry) in entries.enumerated() {
+            let cost = QuotaCost.entry(entry)
+            let verdict = isBehindAlarm ? .fits : budget.claim(cost)
+            if verdict == .full {
+                let alarm = Command.alarm(.activate, member: raft.id, type: .noSpace, origin: .core)
+                isBehindAlarm = proposeOwn([alarm], now: now)
+            }
+            if verdict == .fits || isBehindAlarm {
+                decision.cost += cost
+            } else {
+                decision.postponed.append(position)
+            }
+        }
+        // A commit replaces the estimate by a measurement, so do not wait for the batch interval.
+        if !decision.postponed.isEmpty { backend.nextCommit = 0 }
+        return decision
+    }
+
+    private func updateQuotaLedger() {
+        if quotaLedger.term != raft.term {
+            // A new leader inherits the unapplied entries of its predecessors.
+            quotaLedger = QuotaLedger(term: raft.term)
+            for index in stride(from: machine.appliedIndex + 1, through: raft.lastIndex, by: 1) {
+                guard let entry = raft.log.entry(at: index), entry.kind == .normal else { continue }
+                quotaLedger.charge(QuotaCost.entry(entry.data), through: index)
+            }
+        }
+        quotaLedger.release(through: machine.appliedIndex)
+    }
+}

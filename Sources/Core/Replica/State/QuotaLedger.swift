@@ -1,0 +1,65 @@
+import DequeModule
+import MoonraftRaftCore
+
+/// The quota cost of the entries that a leader has appended but not applied.
+struct QuotaLedger {
+    /// The term of this leadership.
+    private(set) var term: Term = 0
+    private(set) var unappliedCost: Int64 = 0
+    /// One element for each batch, ascending by the index of its last entry. The unapplied log limits their number.
+    private var charges = Deque<(index: LogIndex, cost: Int64)>()
+
+    init(term: Term = 0) { self.term = term }
+
+    mutating func charge(_ cost: Int64, through index: LogIndex) {
+        if cost == 0 { return }
+        charges.append((index, cost))
+        unappliedCost += cost
+    }
+
+    mutating func release(through applied: LogIndex) {
+        while let first = charges.first, first.index <= applied {
+            unappliedCost -= first.cost
+            charges.removeFirst()
+        }
+    }
+}
+
+/// The space that a leader has for further writes.
+struct QuotaBudget {
+    enum Verdict {
+        case fits
+        /// The write may fit once earlier writes have been measured, or a compaction has ended.
+        case uncertain
+        case full
+    }
+
+    /// The leader's limit is this fraction above its quota. The databases of the members differ a little in size, and
+    /// the member that receives a write should normally be the one that rejects it.
+    private static let marginDivisor: Int64 = 16
+    /// A record can take twice its size in the database, for example if it is slightly larger than half a page.
+    private static let worstGrowth: Int64 = 2
+
+    private let freeBytes: Int64
+    private let isCompacting: Bool
+    private var unmeasuredBytes: Int64
+
+    /// - Parameters:
+    ///   - measuredBytes: the bytes in use after the last commit of the backend.
+    ///   - unmeasuredBytes: the cost of the writes that were appended or applied since.
+    init(quotaBytes: Int64, measuredBytes: Int64, unmeasuredBytes: Int64, isCompacting: Bool) {
+        freeBytes = quotaBytes &+ quotaBytes / Self.marginDivisor &- measuredBytes
+        self.unmeasuredBytes = unmeasuredBytes
+        self.isCompacting = isCompacting
+    }
+
+    /// Takes the space for a write if it fits.
+    mutating func claim(_ cost: Int64) -> Verdict {
+        if cost == 0 { return .fits }
+        // Only a measurement justifies an alarm. Unmeasured writes may fail, or need less space than their cost.
+        if cost > freeBytes { return isCompacting ? .uncertain : .full }
+        if Self.worstGrowth * unmeasuredBytes + cost > freeBytes { return .uncertain }
+        unmeasuredBytes += cost
+        return .fits
+    }
+}
