@@ -93,8 +93,8 @@ func withUsers(
         #expect(serializable == always.union([.range, .rangeStream, .txn]))
     }
 
-    /// A call that leads to no command is not checked again, so it must not pass on a member that may be behind.
-    @Test func onlyWritesAreAllowedByAMemberThatMayBeBehind() {
+    /// A command is checked again at apply, so it may pass on a member that is behind.
+    @Test func onlyWritesAreCheckedAgainAtApply() {
         func commands(_ message: [UInt8]) -> [MoonraftAPI.Method: Command.Kind] {
             message.withUnsafeBytes { message in
                 MoonraftAPI.Method.allCases.reduce(into: [:]) { $0[$1] = $1.command(message) }
@@ -111,6 +111,37 @@ func withUsers(
         #expect(commands(Encoded.txn(reading: "k")) == expected)
         expected[.txn] = .txn
         #expect(commands(Encoded.txn(putting: ["k"])) == expected)
+    }
+
+    /// The replica has applied a revocation and later writes, but its turn has not published the users and roles yet.
+    @Test func aReadIsDeniedByARevocationThatIsAppliedButNotPublished() throws {
+        try withUsers(options: { $0.maxLoopRangeKeys = 1 }) { served, root, guest throws in
+            for key in ["w1", "w2"] { #expect(served.write(key, as: root) == .ok) }
+            let without = served.node.auth
+            let permission = Encoded.permission("guest", .read, "w", to: "x")
+            #expect(served.call(.roleGrantPermission, permission, metadata: root) == .ok)
+            let (one, many) = (Encoded.range("w1") { $0.serializable = true }, Encoded.range("w", to: "x"))
+            let reads: [(MoonraftAPI.Method, [UInt8])] = [
+                (.range, one), (.range, many), (.rangeStream, one),
+                (.txn, Encoded.txn(reading: "w1", serializable: true)),
+            ]
+            for (method, message) in reads { #expect(try served.outcome(method, message, as: guest) == .ok) }
+            served.node.appliedAuth.update(without)
+            for (method, message) in reads {
+                #expect(try served.outcome(method, message, as: guest) == .permissionDenied, "\(method)")
+                #expect(try served.outcome(method, message, as: root) == .ok, "\(method)")
+            }
+        }
+    }
+
+    @Test func aReadWithoutAUserIsDeniedOnceAuthenticationIsAppliedButNotPublished() throws {
+        try withUsers { secured, _, _ in
+            try withStillNode { still throws in
+                still.node.appliedAuth.update(secured.node.auth)
+                let read = Encoded.range("k") { $0.serializable = true }
+                #expect(try still.outcome(.range, read) == RPCStatus(ApplyError.userNameEmpty))
+            }
+        }
     }
 
     @Test func aUserSeesItselfItsRolesAndTheAlarms() throws {

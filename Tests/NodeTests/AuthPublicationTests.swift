@@ -66,6 +66,7 @@ private final class Witness: ResponseWaiter {
         #expect(try apply(Command.userGrantRole("root", to: "root"), node).active == 0)
         let enabled = try apply(Command.authEnable(), node)
         #expect(enabled.auth.isEnabled && enabled.active == 3)
+        #expect(node.appliedAuth.changed(since: 0) == enabled.auth && node.appliedAuth.changed(since: 3) == nil)
         let login = Command.authenticate("root", token: "token", revision: 3)
         #expect(try apply(login, node).user == "root")
         let change = Command.userChangePassword("root", passwordHash: "i", caller: root())
@@ -74,7 +75,7 @@ private final class Witness: ResponseWaiter {
         node.stop()
 
         node = try open()
-        #expect(node.auth == auth)
+        #expect(node.auth == auth && node.appliedAuth.changed(since: 3) == auth)
         #expect(node.status.authRevision.load(ordering: .relaxed) == 4)
         #expect(node.waitUntilReady(seconds: 10))
         #expect(try apply(Command.authDisable(caller: root()), node).active == 0)

@@ -19,6 +19,7 @@ extension Replica {
                 apply(entries[position], time, now)
                 position += 1
             }
+            machine.appliedAuth.update(machine.auth)
             machine.store.endBatch()
         }
         guard let last = entries.last else { return }

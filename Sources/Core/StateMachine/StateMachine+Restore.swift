@@ -121,6 +121,7 @@ extension StateMachine {
             return true
         }
         persistence.frozenAuth = auth
+        appliedAuth.update(auth)
         try read(.plugins) { key, value in plugins.read(key, value) }
         persistence.frozenPlugins = plugins
         persistence.frozenImport = importing

@@ -29,6 +29,8 @@ package final class StateMachine {
 
     /// Users and roles.
     package internal(set) var auth = AuthState()
+    /// `auth` for the readers of the store. Update it before a batch ends.
+    package let appliedAuth = AppliedAuth()
     /// The plugins that all members share.
     package internal(set) var plugins = PluginState()
 

@@ -16,6 +16,8 @@ package final class Node: Sendable {
     package let bus = EventBus()
     /// The sessions of users who have logged in.
     package let tokens: SessionTokens
+    /// The users and roles that belong to the data in `store`.
+    package let appliedAuth: AppliedAuth
     package let clusterID: UInt64
     package let memberID: UInt64
     package let options: NodeOptions
@@ -91,6 +93,7 @@ package final class Node: Sendable {
             let turns = ReplicaTurns(mailbox: mailbox)
             self.turns = turns
             store = opened.machine.store
+            appliedAuth = opened.machine.appliedAuth
             clusterID = opened.clusterID
             memberID = opened.memberID
             replayedEntries = opened.recovered.replayedEntries

@@ -203,7 +203,7 @@ def test_a_learner_checks_users_too(root, learner):
         assert read(b"b", login) == DENIED
         assert failure(token, client, "alice")[0] == "FAILED_PRECONDITION"
         root.call("Auth.UserRevokeRole", name="alice", role="alice")
-        assert read(key, login) == DENIED
+        eventually(lambda: read(key, login) == DENIED)
         root.call("Auth.UserGrantRole", user="alice", role="alice")
         assert read(key, login) is None
 

@@ -119,8 +119,7 @@ def test_no_response_contradicts_the_history(cluster):
                     answers.append((member.name, begun, time.monotonic(), allowed))
         return function
 
-    requests = [lambda client: client.put(KEY, b"", timeout=5), lambda client: client.get(KEY, timeout=5),
-                lambda client: client.get(KEY, serializable=True, timeout=5)]
+    requests = [lambda client: client.put(KEY, b"", timeout=5), lambda client: client.get(KEY, timeout=5)]
     run([changing(root, right), disturbing(cluster)] +
         [using(member, request) for member in cluster.list() for request in requests], SECONDS, right)
     wrong = [answer for answer in answers if answer[3] not in right.possible(answer[1], answer[2])]

@@ -1,7 +1,8 @@
 """Permissions that were taken away are gone everywhere: the next request on any member is rejected.
 
 Method: three members. One of them responds to the change; the user's requests follow at once on all three, also while a
-member lags behind, was paused, or has just started. Running watches are the subject of test_auth_watches.py.
+member lags behind, was paused, or has just started. Running watches are the subject of test_auth_watches.py, and serializable
+reads on a member that lags that of test_auth_local_reads.py.
 """
 
 import time

@@ -71,21 +71,28 @@ class User:
             client.range(self.key, self.end, serializable=True)
 
     def ask(self, member, timeout=10):
-        """Sends every kind of request at once; returns a function that reports which were not rejected."""
+        """Sends every kind of request at once; returns a function that reports which were not rejected. Serializable
+        reads follow the others, which have made the member catch up."""
         client, key = self.clients[member], self.key + b"a"
         kinds = {
             "read": ("KV.Range", {"key": key}),
-            "serializable read": ("KV.Range", {"key": key, "serializable": True}),
-            "read in a transaction": ("KV.Txn", {"success": [range_op(key, serializable=True)]}),
+            "read in a transaction": ("KV.Txn", {"success": [range_op(key)]}),
             "put": ("KV.Put", {"key": key, "value": b"after"}),
             "delete": ("KV.DeleteRange", {"key": self.key + b"b"}),
             "transaction": ("KV.Txn", {"success": [put_op(key, b"after")]}),
         }
-        sent = {what: client.future(method, timeout=timeout, **fields) for what, (method, fields) in kinds.items()}
+        serializable = {
+            "serializable read": ("KV.Range", {"key": key, "serializable": True}),
+            "serializable transaction": ("KV.Txn", {"success": [range_op(key, serializable=True)]}),
+        }
+
+        def send(requests):
+            return ((what, client.future(method, timeout=timeout, **fields)) for what, (method, fields) in requests.items())
+        sent = list(send(kinds))
 
         def served():
             wrong = {}
-            for what, future in sent.items():
+            for what, future in itertools.chain(sent, send(serializable)):
                 try:
                     future.result()
                     wrong[what] = "served"

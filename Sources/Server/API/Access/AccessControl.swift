@@ -50,14 +50,17 @@ final class AccessControl {
     ///
     /// A denial is final only on a member that is up to date. Any other member might not know yet that the user has
     /// logged in or was granted a role. A request that becomes a command may proceed anyway, because its user is
-    /// checked again when the command is applied.
+    /// checked again when the command is applied. So may a serializable read, which ``checkRead(_:_:_:by:)`` checks
+    /// again.
     ///
     /// - Parameter isCurrent: whether this member has applied everything that was acknowledged before the request.
     func authorize(
         _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, isCurrent: Bool
     ) -> Authorization {
         refresh()
-        if !isCurrent && method.command(message) == nil { return (.wait(for: .readIndex), nil) }
+        if !isCurrent && method.command(message) == nil && !method.isSerializableRead(message) {
+            return (.wait(for: .readIndex), nil)
+        }
         switch find(call, isCurrent: isCurrent, usesKeys: method.usesKeys) {
         case .success(let user):
             call.trustConnection()
@@ -89,6 +92,21 @@ final class AccessControl {
         } catch {
             return isCurrent ? (.deny(RPCStatus(error)), user) : (.wait(for: .readIndex), nil)
         }
+    }
+
+    /// Checks a read again after it has taken its data from the store, and before that data is sent. The data may have
+    /// been written after a revocation that the first check did not see.
+    ///
+    /// - Parameter caller: the user as it was at the first check; nil if authentication was off.
+    func checkRead(
+        _ call: ServerCall, _ method: Method, _ message: UnsafeRawBufferPointer, by caller: Caller?
+    ) throws(RPCStatus) {
+        guard let applied = node.appliedAuth.changed(since: caller?.revision ?? 0) else { return }
+        guard let caller = caller ?? userIfKnown(call)?.caller else { throw RPCStatus(ApplyError.userNameEmpty) }
+        guard let user = SignedInUser(caller.user, applied), user.sessionsSince <= caller.revision else {
+            throw .invalidToken
+        }
+        if let rejection = user.rejection(method, message) { throw rejection }
     }
 
     /// Whether a watch may continue. The permissions of its user may have changed since it was created.

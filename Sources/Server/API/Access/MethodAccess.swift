@@ -34,6 +34,13 @@ extension Method {
         case .status, .alarm, .memberList, .defragment, .snapshot, .hash, .hashKV, .consoleFigures, .consoleActivity,
             .pluginStatus, .pluginReload:
             true
+        default: isSerializableRead(message)
+        }
+    }
+
+    /// Whether the request only reads keys, and accepts the member's own state however old it is.
+    func isSerializableRead(_ message: UnsafeRawBufferPointer) -> Bool {
+        switch self {
         case .range, .rangeStream: (try? RangeRequestView(message))?.serializable == true
         case .txn: (try? TxnRequestView(message)).map { isReadOnly($0) && isSerializable($0) } == true
         default: false

@@ -74,14 +74,14 @@ final class LongReads {
                 about.steps.read = UInt64(max(0, (context.loop.now - begun).nanoseconds))
                 return about
             }
-            let rejection = read.message.withUnsafeBytes { read.request.rejection(.range, $0) }
-            switch outcome {
-            case .success where rejection != nil: read.request.reject(rejection ?? .permissionDenied, about: about())
-            case .success(let result):
+            do {
+                let result = try outcome.get()
+                try read.message.withUnsafeBytes { try read.request.checkRead(.range, $0) }
                 read.request.respond(
                     result.response, hadRoom: true,
                     about: about(keys: result.keys, responseBytes: result.response.count))
-            case .failure(let status): read.request.reject(status, about: about())
+            } catch {
+                read.request.reject(RPCStatus(error), about: about())
             }
             startNext()
         }

@@ -73,6 +73,11 @@ struct Request {
         return now.rejection(method, message)
     }
 
+    /// Call it between reading keys and responding. Throws if the user may not see the data that was read.
+    func checkRead(_ method: Method, _ message: UnsafeRawBufferPointer) throws(RPCStatus) {
+        try path.access.checkRead(call, method, message, by: caller)
+    }
+
     /// Reports that the state machine rejected the user: because of a lease, or because its permissions have just
     /// changed.
     func reportRejection() {

@@ -77,10 +77,11 @@ final class KVService {
     }
 
     private func respond(_ request: Request, _ txn: TxnRequestView, _ message: UnsafeRawBufferPointer) {
-        do throws(ApplyError) {
-            try request.respond(about: SlowRequest(txn: message)) { writer throws(ApplyError) in
+        do {
+            try request.respond(about: SlowRequest(txn: message)) { writer throws in
                 let revision = try TxnReader.execute(
                     txn, store: context.node.store, reader: context.reader, into: &writer)
+                try request.checkRead(.txn, message)
                 writer.bytes.withUnsafeBytes { request.trail?.ran($0) }
                 return revision
             }
@@ -120,10 +121,11 @@ final class KVService {
             return longReads.add([UInt8](message), request)
         }
         var (keys, responseBytes) = (Int64(0), 0)
-        do throws(MVCCError) {
+        do {
             try request.respond(about: SlowRequest(range: message, keys: keys, responseBytes: responseBytes)) {
-                writer throws(MVCCError) in
+                writer throws in
                 let result = try context.node.store.range(RangeQuery(range), reader: context.reader, into: &writer)
+                try request.checkRead(.range, message)
                 writer.bool(3, result.more)
                 writer.int64(4, result.count)
                 (keys, responseBytes) = (result.count, ResponseHeader.maximumSize + writer.count)

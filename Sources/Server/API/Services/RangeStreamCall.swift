@@ -25,6 +25,8 @@ final class RangeStreamCall: CallHandler {
     /// Set while the client must read earlier data before it gets the next chunk.
     private var waitingCall: ServerCall?
     private var trail: AuditTrail?
+    /// Nil while authentication is off.
+    private var caller: Caller?
 
     init(_ path: RequestPath) { self.path = path }
 
@@ -45,7 +47,7 @@ final class RangeStreamCall: CallHandler {
             guard isSelected || path.needsUser(.rangeStream) else { return begin([UInt8](bytes), call, false) }
             path.admit(call, .rangeStream, bytes) { [self] request, rejection, message in
                 if let rejection { return request.rejectStream(rejection) }
-                trail = request.trail
+                (trail, caller) = (request.trail, request.caller)
                 begin([UInt8](message), call, request.hasReadIndex)
             }
         } catch let error as DecodeError {
@@ -102,7 +104,7 @@ final class RangeStreamCall: CallHandler {
                 waitingCall = call
                 return call.whenRoom { [weak self] in self?.roomMade() }
             }
-            do throws(MVCCError) {
+            do {
                 if try sendChunk(call) {
                     message = []
                     call.finish(.ok)
@@ -117,7 +119,7 @@ final class RangeStreamCall: CallHandler {
     }
 
     /// Sends one chunk. Returns true if it was the last.
-    private func sendChunk(_ call: ServerCall) throws(MVCCError) -> Bool {
+    private func sendChunk(_ call: ServerCall) throws -> Bool {
         var body = ByteWriter(capacity: 4096)
         var outcome: Result<RangeResult, MVCCError>?
         message.withUnsafeBytes { bytes in
@@ -143,6 +145,8 @@ final class RangeStreamCall: CallHandler {
         }
         guard let result = try outcome?.get() else { return true }
         if revision == 0 {
+            // Later chunks show the same revision, so one check covers them.
+            try message.withUnsafeBytes { try path.access.checkRead(call, .rangeStream, $0, by: caller) }
             revision = requestedRevision ?? result.revision
             headerRevision = result.revision
             totalCount = result.count
