@@ -20,6 +20,7 @@ extension Replica {
                 if !apply(entries[position], time, now) { count = position + 1 }
                 position += 1
             }
+            machine.appliedAuth.update(machine.auth)
             machine.store.endBatch()
         }
         guard count > 0 else { return }
