@@ -175,7 +175,8 @@ package final class StoredHistory {
         var bytes = 0
         reader.begin()
         defer { reader.end() }
-        try reader.scan(from: Revision(main: store.currentRevision + 1, sub: 0)) { revision, isTombstone, record in
+        let start = Revision(main: store.currentRevision + 1, sub: 0)
+        let scanned: Void? = try? reader.scan(from: start) { revision, isTombstone, record in
             // The restore has checked the older records only.
             guard let view = try? KeyValueView(record) else { fatal("revision \(revision.main) cannot be read") }
             let isNew = steps.last?.revision != revision.main
@@ -187,6 +188,7 @@ package final class StoredHistory {
                     key: [UInt8](view.key), value: [UInt8](view.value), lease: view.lease, isDelete: isTombstone))
             return true
         }
+        if scanned == nil { fatal("the history is damaged after revision \(steps.last?.revision ?? start.main - 1)") }
         steps.reverse()
     }
 }
