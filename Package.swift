@@ -94,8 +94,8 @@ let package = Package(
         .target(
             name: "MoonraftPeering",
             dependencies: [
-                "CMoonraftSupport", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore", "MoonraftReplica",
-                "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore",
+                "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),
         .target(

@@ -71,10 +71,12 @@ final class NotedLinks: PeerLinks {
     func sendHello(as peerInfo: PeerInfo) { peerInfos.add(peerInfo) }
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?) { responses.add((handshake, rejection)) }
     func setMembers(_ members: [Member], removed: [NodeID]) { self.members.add((members.map(\.id), removed)) }
-    func sendSnapshot(_ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void) {
-        completion(false)
+    func sendSnapshot(
+        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
+    ) {
+        completion(.failed)
     }
-    func hurrySnapshot(to peer: NodeID) {}
+    func paceSnapshots(_ pace: SnapshotPace) {}
     func close() {}
 }
 

@@ -116,7 +116,7 @@ private final class PatientPeer {
                 one.transport.sendSnapshot(
                     Message(from: 1, to: 2, term: 8, body: .snapshot(metadata)),
                     source: BytesSource([UInt8](repeating: 1, count: size))
-                ) { succeeded in outcomes.withLockedValue { $0.append(succeeded) } }
+                ) { outcome in outcomes.withLockedValue { $0.append(outcome == .delivered) } }
                 try wait { outcomes.withLockedValue { $0.count } > number }
             }
             #expect(outcomes.withLockedValue { $0 } == [true, false, false])

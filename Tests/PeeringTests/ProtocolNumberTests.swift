@@ -105,6 +105,15 @@ import Testing
         #expect(try bytes.withUnsafeBytes { try Hello(decoding: $0, isRejection: true) } == hello)
     }
 
+    @Test func resumingASnapshotKeepsItsNumbers() {
+        var hello = Hello(purpose: .snapshot, sender: identity(1), targetID: 2)
+        let plain = hello.encoded()
+        hello.resumesSnapshots = true
+        #expect(hello.encoded() == plain + [26 << 3, 1, 1])
+        #expect([FrameKind.snapshotDigests, .snapshotKeep].map(\.rawValue) == [15, 16])
+        #expect(SnapshotBlock.byteCount == 262_144)
+    }
+
     @Test func theListsOfAHelloHaveExactLimits() {
         let lists: [(WritableKeyPath<PeerIdentity, [String]>, Int)] = [
             (\.peerURLs, 64), (\.plugins, 1024), (\.feeds, 1024), (\.rates, 1024), (\.backups, 1024),

@@ -87,7 +87,7 @@ import Testing
         one.transport.sendSnapshot(
             Message(from: 1, to: 2, term: 1, body: .snapshot(metadata)),
             source: BytesSource([UInt8](repeating: 7, count: 8 << 20))
-        ) { succeeded in isDone.withLockedValue { $0 = succeeded } }
+        ) { outcome in isDone.withLockedValue { $0 = outcome == .delivered } }
         var slowest = Duration.zero
         var round = 0
         while !isDone.withLockedValue({ $0 }), round < 5000 {

@@ -37,7 +37,7 @@ import Testing
     private func send(_ peer: TestPeer, _ source: any ByteSource, as other: Message? = nil) -> Bool? {
         let outcome = NIOLockedValueBox<Bool?>(nil)
         peer.transport.sendSnapshot(other ?? message, source: source) { result in
-            outcome.withLockedValue { $0 = result }
+            outcome.withLockedValue { $0 = result == .delivered }
         }
         // The receiver syncs the file, and a sync may take seconds.
         _ = (0..<6).contains { _ in eventually { outcome.withLockedValue { $0 } != nil } }
@@ -101,14 +101,14 @@ import Testing
         let hurried = NIODeadline.now()
         let outcome = NIOLockedValueBox<Bool?>(nil)
         one.transport.sendSnapshot(message, source: BytesSource(content(200_000))) { result in
-            outcome.withLockedValue { $0 = result }
+            outcome.withLockedValue { $0 = result == .delivered }
         }
         #expect(eventually { one.counters(2)?[.snapshotsSending] == 1 })
-        one.transport.hurrySnapshot(to: 9)
-        one.transport.hurrySnapshot(to: 2)
+        one.transport.paceSnapshots(SnapshotPace(bytesPerSecond: 1000, awaited: [2]))
         #expect(eventually { outcome.withLockedValue { $0 } == true })
         #expect(NIODeadline.now() - hurried < .seconds(10))
-        #expect(one.inbox.hasNote("goes on without a bound on its rate"))
+        #expect(one.inbox.hasNote("goes on without a bound on its rate: the quorum waits for it"))
+        one.transport.paceSnapshots(SnapshotPace(awaited: [9]))
         // The source is released when the transfer ends, also when it ends early.
         weak var source: BytesSource?
         do {
@@ -121,8 +121,19 @@ import Testing
         #expect(eventually { source == nil })
     }
 
-    @Test func messagesGoOnMeanwhile() throws {
+    @Test func theRateThatClientsTolerateIsKept() throws {
         let (one, two) = try pair()
+        defer { one.close(); two.close() }
+        one.transport.paceSnapshots(SnapshotPace(bytesPerSecond: 4 << 20))
+        let start = NIODeadline.now()
+        #expect(send(one, [UInt8](repeating: 1, count: 2 << 20)) == true)
+        #expect(NIODeadline.now() - start >= .milliseconds(370))
+    }
+
+    @Test func messagesGoOnMeanwhile() throws {
+        var configuration = quickConfiguration()
+        configuration.snapshotTakeoverSilence = .hours(1)
+        let (one, two) = try pair(configuration)
         defer { one.close(); two.close() }
         let socket = welcomed(two)
         socket.send(.snapshotHeader, header(1000))
@@ -210,6 +221,11 @@ import Testing
                 "no snapshot message"
             ),
             ("a spoofed sender", [(.snapshotHeader, spoofed)], "no snapshot message of its sender"),
+            (
+                "a block that is not there", [(.snapshotHeader, header(1 << 20)), (.snapshotKeep, [])],
+                "no block to keep"
+            ),
+            ("a block beyond the end", [(.snapshotHeader, header(1000)), (.snapshotKeep, [])], "more bytes than"),
             ("an empty chunk", [(.snapshotHeader, header(1000)), (.snapshotChunk, [])], "more bytes than announced"),
         ]
         for (name, frames, text) in table {
@@ -228,16 +244,52 @@ import Testing
         #expect(send(one, bytes) == true)
     }
 
-    @Test func aCutConnectionLeavesNothing() throws {
+    /// Sends the first bytes of a file, and returns the connection once the receiver has written them.
+    private func begin(_ bytes: [UInt8], at peer: TestPeer) -> RawSocket {
+        let socket = welcomed(peer)
+        socket.send(.snapshotHeader, header(bytes.count + 1))
+        socket.send(.snapshotChunk, bytes)
+        let path = peer.directory.path + "/" + SnapshotFileName.arriving
+        #expect(eventually { !peer.directory.names.isEmpty && TemporaryDirectory.read(path).count == bytes.count })
+        return socket
+    }
+
+    /// The second block has changed since the first transfer. The next file is longer than what has arrived, or shorter.
+    @Test(arguments: [(blocks: 6, reused: 3), (blocks: 3, reused: 2)])
+    func anInterruptedTransferIsContinuedWithTheBlocksThatAreStillEqual(blocks: Int, reused: Int) throws {
         let (one, two) = try pair()
         defer { one.close(); two.close() }
-        var socket: RawSocket? = welcomed(two)
-        socket?.send(.snapshotHeader, header(1000))
-        socket?.send(.snapshotChunk, content(500))
-        #expect(eventually { two.directory.names.count == 1 })
-        socket = nil
-        #expect(eventually { two.directory.names.isEmpty })
+        let block = SnapshotBlock.byteCount
+        let first = content(7 * block)
+        _ = begin(Array(first[..<(4 * block + 100)]), at: two)
         #expect(eventually { two.inbox.hasNote("the snapshot from member 1 failed") })
+
+        var next = Array(first[..<(blocks * block + 7)])
+        next[block + 5] ^= 1
+        #expect(send(one, next) == true)
+        #expect(TemporaryDirectory.read(two.inbox.now.snapshots.first?.1 ?? "") == next)
+        #expect(one.inbox.hasNote("reused \(reused * block) of \(next.count) bytes"))
+        #expect(try #require(one.counters(2))[.sentBytes] < next.count - (reused - 1) * block)
+        #expect(two.directory.names == [SnapshotFileName.durable(metadata)])
+    }
+
+    @Test func aSilentTransferGivesWayToTheNextOneOfItsSender() throws {
+        var configuration = quickConfiguration()
+        configuration.snapshotTakeoverSilence = .zero
+        let (one, two) = try pair(configuration)
+        defer { one.close(); two.close() }
+        let silent = begin(content(500), at: two)
+        #expect(eventually { send(one, content(1000)) == true })
+        #expect(silent.readFrame()?.payload == [1] + Array("its sender has begun another transfer".utf8))
+    }
+
+    @Test func theFileOfATransferThatNobodyContinuesIsRemoved() throws {
+        var configuration = quickConfiguration()
+        configuration.partialSnapshotLifetime = .milliseconds(100)
+        let (one, two) = try pair(configuration)
+        defer { one.close(); two.close() }
+        _ = begin(content(500), at: two)
+        #expect(eventually { two.directory.names.isEmpty })
         #expect(two.inbox.now.snapshots.isEmpty)
     }
 
@@ -251,7 +303,7 @@ import Testing
         socket.send(.snapshotChunk, content(500))
         let response = socket.readFrame()
         #expect(response.map { String(decoding: $0.payload.dropFirst(), as: UTF8.self) } == "no progress")
-        #expect(eventually { two.directory.names.isEmpty })
+        #expect(two.directory.names == [SnapshotFileName.arriving])
     }
 
     @Test func aSenderThatSendsNoHeaderIsGivenUpLikeAHandshake() throws {
@@ -268,7 +320,7 @@ import Testing
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [silent.url], clientURLs: [])], removed: [])
         let outcome = NIOLockedValueBox<Bool?>(nil)
         one.transport.sendSnapshot(message, source: BytesSource([1])) { result in
-            outcome.withLockedValue { $0 = result }
+            outcome.withLockedValue { $0 = result == .delivered }
         }
         #expect(eventually { one.counters(2)?[.snapshotsSending] == 1 })
         one.transport.setMembers([], removed: [2])
@@ -282,11 +334,10 @@ import Testing
         // A source that fails in the middle of the second chunk.
         #expect(send(one, BytesSource(content(300_000), failsAt: 270_000)) == false)
         #expect(one.inbox.hasNote("the database has grown too much"))
-        #expect(eventually { two.directory.names.isEmpty })
         let unknown = NIOLockedValueBox<Bool?>(nil)
         let stranger = Message(from: 1, to: 99, term: 8, body: .snapshot(metadata))
         one.transport.sendSnapshot(stranger, source: BytesSource([1])) { result in
-            unknown.withLockedValue { $0 = result }
+            unknown.withLockedValue { $0 = result == .delivered }
         }
         #expect(eventually { unknown.withLockedValue { $0 } == false })
         // The receiver has stopped.
@@ -306,7 +357,7 @@ import Testing
         let outcomes = NIOLockedValueBox<[Int: Bool]>([:])
         for number in 0..<3 {
             one.transport.sendSnapshot(message, source: BytesSource([1])) { result in
-                outcomes.withLockedValue { $0[number] = result }
+                outcomes.withLockedValue { $0[number] = result == .delivered }
             }
         }
         #expect(eventually { outcomes.withLockedValue { $0[2] } == false })
@@ -324,13 +375,14 @@ import Testing
         #expect(eventually { two.directory.names.count == 1 })
         one.close()
         two.close()
-        #expect(two.directory.names.isEmpty)
+        #expect(two.directory.names == [SnapshotFileName.arriving])
 
         let directory = try TemporaryDirectory()
         _ = directory.write("0000000000000001-0000000000000002.part", [1])
         _ = directory.write("0000000000000001-0000000000000003.snapshot", [1])
+        _ = directory.write(SnapshotFileName.arriving, [1])
         try prepareSnapshotDirectory(directory.path)
-        #expect(directory.names == ["0000000000000001-0000000000000003.snapshot"])
+        #expect(Set(directory.names) == ["0000000000000001-0000000000000003.snapshot", SnapshotFileName.arriving])
     }
 }
 

@@ -62,8 +62,8 @@ final class Cluster {
     private(set) var snapshots: [(from: NodeID, request: SnapshotRequest)] = []
     /// The log events that each member reported for its operator, in order.
     var logEvents: [NodeID: [NodeLogEvent]] = [:]
-    /// Members whose snapshot transfers were told to hurry, in order.
-    private(set) var hurried: [NodeID] = []
+    /// The last pace of snapshot transfers that a member has set.
+    private(set) var pace = SnapshotPace()
     /// Members whose file was to be rebuilt, and members that were told to stop rebuilding, in order.
     private(set) var defragmentations: [NodeID] = []
     private(set) var interruptions: [NodeID] = []
@@ -226,7 +226,7 @@ final class Cluster {
         }
         if let release = effects.release { try wal.release(release) }
         for request in effects.snapshots { snapshots.append((id, request)) }
-        hurried += effects.hurriedSnapshots
+        pace = effects.snapshotPace ?? pace
         if effects.defragment { defragmentations.append(id) }
         if effects.interruptDefragmentation { interruptions.append(id) }
     }

@@ -142,18 +142,73 @@ import Testing
         cluster.passes = { _ in true }
         try cluster.pass(ticks: 15)
         #expect(cluster.snapshots.map(\.request.to) == [3])
-        #expect(cluster.hurried == [])
+        #expect(cluster.pace.pressed == [])
         // Nine entries of about twelve bytes.
         for number in 0..<8 { try cluster.put("a\(number)", by: 1) }
         try cluster.pass(ticks: 2)
-        #expect(cluster.hurried == [])
+        #expect(cluster.pace.pressed == [])
         for number in 0..<12 { try cluster.put("a\(number)", by: 1) }
         try cluster.pass(ticks: 5)
-        #expect(cluster.hurried == [3])
+        #expect(cluster.pace.pressed == [3])
         try cluster.sendSnapshots()
         try cluster.pass(ticks: 3)
         #expect(try cluster.version(of: "a0", at: 3) == 2)
-        #expect(cluster.hurried == [3])
+        #expect(cluster.pace == SnapshotPace())
+    }
+
+    /// A cluster whose leader has begun a transfer to member 3.
+    private func transferring() throws -> Cluster {
+        let cluster = try lagging { cluster in
+            cluster.passes = { $0.to != 3 }
+            for number in 0..<20 { try cluster.put("k\(number)", by: 1) }
+        }
+        cluster.passes = { _ in true }
+        try cluster.pass(ticks: 3)
+        #expect(cluster.snapshots.map(\.request.to) == [3])
+        return cluster
+    }
+
+    @Test func nothingDelaysASnapshotThatTheQuorumWaitsFor() throws {
+        let cluster = try transferring()
+        #expect(try cluster.failSnapshots() == 1)
+        try cluster.pass(ticks: 2)
+        #expect(cluster.snapshots.isEmpty && cluster.pace.awaited == [])
+
+        cluster.crash(2)
+        try cluster.give(.unreachable(2), to: 1)
+        for _ in 0..<5 {
+            try cluster.pass(ticks: 1)
+            #expect(cluster.pace.awaited == [3])
+            #expect(try cluster.failSnapshots() == 1)
+        }
+    }
+
+    @Test func theQuorumAlsoWaitsIfTheOtherFollowerRespondsButStoresNothing() throws {
+        let cluster = try transferring()
+        cluster.loseAppends()
+        try cluster.put("stuck", by: 1)
+        try cluster.pass(ticks: 5)
+        #expect(cluster.pace.awaited == [])
+        try cluster.pass(ticks: 7)
+        #expect(cluster.pace.awaited == [3])
+    }
+
+    @Test func onlyActiveClientsLimitTheRate() throws {
+        let cluster = try transferring()
+        try cluster.pass(ticks: SnapshotThrottle.idleTicks)
+        #expect(cluster.pace.bytesPerSecond == nil)
+        try cluster.put("a", by: 2)
+        try cluster.pass(ticks: 1)
+        #expect(cluster.pace.bytesPerSecond != nil)
+    }
+
+    @Test func anInterruptedTransferIsRepeatedAtOnceWhileItMakesProgress() {
+        var retries = SnapshotRetries()
+        func isDueAtOnce(afterReusing bytes: UInt64) -> Bool {
+            retries.failed(7, reusedBytes: bytes, now: 1000, first: 10, longest: 500)
+            return retries.takeDue(now: 1000) == [7]
+        }
+        #expect([0, 100, 200, 200, 200, 300].map(isDueAtOnce) == [true, true, true, false, false, true])
     }
 
     @Test func retriesAreKeptForEachMember() {

@@ -135,6 +135,7 @@ extension BackendReader {
         let snapshot = try backend.snapshot()
         _ = try bytes(snapshot)
         try backend.fill(from: 1000, count: 3000, mark: "b")
+        #expect(backend.enforceReadLimits(now: 0).map(\.limit) == [.growth])
         let error = #expect(throws: DiskError.self) { _ = try bytes(snapshot) }
         #expect(error?.reason == .snapshotTooOld)
         // A snapshot that begins now is complete.
@@ -144,6 +145,34 @@ extension BackendReader {
         #expect(throws: DiskError.self) {
             try beyond.withUnsafeMutableBytes { try snapshot.read(at: snapshot.byteCount, into: $0) }
         }
+    }
+
+    @Test func aSnapshotThatNobodyReadsStopsPinningPages() throws {
+        let backend = try open("db")
+        func growthOfRewrites() throws -> UInt64 {
+            let before = try backend.sizes().allocatedBytes
+            for number in 0..<20 { try backend.fill(from: 1, count: 0, mark: "\(number)") }
+            return try backend.sizes().allocatedBytes - before
+        }
+        let snapshot = try backend.snapshot()
+        #expect(backend.enforceReadLimits(now: 0).isEmpty)
+        #expect(try growthOfRewrites() > 0)
+        #expect(backend.enforceReadLimits(now: 30_000_000_000).isEmpty)
+        #expect(backend.enforceReadLimits(now: 31_000_000_000).map(\.limit) == [.progress])
+        #expect(try growthOfRewrites() == 0)
+        #expect(throws: DiskError.self) { _ = try bytes(snapshot) }
+        #expect(throws: BackendError.self) { _ = try snapshot.get(.meta, key: "mark") }
+        #expect(backend.enforceReadLimits(now: 99_000_000_000).isEmpty, "an overrun is reported once")
+    }
+
+    @Test func aReadThatOnlyTricklesEndsToo() throws {
+        let backend = try open("db")
+        let read = try backend.beginLongRead("trickle")
+        let end = try (0..<100 as Range<UInt64>).first { step in
+            try read.proceed()
+            return backend.enforceReadLimits(now: step * 20_000_000_000).map(\.limit) == [.duration]
+        }
+        #expect(end == 31, "after ten minutes")
     }
 
     /// Readers see the old state until the new one is in use; a reader with an open transaction keeps the old one
@@ -211,6 +240,7 @@ extension BackendReader {
             while last < 100_000 {
                 try backend.fill(from: Int64(last + 1), count: 500, mark: "\(last)")
                 last += 500
+                _ = backend.enforceReadLimits(now: 0)
                 try read()
             }
         }

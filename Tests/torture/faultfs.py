@@ -65,9 +65,9 @@ class Control:
         """After `after` matching calls, calls of these kinds on files with `place` in their path fail with `error`."""
         self._set(mask=mask, error=error, after=after, place=place)
 
-    def slow(self, seconds):
-        """Every fsync and fdatasync takes this much longer."""
-        self._set(delay=int(seconds * 1000))
+    def slow(self, seconds, place=""):
+        """Every fsync and fdatasync of a file with `place` in its path takes this much longer."""
+        self._set(delay=int(seconds * 1000), place=place)
 
     def lie(self):
         """Syncs say that they are done and do nothing."""

@@ -56,6 +56,10 @@ package struct Progress: Sendable {
         if case .snapshot(let pending) = state { max(match, pending) } else { match }
     }
 
+    var needsSnapshot: Bool {
+        if case .snapshot = state { true } else { false }
+    }
+
     /// Records that the member was heard from.
     mutating func heard() {
         silentTicks = 0

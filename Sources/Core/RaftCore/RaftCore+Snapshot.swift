@@ -14,6 +14,21 @@ extension RaftCore {
     /// The snapshot that the host is installing; nil when there is none.
     package var snapshotBeingInstalled: SnapshotMetadata? { pendingInstall }
 
+    /// Whether this member leads and some member needs a snapshot.
+    package var isSendingSnapshots: Bool { role == .leader && progress.contains(where: \.needsSnapshot) }
+
+    /// The voters that need a snapshot, if the other voters that respond are no quorum.
+    ///
+    /// - Parameter isWorking: false for a member that the host knows to be of no help.
+    package func awaitedSnapshots(isWorking: (NodeID) -> Bool) -> [NodeID] {
+        guard role == .leader else { return [] }
+        let others = Quorum.outcome(confState) { voter in
+            voter == id
+                || isWorking(voter) && progress.contains { $0.id == voter && $0.isRecentlyActive && !$0.needsSnapshot }
+        }
+        return others == .won ? [] : progress.filter { $0.needsSnapshot && confState.isVoter($0.id) }.map(\.id)
+    }
+
     /// Members with a snapshot transfer in progress during which half of the log retention limit has been used up. If
     /// the other half is used up as well, the snapshot is outdated on arrival and another one must be sent.
     package var pressedSnapshots: [NodeID] {

@@ -157,9 +157,7 @@ extension Replica {
         effects.removedPeers = departedMembers
         handshakes.peerInfo.membershipIndex = machine.appliedIndex
         effects.handshakes.append(.sendHelloAs(handshakes.peerInfo))
-        let ids = machine.members.map(\.id)
-        snapshotRetries.keep(ids)
-        hurriedSnapshots.removeAll { !ids.contains($0) }
+        snapshotRetries.keep(machine.members.map(\.id))
         if hasLeft, removedAt == nil { removedAt = lastTick }
     }
 }

@@ -3,7 +3,8 @@
 // Sending: Raft asks for a snapshot when a peer needs entries that are no longer in the log. The snapshot must
 // include at least everything applied now, or the peer's next entry might be missing again. The replica therefore
 // commits everything applied first, and the host then streams the backend as of that commit. A failed transfer is
-// repeated after a wait (SnapshotRetries.swift).
+// repeated after a wait (SnapshotRetries.swift), and the rate follows the latency of clients (SnapshotThrottle.swift).
+// Neither applies to a member that the quorum waits for.
 //
 // Installing: the replica learns of a snapshot when its file is complete, checked and durable. Three steps follow, each
 // durable before the next: a marker in the log that voids the log before it; the file in the backend's place; the state
@@ -31,36 +32,45 @@ extension Replica {
         if effects.commit == nil { commitBackend(now) }
         effects.snapshots += owedSnapshots
         owedSnapshots.removeAll()
+        paceSnapshots(now)
     }
 
     /// Handles the end of a transfer. Raft learns of a failure only when the next attempt is due, because it then asks
     /// for a new snapshot at the peer's next message.
-    func snapshotSent(to peer: NodeID, succeeded: Bool, now: UInt64) {
-        hurriedSnapshots.removeAll { $0 == peer }
+    func snapshotSent(to peer: NodeID, succeeded: Bool, reusedBytes: UInt64? = nil, now: UInt64) {
         if succeeded {
             snapshotRetries.succeeded(peer)
             return raft.snapshotReported(to: peer, succeeded: true)
         }
         snapshotRetries.failed(
-            peer, now: now, first: configuration.snapshotRetryMinimumMilliseconds &* 1_000_000,
+            peer, reusedBytes: reusedBytes, now: now,
+            first: configuration.snapshotRetryMinimumMilliseconds &* 1_000_000,
             longest: configuration.snapshotRetryMaximumMilliseconds &* 1_000_000)
     }
 
-    func retrySnapshots(_ now: UInt64) {
-        for peer in snapshotRetries.takeDue(now: now) {
-            // The rate limit was lifted only for the failed transfer.
-            hurriedSnapshots.removeAll { $0 == peer }
-            raft.snapshotReported(to: peer, succeeded: false)
-        }
+    /// Runs at each tick. Adapts the rate and repeats failed transfers.
+    func tendSnapshots(_ now: UInt64) {
+        if let latency = pace.takeLatency() { snapshotThrottle.observe(nanoseconds: latency) }
+        if let waited = pace.waited(now: now) { snapshotThrottle.observe(nanoseconds: waited) }
+        snapshotThrottle.tick(isTransferring: raft.isSendingSnapshots)
+        paceSnapshots(now)
+        for peer in snapshotPace.awaited { snapshotRetries.endWait(for: peer) }
+        for peer in snapshotRetries.takeDue(now: now) { raft.snapshotReported(to: peer, succeeded: false) }
     }
 
-    /// Lifts the rate limit of a transfer when the log is about to be compacted past its snapshot. Otherwise a slow
-    /// member might never catch up.
-    func hurrySnapshots() {
-        for peer in raft.pressedSnapshots where !hurriedSnapshots.contains(peer) {
-            hurriedSnapshots.append(peer)
-            effects.hurriedSnapshots.append(peer)
+    private func paceSnapshots(_ now: UInt64) {
+        var next = SnapshotPace()
+        if raft.isSendingSnapshots {
+            // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
+            let isStalled = pace.waited(now: now) ?? 0 > configuration.electionNanoseconds
+            next = SnapshotPace(
+                bytesPerSecond: snapshotThrottle.bytesPerSecond,
+                awaited: raft.awaitedSnapshots { !isStalled && !unreachable.contains($0) },
+                pressed: raft.pressedSnapshots)
         }
+        guard next != snapshotPace else { return }
+        snapshotPace = next
+        effects.snapshotPace = next
     }
 
     // MARK: Installing

@@ -29,8 +29,7 @@ extension Replica {
             raft.tick()
             holdFirstElection(now)
         }
-        retrySnapshots(now)
-        hurrySnapshots()
+        tendSnapshots(now)
         expire(now)
         checkTransfer(now)
         giveUpOverStalledDisk(now)

@@ -70,7 +70,7 @@ package final class Replica {
     package internal(set) var hasAppliedInTerm = false
     /// Batches that the host has not reported as durable, with the time when each was handed out.
     var persistStarted: [(sequence: UInt64, at: UInt64)] = []
-    private var pace = CommitPacer()
+    var pace = CommitPacer()
     var publishAt: UInt64 = 0
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
@@ -85,8 +85,9 @@ package final class Replica {
     var backend: BackendSchedule
     var owedSnapshots: [SnapshotRequest] = []
     var snapshotRetries = SnapshotRetries()
-    /// Members whose running transfer is no longer rate-limited.
-    var hurriedSnapshots: [NodeID] = []
+    var snapshotThrottle = SnapshotThrottle()
+    /// The last reported pace.
+    var snapshotPace = SnapshotPace()
     var installing: Installation?
     var defragmentation = Defragmentation()
     var divergence: DivergenceCheck
@@ -167,6 +168,7 @@ package final class Replica {
         case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
             unreachable.removeAll { $0 == peer }
+            snapshotRetries.endWait(for: peer)
             if peer == raft.leader { leaderFound(now: now) }
         case .unreachable(let peer):
             if !unreachable.contains(peer) { unreachable.append(peer) }
@@ -180,6 +182,8 @@ package final class Replica {
         case .snapshotInstalled(let state): snapshotInstalled(state, now: now)
         case .snapshotSent(let peer, let succeeded):
             snapshotSent(to: peer, succeeded: succeeded, now: now)
+        case .snapshotInterrupted(let peer, let reusedBytes):
+            snapshotSent(to: peer, succeeded: false, reusedBytes: reusedBytes, now: now)
         case .defragmented(let outcome): defragmented(outcome)
         case .compactionHashed(let revision, let hash):
             compactionHashed(revision, hash, now: now)
@@ -301,7 +305,7 @@ package final class Replica {
             to: soft, own: raft.id, isMember: raft.isMember, now: now,
             electionNanoseconds: configuration.electionNanoseconds, heard: heard, name: name)
         snapshotRetries.removeAll()
-        hurriedSnapshots.removeAll()
+        snapshotThrottle = SnapshotThrottle()
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         hasAppliedInTerm = false
         machine.demote()

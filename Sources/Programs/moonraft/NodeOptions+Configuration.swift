@@ -51,6 +51,7 @@ extension NodeOptions {
 
         wal.segmentBytes = settings.storage.walSegmentBytes
         backend.mapBytes = UInt64(settings.storage.mapBytes)
+        backend.readerTimeoutNanoseconds = settings.storage.readerTimeout.nanoseconds
         store.rangeChunkKeys = settings.limits.rangeChunkKeys
         machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
         machine.leaseCheckpointIntervalMilliseconds = Int64(

@@ -127,13 +127,13 @@ final class PeerWiring: PeerLinks, PeerInbox {
     }
 
     func sendSnapshot(
-        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void
+        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
     ) {
-        guard let transport = current else { return completion(false) }
+        guard let transport = current else { return completion(.failed) }
         transport.sendSnapshot(message, source: source, completion: completion)
     }
 
-    func hurrySnapshot(to peer: NodeID) { current?.hurrySnapshot(to: peer) }
+    func paceSnapshots(_ pace: SnapshotPace) { current?.paceSnapshots(pace) }
 
     func close() {
         let last = transport.withLock { transport in

@@ -9,39 +9,41 @@ import MoonraftStorage
 
 extension BackendThread {
     /// Streams the state to all members in `requests`. It includes every commit queued before this call, and stays
-    /// pinned in the backend until the last transfer has ended.
+    /// pinned in the backend until the last transfer has read it, within the limits of a ``LongRead``.
     ///
     /// - Parameter ended: called for each transfer with its result, on any thread.
     func send(
         _ requests: [SnapshotRequest], to peers: any PeerLinks, report: @escaping LogEventHandler,
-        ended: @escaping @Sendable (NodeID, Bool) -> Void
+        ended: @escaping @Sendable (NodeID, SnapshotOutcome) -> Void
     ) {
         let isTaken = perform { backend in
             do {
                 let snapshot = try backend.snapshot()
                 let metadata = try ReceivedSnapshots.metadata(of: snapshot)
+                // The completion must not keep the snapshot, which would pin it until the receiver has responded.
+                let bytes = snapshot.byteCount
                 for request in requests {
                     var message = request.message
                     message.body = .snapshot(metadata)
                     let begun = monotonicNanoseconds()
-                    peers.sendSnapshot(message, source: snapshot) { succeeded in
-                        if succeeded {
+                    peers.sendSnapshot(message, source: snapshot) { outcome in
+                        if outcome == .delivered {
                             report(
                                 .snapshotSent(
-                                    to: request.name, index: metadata.index, bytes: snapshot.byteCount,
+                                    to: request.name, index: metadata.index, bytes: bytes,
                                     entriesBehind: request.entriesBehind,
                                     took: monotonicNanoseconds() &- begun))
                         }
-                        ended(request.to, succeeded)
+                        ended(request.to, outcome)
                     }
                 }
             } catch {
                 report(.note(.warning, "cannot take a snapshot: \(error)"))
-                for request in requests { ended(request.to, false) }
+                for request in requests { ended(request.to, .failed) }
             }
         }
         if isTaken { return }
-        for request in requests { ended(request.to, false) }
+        for request in requests { ended(request.to, .failed) }
     }
 
     /// Replaces the backend's file by a received one. Readers keep the old state until the replica activates the

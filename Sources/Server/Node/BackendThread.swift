@@ -30,6 +30,7 @@ final class BackendThread: Sendable {
     private let slowNanoseconds: UInt64
     private let onCommitted: @Sendable (PendingCommit) -> Void
     private let onSlow: @Sendable (UInt64) -> Void
+    private let report: LogEventHandler
     let commitDurations: DurationHistogram
     private let thread = Mutex<OwnedThread?>(nil)
     /// Not nil while a rebuild runs.
@@ -38,7 +39,7 @@ final class BackendThread: Sendable {
 
     init(
         backend: Backend, slowNanoseconds: UInt64, status: NodeStatus,
-        fatal: @escaping FatalHandler,
+        report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler,
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
         onSlow: @escaping @Sendable (UInt64) -> Void
     ) {
@@ -48,6 +49,7 @@ final class BackendThread: Sendable {
         self.fatal = fatal
         self.onCommitted = onCommitted
         self.onSlow = onSlow
+        self.report = report
         commitDurations = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 14))
         publishSizes()
     }
@@ -112,6 +114,7 @@ final class BackendThread: Sendable {
                 case .stop: return
                 }
             }
+            for overrun in backend.enforceReadLimits(now: monotonicNanoseconds()) { report(.longReadEnded(overrun)) }
         }
     }
 

@@ -117,7 +117,7 @@ package final class Node: Sendable {
                     ])
                 })
             backend = BackendThread(
-                backend: opened.backend, slowNanoseconds: slow, status: status, fatal: fatal,
+                backend: opened.backend, slowNanoseconds: slow, status: status, report: report, fatal: fatal,
                 onCommitted: { mailbox.post(.backendCommitted($0)) },
                 onSlow: { nanoseconds in
                     report(.slowCommit(took: nanoseconds, limit: slow))

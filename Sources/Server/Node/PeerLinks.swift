@@ -16,11 +16,11 @@ package protocol PeerLinks: AnyObject, Sendable {
     func respond(handshake: UInt64, _ rejection: HandshakeRejection?)
     /// Sets the list of peers. Connections to members that are no longer listed are closed.
     func setMembers(_ members: [Member], removed: [NodeID])
-    /// Streams a data file. `completion` gets true once the file is durable on the receiver.
+    /// Streams a data file. `completion` is called when the transfer has ended.
     func sendSnapshot(
-        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void)
-    /// Sends the rest of a snapshot to this member without the rate limit.
-    func hurrySnapshot(to peer: NodeID)
+        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void)
+    /// Sets the pace of all running and later snapshot transfers.
+    func paceSnapshots(_ pace: SnapshotPace)
     func close()
 }
 
@@ -32,8 +32,8 @@ package final class NoPeers: PeerLinks {
     package func respond(handshake: UInt64, _ rejection: HandshakeRejection?) {}
     package func setMembers(_ members: [Member], removed: [NodeID]) {}
     package func sendSnapshot(
-        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void
-    ) { completion(false) }
-    package func hurrySnapshot(to peer: NodeID) {}
+        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
+    ) { completion(.failed) }
+    package func paceSnapshots(_ pace: SnapshotPace) {}
     package func close() {}
 }

@@ -23,10 +23,12 @@ struct ReceivedSnapshots: Sendable {
 
     func remove(index: UInt64, term: UInt64) { try? PosixDisk().remove(path(index: index, term: term)) }
 
-    /// Removes all files. Called at start, after recovery.
+    /// Removes all files but partial ones, which the transport owns. Called at start, after recovery.
     func removeAll() {
         let disk = PosixDisk()
-        for name in (try? disk.list(directory)) ?? [] { try? disk.remove("\(directory)/\(name)") }
+        for name in (try? disk.list(directory)) ?? [] where !name.hasSuffix(".part") {
+            try? disk.remove("\(directory)/\(name)")
+        }
     }
 
     /// The index, term and membership of a backend snapshot.

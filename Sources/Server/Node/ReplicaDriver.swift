@@ -146,8 +146,8 @@ final class ReplicaDriver {
         if let commit = effects.commit { parts.backend.commit(commit) }
         if effects.defragment { defragment() }
         if effects.interruptDefragmentation { parts.backend.interruptDefragmentation() }
+        if let pace = effects.snapshotPace { parts.peers.paceSnapshots(pace) }
         if !effects.snapshots.isEmpty { sendSnapshots(effects.snapshots) }
-        for peer in effects.hurriedSnapshots { parts.peers.hurrySnapshot(to: peer) }
         if let metadata = effects.install { install(metadata) }
         if let lag = effects.followerLag { parts.status.followerLag.withLock { $0 = lag } }
         if let release = effects.release { parts.log.release(release) }
@@ -200,8 +200,11 @@ final class ReplicaDriver {
     /// Queued behind the commit in progress, so the snapshot includes it.
     private func sendSnapshots(_ requests: [SnapshotRequest]) {
         let mailbox = parts.mailbox
-        parts.backend.send(requests, to: parts.peers, report: parts.report) { peer, succeeded in
-            mailbox.post(.snapshotSent(to: peer, succeeded: succeeded))
+        parts.backend.send(requests, to: parts.peers, report: parts.report) { peer, outcome in
+            switch outcome {
+            case .delivered, .failed: mailbox.post(.snapshotSent(to: peer, succeeded: outcome == .delivered))
+            case .interrupted(let reusedBytes): mailbox.post(.snapshotInterrupted(to: peer, reusedBytes: reusedBytes))
+            }
         }
     }
 

@@ -72,7 +72,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Longest time without progress.
         package var snapshotTimeout = Duration.seconds(30)
         /// The limit for one transfer, in bytes per second.
-        package var snapshotRate = 16 << 20
+        package var snapshotRate = 1 << 40
     }
 
     /// The bootstrap configuration of the cluster, and the rules for membership changes.
@@ -110,6 +110,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var backendBatchInterval = Duration.milliseconds(100)
         package var backendBatchLimit = 10_000
         package var mapBytes = 64 << 30
+        package var readerTimeout = Duration.seconds(30)
         /// Nil switches the quota off.
         package var quotaBytes: Int? = NodeConfiguration.defaultQuotaBytes
     }

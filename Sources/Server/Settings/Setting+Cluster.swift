@@ -109,13 +109,14 @@ extension Setting {
         .duration(
             "peers.snapshot-timeout", \.peers.snapshotTimeout, in: .seconds(1)...(.seconds(3600)),
             """
-            Time without progress after which a snapshot transfer is aborted. The leader then sends another snapshot.
+            Time without progress after which a snapshot transfer is aborted. The next one continues it.
             """),
         .size(
             "peers.snapshot-rate", \.peers.snapshotRate, in: (1 << 20)...(1 << 40),
             """
-            Bytes per second of a snapshot transfer to one member. A lagging member catches up in the background; a \
-            higher rate delays clients on a busy machine or disk.
+            Highest rate of a snapshot transfer to one member, in bytes per second. The leader slows down by itself \
+            when its clients are delayed, so set this only to spare a network or disk that others use. It does not \
+            apply while the quorum waits for that member, or when the log would outrun the transfer.
             """),
     ]
 

@@ -28,6 +28,13 @@ extension Setting {
             Address space reserved for the database file, which can never grow beyond it. Costs no memory or disk by \
             itself. At least the quota.
             """),
+        .duration(
+            "storage.reader-timeout", \.storage.readerTimeout, in: .seconds(1)...(.seconds(3600)),
+            """
+            Time without progress after which a long read of the database is ended: a backup into a directory that \
+            hangs, or a snapshot that a client or member does not take. The database cannot reuse pages during \
+            such a read.
+            """),
         .quota(
             "storage.quota", \.storage.quotaBytes, in: (1 << 20)...(16 << 40), flag: "quota-backend-bytes",
             """

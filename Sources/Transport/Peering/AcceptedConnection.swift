@@ -158,6 +158,7 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
     private func welcome(_ hello: Hello, _ connection: PeerConnection) {
         let own = context.identity
         let sender = hello.sender.memberID
+        if hello.purpose == .snapshot { hub.incomingSnapshot?.endIfAbandoned(by: sender) }
         if hello.purpose == .snapshot, hub.incomingSnapshot != nil {
             let text = "\(own.description) is receiving another snapshot already"
             return reject(Rejection(code: .busy, message: text), purpose: hello.purpose, sender)
@@ -190,7 +191,9 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             ) { [hub] in hub.incomingSnapshot = nil }
             hub.incomingSnapshot = receiver
             state = .snapshot(receiver)
+            welcome.resumesSnapshots = hello.resumesSnapshots
             connection.send(.welcome, welcome.encoded())
+            if hello.resumesSnapshots { receiver.sendDigests() }
         }
     }
 

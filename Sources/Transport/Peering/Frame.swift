@@ -32,6 +32,10 @@ enum FrameKind: UInt8 {
     case snapshotEnd = 9
     /// The receiver's result: 0 when the file is durable, 1 when the transfer failed; then a message.
     case snapshotResult = 10
+    /// The SHA-256 of the next blocks that the receiver has from an earlier transfer. An empty frame ends the list.
+    case snapshotDigests = 15
+    /// No payload. The receiver already has the next block of the file.
+    case snapshotKeep = 16
 }
 
 /// Why bytes are not a valid frame.

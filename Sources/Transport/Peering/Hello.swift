@@ -13,6 +13,7 @@
 //              rejection: 12 code   13 text
 //              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
 //              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
+//              26 resumes snapshots
 
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -95,6 +96,8 @@ struct Hello: Equatable {
     var targetID: NodeID
     var members: [Member] = []
     var rejection: Rejection?
+    /// On a snapshot connection: whether the sender knows the frames that resume a transfer (`SnapshotBlock`).
+    var resumesSnapshots = false
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 256)
@@ -121,6 +124,7 @@ struct Hello: Equatable {
         for feed in sender.feeds { writer.string(21, feed) }
         for rate in sender.rates { writer.string(22, rate) }
         for backup in sender.backups { writer.string(23, backup) }
+        writer.bool(26, resumesSnapshots)
         if let rejection {
             writer.uint64(12, rejection.code?.rawValue ?? 0)
             writer.string(13, rejection.message)
@@ -161,6 +165,7 @@ extension Hello {
         var members: [Member] = []
         var code: UInt64 = 0
         var text = ""
+        var resumesSnapshots = false
         var reader = ProtoReader(fields)
         while let tag = try reader.next() {
             switch tag.field {
@@ -198,6 +203,7 @@ extension Hello {
             case 23:
                 guard sender.backups.count < Self.maxPlugins else { throw Malformed() }
                 sender.backups.append(try Self.text(&reader, tag))
+            case 26: resumesSnapshots = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }
@@ -205,6 +211,7 @@ extension Hello {
         self.init(
             purpose: purpose, sender: sender, targetID: target, members: members,
             rejection: isRejection ? Rejection(code: RejectionCode(rawValue: code), message: text) : nil)
+        self.resumesSnapshots = resumesSnapshots
     }
 
     private static func text(_ reader: inout ProtoReader, _ tag: ProtoTag) throws -> String {

@@ -49,20 +49,24 @@ package struct PeerConfiguration: Sendable {
     /// How long a removed member stays connected, so that it can learn of its removal.
     package var removalGrace = TimeAmount.seconds(2)
 
-    package var snapshotChunkBytes = 64 << 10
-    /// Highest rate of one snapshot transfer, so that it leaves disk and CPU time for clients
-    /// (`peers.snapshot-rate`).
-    package var snapshotBytesPerSecond = 16 << 20
+    package var snapshotChunkBytes = 256 << 10
+    /// Highest rate of one snapshot transfer (`peers.snapshot-rate`). `SnapshotPace` lowers it or lifts it.
+    package var snapshotBytesPerSecond = 1 << 40
     /// Largest frame on a snapshot connection. Senders use smaller ones.
     package var maxSnapshotFrameBytes = 4 << 20
     /// Largest accepted snapshot. The host knows the quota of its backend.
     package var maxSnapshotBytes: UInt64 = 64 << 30
     /// Reading pauses when this many received snapshot bytes wait for the disk.
-    package var maxSnapshotBacklogBytes = 1 << 20
-    /// The maximum number of outgoing transfers. Further ones fail at once, and the leader requests them again later.
+    package var maxSnapshotBacklogBytes = 4 << 20
+    /// The maximum number of outgoing transfers. Further ones fail at once, unless the quorum waits for
+    /// them. The leader requests them again later.
     package var maxOutgoingSnapshots = 2
     /// A transfer without progress for this long is ended, on both sides.
     package var snapshotIdleTimeout = TimeAmount.seconds(30)
+    /// A transfer that has been silent for this long gives way to a new one from the same member.
+    package var snapshotTakeoverSilence = TimeAmount.seconds(1)
+    /// The file of an interrupted transfer is removed if no other transfer begins within this time.
+    package var partialSnapshotLifetime = TimeAmount.minutes(10)
     /// Longest time from the last byte sent until the receiver confirms that the file is durable.
     package var snapshotDurableTimeout = TimeAmount.minutes(2)
 

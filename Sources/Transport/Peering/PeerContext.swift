@@ -18,6 +18,7 @@ final class PeerContext: @unchecked Sendable {
     var identity: PeerIdentity
     var directory = PeerDirectory()
     var isClosed = false
+    var snapshotPace = SnapshotPace()
 
     private var wasNotifiedOfRemoval = false
     private var unknownPeerWindowStart = NIODeadline.now()
@@ -54,7 +55,8 @@ final class PeerContext: @unchecked Sendable {
 
     /// Sends the dialler's first frame.
     func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: NodeID) {
-        let hello = Hello(purpose: purpose, sender: identity, targetID: target)
+        var hello = Hello(purpose: purpose, sender: identity, targetID: target)
+        hello.resumesSnapshots = purpose == .snapshot
         connection.send(.hello, hello.encoded())
     }
 

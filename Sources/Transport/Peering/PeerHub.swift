@@ -28,7 +28,11 @@ final class PeerHub: @unchecked Sendable {
     /// The last logged rejection of each member whose data do not match. Each rejection is logged once.
     private var loggedRejections: [NodeID: RejectionCode] = [:]
     /// Only one snapshot arrives at a time. The receiver clears this when its transfer has ended.
-    var incomingSnapshot: SnapshotReceiver?
+    var incomingSnapshot: SnapshotReceiver? {
+        didSet { partialSnapshotUnusedSince = incomingSnapshot == nil ? .now() : nil }
+    }
+    /// Nil while a snapshot arrives, and once the file of an interrupted transfer has been removed.
+    private var partialSnapshotUnusedSince: NIODeadline? = .now()
     private var sweeper: RepeatedTask?
 
     /// How often timeouts are checked.
@@ -203,26 +207,29 @@ final class PeerHub: @unchecked Sendable {
         let id = request.message.to
         func reject(_ reason: String) {
             context.note(.warning, "no snapshot is sent to member \(hex(id)): \(reason)")
-            request.completion(false)
+            request.completion(.failed)
         }
         guard !context.isClosed else { return reject("the transport is closing") }
         guard let link = links[id] else { return reject("unknown member") }
-        guard outgoingSnapshots.count < context.configuration.maxOutgoingSnapshots else {
+        let isAwaited =
+            context.snapshotPace.awaited.contains(id) && !outgoingSnapshots.values.contains { $0.message.to == id }
+        guard outgoingSnapshots.count < context.configuration.maxOutgoingSnapshots || isAwaited else {
             return reject("\(outgoingSnapshots.count) others are in progress")
         }
         lastTransfer += 1
         let number = lastTransfer
         let sender = SnapshotSender(request, urls: link.addresses.all, counters: link.counters, context: context) {
-            [self] succeeded in
+            [self] outcome in
             outgoingSnapshots[number] = nil
-            request.completion(succeeded)
+            request.completion(outcome)
         }
         outgoingSnapshots[number] = sender
         sender.start()
     }
 
-    func hurrySnapshot(to peer: NodeID) {
-        for sender in outgoingSnapshots.values where sender.message.to == peer { sender.hurry() }
+    func paceSnapshots(_ pace: SnapshotPace) {
+        context.snapshotPace = pace
+        for sender in outgoingSnapshots.values { sender.paceChanged() }
     }
 
     // MARK: Time and end
@@ -242,6 +249,12 @@ final class PeerHub: @unchecked Sendable {
         }
         for connection in accepted.values { connection.sweep(now: now) }
         for sender in outgoingSnapshots.values { sender.sweep(now: now) }
+        if let since = partialSnapshotUnusedSince, since + context.configuration.partialSnapshotLifetime <= now {
+            partialSnapshotUnusedSince = nil
+            context.disk.submit { [directory = context.snapshotDirectory] _ in
+                IncomingFile(directory: directory).discard()
+            }
+        }
     }
 
     /// Closes everything. `ended` succeeds once all connections are gone.

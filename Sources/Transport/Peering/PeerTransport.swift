@@ -23,8 +23,8 @@ package final class PeerTransport: Sendable {
     private let listeners = NIOLockedValueBox<[any Channel]>([])
     private let isClosed = NIOLockedValueBox(false)
 
-    /// Creates `snapshotDirectory` if it is missing and removes the files of interrupted transfers. Complete
-    /// snapshots stay, because they belong to the host (`SnapshotFileName.durable`).
+    /// Creates `snapshotDirectory` if it is missing and removes unfinished files that no transfer can continue.
+    /// Complete snapshots stay, because they belong to the host (`SnapshotFileName.durable`).
     ///
     /// - Parameter members: admits these members from the first connection. ``setMembers(_:removed:)`` dials them.
     package init(
@@ -125,19 +125,19 @@ package final class PeerTransport: Sendable {
         }
     }
 
-    /// Streams a data file together with the leader's message. `completion` runs on the event loop. It gets true
-    /// once the file is durable on the receiver and the receiver's replica knows of it. The source is released when
-    /// the transfer has ended.
+    /// Streams a data file together with the leader's message. `completion` runs on the event loop. The snapshot is
+    /// delivered once the file is durable on the receiver and the receiver's replica knows of it. The source is
+    /// released when it has been read or the transfer has ended.
     package func sendSnapshot(
-        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (Bool) -> Void
+        _ message: Message, source: any ByteSource, completion: @escaping @Sendable (SnapshotOutcome) -> Void
     ) {
         let request = OutgoingSnapshot(message: message, source: source, completion: completion)
         loop.execute { [hub] in hub.sendSnapshot(request) }
     }
 
-    /// Removes the rate limit for the rest of a snapshot transfer to this peer.
-    package func hurrySnapshot(to peer: NodeID) {
-        loop.execute { [hub] in hub.hurrySnapshot(to: peer) }
+    /// Sets the pace of all running and later snapshot transfers.
+    package func paceSnapshots(_ pace: SnapshotPace) {
+        loop.execute { [hub] in hub.paceSnapshots(pace) }
     }
 
     /// The counters of all peers, sorted by id.

@@ -1,4 +1,5 @@
 // Receives one snapshot into a file. The disk thread makes the file durable before the sender gets its response.
+// If the transfer is interrupted, the file stays for the next one (SnapshotBlock.swift).
 
 import MoonraftRaftCore
 import MoonraftReplica
@@ -8,7 +9,7 @@ import NIOCore
 final class SnapshotReceiver: @unchecked Sendable {
     private enum State {
         case header
-        case streaming(IncomingFile, Message, remaining: UInt64)
+        case streaming(Message, remaining: UInt64)
         /// The file is complete, and the disk thread is making it durable.
         case finishing
         case ended
@@ -16,10 +17,11 @@ final class SnapshotReceiver: @unchecked Sendable {
 
     private let sender: MemberName
     private let connection: PeerConnection
-    /// Called once, when the transfer has ended and its file has been renamed or removed.
+    /// Called once, when the transfer has ended and has queued its last job for the disk thread.
     private let ended: () -> Void
     private let context: PeerContext
     private let counters: PeerCounters?
+    private let file: IncomingFile
     private var state = State.header
     /// Bytes that have been received but not written yet.
     private var backlog = 0
@@ -36,7 +38,25 @@ final class SnapshotReceiver: @unchecked Sendable {
         self.counters = counters
         self.context = context
         self.ended = ended
+        file = IncomingFile(directory: context.snapshotDirectory)
         counters?.set(.snapshotsReceiving, 1)
+    }
+
+    /// Tells the sender which blocks an earlier transfer has left, from block `first` on.
+    func sendDigests(from first: Int = 0) {
+        context.disk.submit { [self] _ in
+            let digests = file.digests(from: first)
+            context.loop.execute { self.send(digests, from: first) }
+        }
+    }
+
+    private func send(_ digests: [UInt8], from first: Int) {
+        switch state {
+        case .header, .streaming:
+            connection.send(.snapshotDigests, digests)
+            if !digests.isEmpty { sendDigests(from: first + digests.count / SnapshotBlock.digestBytes) }
+        case .finishing, .ended: break
+        }
     }
 
     // MARK: Frames
@@ -44,16 +64,16 @@ final class SnapshotReceiver: @unchecked Sendable {
     func received(_ kind: FrameKind, _ payload: UnsafeRawBufferPointer) {
         switch (kind, state) {
         case (.snapshotHeader, .header): receivedHeader(payload)
-        case (.snapshotChunk, .streaming(let file, let message, let remaining)):
-            guard !payload.isEmpty, UInt64(payload.count) <= remaining else {
-                return fail("more bytes than announced")
-            }
-            state = .streaming(file, message, remaining: remaining - UInt64(payload.count))
-            write(Array(payload), file)
-        case (.snapshotEnd, .streaming(let file, let message, let remaining)):
+        case (.snapshotChunk, .streaming(let message, let remaining)),
+            (.snapshotKeep, .streaming(let message, let remaining)):
+            let count = kind == .snapshotKeep ? SnapshotBlock.byteCount : payload.count
+            guard count > 0, UInt64(count) <= remaining else { return fail("more bytes than announced") }
+            state = .streaming(message, remaining: remaining - UInt64(count))
+            write(kind == .snapshotKeep ? nil : Array(payload), count: count)
+        case (.snapshotEnd, .streaming(let message, let remaining)):
             guard remaining == 0, payload.count == 4 else { return fail("ended too early") }
             let checksum = UInt32(littleEndian: payload.loadUnaligned(as: UInt32.self))
-            finish(file, message, checksum)
+            finish(message, checksum)
         default: fail("unexpected frame of kind \(kind)")
         }
     }
@@ -70,21 +90,19 @@ final class SnapshotReceiver: @unchecked Sendable {
         } catch {
             return fail("malformed snapshot message: \(error)")
         }
-        guard case .raft(let raft) = message, case .snapshot(let metadata) = raft.body,
+        guard case .raft(let raft) = message, case .snapshot = raft.body,
             raft.from == sender.id, raft.to == context.identity.memberID
         else { return fail("the header is no snapshot message of its sender to this member") }
         self.length = length
-        let file = IncomingFile(directory: context.snapshotDirectory, metadata: metadata)
-        state = .streaming(file, raft, remaining: length)
+        state = .streaming(raft, remaining: length)
     }
 
-    private func write(_ bytes: [UInt8], _ file: IncomingFile) {
-        backlog += bytes.count
+    private func write(_ bytes: [UInt8]?, count: Int) {
+        backlog += count
         if backlog > context.configuration.maxSnapshotBacklogBytes { connection.pauseReading() }
-        counters?.add(.receivedBytes, bytes.count)
         context.disk.submit { [self] _ in
             let failure = file.write(bytes)
-            context.loop.execute { self.wrote(bytes.count, failure) }
+            context.loop.execute { self.wrote(count, failure) }
         }
     }
 
@@ -94,10 +112,11 @@ final class SnapshotReceiver: @unchecked Sendable {
         if backlog <= context.configuration.maxSnapshotBacklogBytes / 2 { connection.resumeReading() }
     }
 
-    private func finish(_ file: IncomingFile, _ message: Message, _ checksum: UInt32) {
+    private func finish(_ message: Message, _ checksum: UInt32) {
+        guard case .snapshot(let metadata) = message.body else { return fail("the header is no snapshot message") }
         state = .finishing
         context.disk.submit { [self] _ in
-            let result = file.finish(checksum: checksum)
+            let result = file.finish(metadata, checksum: checksum)
             context.loop.execute { self.finished(result, message) }
         }
     }
@@ -129,10 +148,10 @@ final class SnapshotReceiver: @unchecked Sendable {
         switch state {
         case .header:
             // Only the header contains the term, so a new leader cannot end the transfer before it.
-            if startedAt + context.configuration.handshakeTimeout <= now { fail("no header") }
+            if startedAt + context.configuration.handshakeTimeout <= now { interrupt("no header") }
         case .streaming:
             if connection.lastReadAt + context.configuration.snapshotIdleTimeout <= now, backlog == 0 {
-                fail("no progress")
+                interrupt("no progress")
             }
         case .finishing: break
         case .ended:
@@ -145,24 +164,35 @@ final class SnapshotReceiver: @unchecked Sendable {
     /// Ends the transfer if these messages come from a new leader. Raft would ignore the snapshot, and the new leader
     /// may need this member for its quorum. It cannot send its own snapshot until this one has ended.
     func endIfOutdated(by messages: [PeerMessage]) {
-        guard case .streaming(_, let snapshot, _) = state else { return }
+        guard case .streaming(let snapshot, _) = state else { return }
         for case .raft(let message) in messages where message.isFromLeader && message.term > snapshot.term {
-            return fail("member \(hex(message.from)) leads in term \(message.term)")
+            return interrupt("member \(hex(message.from)) leads in term \(message.term)")
         }
+    }
+
+    /// Ends the transfer if its sender begins another one while this one is silent. The sender has then given up this
+    /// connection, and the network has not reported that.
+    func endIfAbandoned(by peer: NodeID) {
+        guard peer == sender.id, backlog == 0,
+            connection.lastReadAt + context.configuration.snapshotTakeoverSilence <= .now()
+        else { return }
+        closed("its sender has begun another transfer")
     }
 
     func closed(_ reason: String) {
         // Let the disk thread finish: the file can still be used.
         if case .finishing = state { return }
-        fail(reason)
+        interrupt(reason)
     }
 
-    private func fail(_ reason: String) {
+    /// Ends a transfer whose bytes are still useful.
+    private func interrupt(_ reason: String) { fail(reason, keepsFile: true) }
+
+    private func fail(_ reason: String, keepsFile: Bool = false) {
         if case .ended = state { return }
         context.note(.warning, "the snapshot from member \(hex(sender.id)) failed: \(reason)")
-        let old = state
+        context.disk.submit { [file] _ in keepsFile ? file.close() : file.discard() }
         end(succeeded: false)
-        if case .streaming(let file, _, _) = old { context.disk.submit { _ in file.discard() } }
         connection.sendLast(.snapshotResult, [1] + Array(reason.utf8), reason: reason)
         connection.resumeReading()
     }

@@ -1,6 +1,7 @@
 // Sends one snapshot file. It uses a separate connection, so heartbeats need not wait behind it.
 
 import MoonraftRaftCore
+import MoonraftReplica
 import MoonraftStorage
 import NIOCore
 
@@ -8,7 +9,7 @@ import NIOCore
 struct OutgoingSnapshot: Sendable {
     let message: Message
     let source: any ByteSource
-    let completion: @Sendable (Bool) -> Void
+    let completion: @Sendable (SnapshotOutcome) -> Void
 }
 
 /// One outgoing transfer. It succeeds only when the receiver confirms that the file is durable. Used only on the
@@ -25,35 +26,40 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
 
     let message: Message
     /// Called once, on the event loop.
-    private let completion: (Bool) -> Void
+    private let completion: (SnapshotOutcome) -> Void
     private let urls: [String]
     private let counters: PeerCounters
     private let context: PeerContext
     private let file: OutgoingFile
-    private let chunkInterval: TimeAmount
+    private let length: UInt64
+    /// Bytes of the file that have been sent or reused.
+    private var offset: UInt64 = 0
+    private var reusedBytes: UInt64 = 0
+    /// Whether the receiver keeps the file of an interrupted transfer. Earlier releases do not.
+    private var resumes = false
+    /// The digests of the blocks that the receiver has, one after the other, and whether more will follow.
+    private var digests: [UInt8] = []
+    private var awaitsDigests = false
     private var state = State.dialling
     private var isReading = false
     /// The earliest time of the next read, to keep to the rate limit.
     private var nextReadAt = NIODeadline.now()
     private var pause: Scheduled<Void>?
-    private var isHurried = false
+    private var hasReportedHurry = false
     private let startedAt = NIODeadline.now()
     private var progressAt = NIODeadline.now()
 
     init(
         _ request: OutgoingSnapshot, urls: [String], counters: PeerCounters, context: PeerContext,
-        completion: @escaping (Bool) -> Void
+        completion: @escaping (SnapshotOutcome) -> Void
     ) {
         message = request.message
         self.completion = completion
         self.urls = urls
         self.counters = counters
         self.context = context
-        let rate = Double(max(1, context.configuration.snapshotBytesPerSecond))
-        chunkInterval = .nanoseconds(Int64(Double(context.configuration.snapshotChunkBytes) * 1e9 / rate))
-        file = OutgoingFile(
-            source: request.source, message: request.message,
-            chunkBytes: context.configuration.snapshotChunkBytes)
+        length = request.source.byteCount
+        file = OutgoingFile(source: request.source, chunkBytes: context.configuration.snapshotChunkBytes)
     }
 
     private var target: String { "the snapshot to member \(hex(message.to))" }
@@ -93,6 +99,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
             let response = try? Hello(decoding: payload, isRejection: true)
             fail("rejected: \(printable(response?.rejection?.message ?? "malformed rejection"))")
         case (.snapshotResult, .streaming), (.snapshotResult, .waiting): receivedResult(payload)
+        case (.snapshotDigests, .streaming), (.snapshotDigests, .waiting): receivedDigests(payload)
         default: fail("unexpected frame of kind \(kind)")
         }
     }
@@ -106,6 +113,22 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         }
         state = .streaming(connection)
         progressAt = .now()
+        resumes = (try? Hello(decoding: payload, isRejection: false))?.resumesSnapshots ?? false
+        awaitsDigests = resumes
+        var header = ByteBuffer()
+        header.writeFrame(.snapshotHeader, littleEndianBytes(length) + PeerMessage.raft(message).encoded())
+        write(header, connection)
+        paceChanged()
+    }
+
+    private func receivedDigests(_ payload: UnsafeRawBufferPointer) {
+        // The receiver's file may be longer than this snapshot.
+        guard awaitsDigests else { return }
+        guard payload.count.isMultiple(of: SnapshotBlock.digestBytes) else { return fail("malformed digests") }
+        let needed = Int(length / UInt64(SnapshotBlock.byteCount)) * SnapshotBlock.digestBytes
+        digests += payload.prefix(needed - digests.count)
+        awaitsDigests = !payload.isEmpty && digests.count < needed
+        progressAt = .now()
         pump()
     }
 
@@ -114,7 +137,10 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
             let text = String(decoding: payload.dropFirst().prefix(400), as: UTF8.self)
             return fail("the receiver says: \(printable(text))")
         }
-        finish(succeeded: true)
+        if reusedBytes > 0 {
+            context.note(.info, "\(target) reused \(reusedBytes) of \(length) bytes from an interrupted transfer")
+        }
+        finish(.delivered)
     }
 
     func readCompleted(on connection: PeerConnection) {}
@@ -124,7 +150,7 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         pump()
     }
 
-    func closed(_ connection: PeerConnection, reason: String) { fail(reason) }
+    func closed(_ connection: PeerConnection, reason: String) { interrupt(reason) }
 
     // MARK: Sending
 
@@ -133,46 +159,61 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
     private func pump() {
         guard case .streaming(let connection) = state, !isReading, pause == nil, connection.isWritable
         else { return }
-        let now = NIODeadline.now()
-        if now < nextReadAt, !isHurried {
+        let start = Int(offset / UInt64(SnapshotBlock.byteCount)) * SnapshotBlock.digestBytes
+        let digest = start < digests.count ? Array(digests[start..<start + SnapshotBlock.digestBytes]) : nil
+        if digest == nil, awaitsDigests { return }
+        if NIODeadline.now() < nextReadAt, hurry == nil {
             pause = context.loop.scheduleTask(deadline: nextReadAt) { [self] in
                 pause = nil
                 pump()
             }
             return
         }
-        // Unused bandwidth does not carry over.
-        nextReadAt = max(nextReadAt, now - chunkInterval) + chunkInterval
         isReading = true
         context.disk.submit { [self] _ in
-            let step = file.next()
+            let step = file.next(unlessEqualTo: digest)
             context.loop.execute { self.read(step) }
         }
     }
 
-    /// Removes the rate limit for the rest of the transfer.
-    func hurry() {
-        guard !isHurried else { return }
-        isHurried = true
-        context.note(.info, "\(target) goes on without a bound on its rate: the log would outrun it")
-        pause?.cancel()
-        pause = nil
+    /// Why no limit applies to the rate; nil while one does.
+    private var hurry: String? {
+        if context.snapshotPace.awaited.contains(message.to) { return "the quorum waits for it" }
+        return context.snapshotPace.pressed.contains(message.to) ? "the log would outrun it" : nil
+    }
+
+    /// Applies `PeerContext.snapshotPace`.
+    func paceChanged() {
+        if let hurry {
+            if !hasReportedHurry { context.note(.info, "\(target) goes on without a bound on its rate: \(hurry)") }
+            hasReportedHurry = true
+            pause?.cancel()
+            pause = nil
+        }
         pump()
     }
 
-    private func read(_ step: OutgoingFile.Step) {
+    /// Delays the next read by the time that these bytes take at the current rate.
+    private func charge(_ bytes: Int) {
+        guard hurry == nil else { return }
+        let rate = min(context.configuration.snapshotBytesPerSecond, context.snapshotPace.bytesPerSecond ?? .max)
+        let interval = TimeAmount.nanoseconds(Int64(Double(bytes) * 1e9 / Double(max(1, rate))))
+        // Unused bandwidth does not carry over.
+        nextReadAt = max(nextReadAt + interval, .now())
+    }
+
+    private func read(_ result: Result<OutgoingFile.Step, SnapshotFailure>) {
         isReading = false
         guard case .streaming(let connection) = state else { return }
         progressAt = .now()
-        switch step {
-        case .chunk(let buffer):
-            write(buffer, connection)
+        switch result {
+        case .success(let step):
+            offset += UInt64(step.byteCount)
+            if step.isReused { reusedBytes += UInt64(step.byteCount) } else { charge(step.byteCount) }
+            if step.isLast { state = .waiting(connection) }
+            write(step.frames, connection)
             pump()
-        case .end(let buffer):
-            state = .waiting(connection)
-            write(buffer, connection)
-        case .failed(let text):
-            fail(text)
+        case .failure(let failure): fail(failure.message)
         }
     }
 
@@ -191,19 +232,29 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         case .handshaking:
             if progressAt + limits.handshakeTimeout <= now { fail("no response to the handshake") }
         case .streaming:
-            if progressAt + limits.snapshotIdleTimeout <= now { fail("no progress") }
+            if progressAt + limits.snapshotIdleTimeout <= now { interrupt("no progress") }
+            // After a partition, a new connection continues much sooner than TCP would repeat the lost segments.
+            if resumes, counters[.isActive] == 0, progressAt + limits.pingTimeout <= now {
+                interrupt("the member does not respond")
+            }
         case .waiting:
             if progressAt + limits.snapshotDurableTimeout <= now { fail("no word that it is durable") }
         }
     }
 
-    func fail(_ reason: String) {
-        if case .ended = state { return }
-        context.note(.warning, "\(target) failed: \(reason)")
-        finish(succeeded: false)
+    /// Ends a transfer whose connection is broken.
+    private func interrupt(_ reason: String) {
+        fail(reason, resumes ? .interrupted(reusedBytes: reusedBytes) : .failed)
     }
 
-    private func finish(succeeded: Bool) {
+    func fail(_ reason: String, _ outcome: SnapshotOutcome = .failed) {
+        if case .ended = state { return }
+        context.note(.warning, "\(target) failed: \(reason)")
+        finish(outcome)
+    }
+
+    private func finish(_ outcome: SnapshotOutcome) {
+        let succeeded = outcome == .delivered
         let old = state
         state = .ended
         pause?.cancel()
@@ -220,6 +271,6 @@ final class SnapshotSender: PeerConnectionOwner, @unchecked Sendable {
         case .dialling, .ended: break
         }
         context.disk.submit { [file] _ in file.close() }
-        completion(succeeded)
+        completion(outcome)
     }
 }

@@ -2,6 +2,7 @@
 // not block an event loop.
 
 import CMoonraftSupport
+import Glibc
 import MoonraftRaftCore
 import MoonraftReplica
 import MoonraftStorage
@@ -19,10 +20,11 @@ package enum SnapshotFileName {
         name(metadata) + whole
     }
 
-    /// The name of the file while it is being received.
-    static func arriving(_ metadata: SnapshotMetadata) -> String { name(metadata) + partial }
+    /// The name of the file while it is being received. All transfers share it, so each can continue the last one.
+    static let arriving = "arriving" + partial
 
-    static func isLeftover(_ name: String) -> Bool { name.hasSuffix(partial) }
+    /// Whether this is the partial file of a release that does not resume transfers.
+    static func isLeftover(_ name: String) -> Bool { name.hasSuffix(partial) && name != arriving }
 
     private static func name(_ metadata: SnapshotMetadata) -> String {
         "\(SortableNumber.text(metadata.term))-\(SortableNumber.text(metadata.index))"
@@ -31,15 +33,16 @@ package enum SnapshotFileName {
 
 /// A snapshot that is being sent. Used only on the disk thread.
 final class OutgoingFile: @unchecked Sendable {
-    enum Step: Sendable {
-        /// Frames to write. More will follow.
-        case chunk(ByteBuffer)
-        /// The last frames.
-        case end(ByteBuffer)
-        case failed(String)
+    /// The frames for the next bytes of the file.
+    struct Step: Sendable {
+        var frames = ByteBuffer()
+        /// Bytes of the file that the frames stand for.
+        var byteCount = 0
+        /// Whether the receiver has these bytes already.
+        var isReused = false
+        var isLast = false
     }
 
-    private let message: Message
     private let chunkBytes: Int
     /// Nil once nothing more will be read. Releasing the source early matters, because it may pin pages of the
     /// backend.
@@ -47,50 +50,44 @@ final class OutgoingFile: @unchecked Sendable {
     private var offset: UInt64 = 0
     private var checksum: UInt32 = 0
 
-    init(source: any ByteSource, message: Message, chunkBytes: Int) {
+    init(source: any ByteSource, chunkBytes: Int) {
         self.source = source
-        self.message = message
         self.chunkBytes = max(1, chunkBytes)
     }
 
-    /// Reads the next chunk.
-    func next() -> Step {
-        guard let source else { return .failed("it was closed") }
-        let length = source.byteCount
-        var buffer = ByteBuffer()
-        if offset == 0 {
-            let header = littleEndianBytes(length) + PeerMessage.raft(message).encoded()
-            buffer.writeFrame(.snapshotHeader, header)
-        }
-        do throws(DiskError) {
-            if offset < length { try readChunk(source, into: &buffer) }
-        } catch {
-            close()
-            return .failed("\(error)")
-        }
-        guard offset == length else { return .chunk(buffer) }
-        buffer.writeFrame(.snapshotEnd, littleEndianBytes(checksum))
-        close()
-        return .end(buffer)
-    }
-
-    private func readChunk(
-        _ source: any ByteSource, into buffer: inout ByteBuffer
-    ) throws(DiskError) {
-        let wanted = Int(min(UInt64(chunkBytes), source.byteCount - offset))
+    /// Reads the next chunk, or the next block if the receiver has sent a `digest` of it.
+    func next(unlessEqualTo digest: [UInt8]?) -> Result<Step, SnapshotFailure> {
+        guard let source else { return .failure(SnapshotFailure(message: "it was closed")) }
+        var step = Step()
+        let wanted = Int(min(UInt64(digest == nil ? chunkBytes : SnapshotBlock.byteCount), source.byteCount - offset))
         var failure: DiskError?
-        buffer.writeFrame(.snapshotChunk, sizeBound: wanted) { raw in
+        var isReused = false
+        step.frames.writeFrame(.snapshotChunk, sizeBound: wanted) { raw in
             let target = UnsafeMutableRawBufferPointer(rebasing: raw[..<wanted])
             do throws(DiskError) {
                 try source.read(at: offset, into: target)
                 checksum = moonraft_crc32c(checksum, target.baseAddress, wanted)
+                isReused = digest != nil && digest == SnapshotBlock.digest(UnsafeRawBufferPointer(target))
             } catch {
                 failure = error
             }
-            return wanted
+            return isReused ? 0 : wanted
         }
-        if let failure { throw failure }
+        if let failure {
+            close()
+            return .failure(SnapshotFailure(message: "\(failure)"))
+        }
+        if isReused {
+            step.frames = ByteBuffer()
+            step.frames.writeFrame(.snapshotKeep, [])
+        }
         offset += UInt64(wanted)
+        (step.byteCount, step.isReused, step.isLast) = (wanted, isReused, offset == source.byteCount)
+        if step.isLast {
+            step.frames.writeFrame(.snapshotEnd, littleEndianBytes(checksum))
+            close()
+        }
+        return .success(step)
     }
 
     func close() { source = nil }
@@ -101,7 +98,6 @@ final class IncomingFile: @unchecked Sendable {
     private let disk = PosixDisk()
     private let directory: String
     private let partialPath: String
-    private let path: String
     private var file: DiskFile?
     private var offset: UInt64 = 0
     /// Writing to the disk has been started up to this offset.
@@ -114,20 +110,42 @@ final class IncomingFile: @unchecked Sendable {
     /// step would commit the file system's journal each time, and those logs wait for that, too.
     private static let bytesPerStep: UInt64 = 1 << 20
 
-    init(directory: String, metadata: SnapshotMetadata) {
+    init(directory: String) {
         self.directory = directory
-        partialPath = directory + "/" + SnapshotFileName.arriving(metadata)
-        path = directory + "/" + SnapshotFileName.durable(metadata)
+        partialPath = directory + "/" + SnapshotFileName.arriving
     }
 
-    /// Writes the next bytes.
+    /// The digests of some blocks that an earlier transfer has left, from block `first` on; empty after the last one.
+    /// They describe what the file holds now, so a crash that lost or garbled some of it does no harm.
+    func digests(from first: Int) -> [UInt8] {
+        guard let earlier = try? disk.open(partialPath, .read) else { return [] }
+        defer { try? disk.close(earlier) }
+        var digests: [UInt8] = []
+        for number in first..<first + SnapshotBlock.digestsPerFrame {
+            let size = SnapshotBlock.byteCount
+            guard let block = try? disk.read(earlier, at: UInt64(number * size), count: size), block.count == size
+            else { break }
+            digests += block.withUnsafeBytes(SnapshotBlock.digest)
+        }
+        return digests
+    }
+
+    /// Writes the next bytes. For nil, it keeps the next block of the earlier transfer.
     ///
     /// - Returns: the first error of this or an earlier call; nil when there was none.
-    func write(_ bytes: [UInt8]) -> String? {
+    func write(_ received: [UInt8]?) -> String? {
         if let failure { return failure }
         do throws(DiskError) {
             let file = try opened()
-            try disk.write(file, at: offset, bytes)
+            let bytes: [UInt8]
+            if let received {
+                bytes = received
+                try disk.write(file, at: offset, bytes)
+            } else {
+                // The checksum of the whole file covers this block too.
+                bytes = try disk.read(file, at: offset, count: SnapshotBlock.byteCount)
+                guard bytes.count == SnapshotBlock.byteCount else { return fail("there is no block to keep") }
+            }
             offset += UInt64(bytes.count)
             checksum = bytes.withUnsafeBytes { moonraft_crc32c(checksum, $0.baseAddress, $0.count) }
             if offset - started >= Self.bytesPerStep {
@@ -145,7 +163,8 @@ final class IncomingFile: @unchecked Sendable {
     }
 
     /// Makes the complete file durable and gives it its final name.
-    func finish(checksum expected: UInt32) -> Result<String, SnapshotFailure> {
+    func finish(_ metadata: SnapshotMetadata, checksum expected: UInt32) -> Result<String, SnapshotFailure> {
+        let path = directory + "/" + SnapshotFileName.durable(metadata)
         if let failure { return .failure(SnapshotFailure(message: failure)) }
         guard checksum == expected else {
             return .failure(
@@ -156,6 +175,10 @@ final class IncomingFile: @unchecked Sendable {
         }
         do throws(DiskError) {
             let whole = try opened()
+            // The earlier transfer may have been longer.
+            guard ftruncate(whole.descriptor, off_t(offset)) == 0 else {
+                throw DiskError(.write, path: partialPath, .system(errno))
+            }
             try disk.synchronize(whole)
             file = nil
             try disk.close(whole)
@@ -167,25 +190,30 @@ final class IncomingFile: @unchecked Sendable {
         }
     }
 
+    /// Closes the partial file and leaves it for the next transfer.
+    func close() {
+        if let file = file.take() { try? disk.close(file) }
+    }
+
     /// Closes and removes the partial file.
     func discard() { _ = fail("given up") }
 
     private func opened() throws(DiskError) -> DiskFile {
         if let file { return file }
         // There is only one transfer at a time, so an existing file belongs to one that has ended.
+        if let earlier = try? disk.open(partialPath, .readWrite) {
+            file = earlier
+            return earlier
+        }
         try? disk.remove(partialPath)
-        let file = try disk.open(partialPath, .createNew)
-        self.file = file
-        return file
+        let created = try disk.open(partialPath, .createNew)
+        file = created
+        return created
     }
 
     private func fail(_ text: String) -> String {
-        if let file {
-            self.file = nil
-            try? disk.close(file)
-            // If this fails, the next start removes the file.
-            try? disk.remove(partialPath)
-        }
+        close()
+        try? disk.remove(partialPath)
         failure = failure ?? text
         return text
     }
@@ -196,8 +224,8 @@ struct SnapshotFailure: Error, Sendable, Equatable {
     var message: String
 }
 
-/// Creates the directory if it is missing and removes the files of interrupted transfers. Runs on the caller's
-/// thread.
+/// Creates the directory if it is missing and removes partial files that no transfer can continue. Runs on the
+/// caller's thread.
 func prepareSnapshotDirectory(_ directory: String) throws(DiskError) {
     let disk = PosixDisk()
     try disk.createDirectory(directory)

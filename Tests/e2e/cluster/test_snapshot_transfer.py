@@ -4,6 +4,7 @@ takes the file over and right after, the leader while it sends.
 Method: three real members, and a rate at which a transfer takes about two seconds.
 """
 
+import re
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -68,10 +69,10 @@ def installed(member):
         return None
 
 
-def arriving(member):
-    """Whether a file has begun to arrive. It can be renamed or removed at any moment."""
+def arriving(member, size=1 << 20):
+    """Whether so much of a file has arrived. It can be renamed or removed at any moment."""
     with suppress(FileNotFoundError):
-        return any(p.stat().st_size > 1 << 20 for p in (member.data / "member" / "snap").glob("*.part"))
+        return any(p.stat().st_size > size for p in (member.data / "member" / "snap").glob("*.part"))
 
 
 def caught_up(cluster, member, prefix):
@@ -88,18 +89,47 @@ def caught_up(cluster, member, prefix):
     equal_hashes(cluster)
 
 
+def reused(leader, since):
+    """How many bytes the leader's last transfer took over from interrupted ones."""
+    return int(eventually(lambda: re.findall(r"reused (\d+) of", leader.log_text()[since:]))[-1])
+
+
 def test_receiver_killed_while_the_file_arrives(cluster, prefix):
     victim, leader = fall_behind(cluster, prefix)
+    logged = len(leader.log_text())
     with writing(leader, prefix):
-        for _ in range(2):
+        for size in (1 << 20, 2 << 20):
             victim.spawn()
-            # The file of the round before is still there until the start removes it.
-            eventually(lambda: not arriving(victim), 30, 0.02)
-            eventually(lambda: arriving(victim), 30, 0.02)
+            eventually(lambda: arriving(victim, size), 30, 0.02)
             victim.kill()
         victim.spawn()
         caught_up(cluster, victim, prefix)
     assert installed(victim) == 1
+    assert reused(leader, logged) >= 1 << 20
+
+
+def test_a_transfer_continues_after_its_connection_was_reset(cluster, whole, prefix):
+    victim, leader = fall_behind(cluster, prefix)
+    logged = len(leader.log_text())
+    victim.spawn()
+    eventually(lambda: arriving(victim, 2 << 20), 30, 0.02)
+    cluster.separate([leader], [victim], cut=True)
+    cluster.heal()
+    caught_up(cluster, victim, prefix)
+    assert reused(leader, logged) >= 1 << 20
+
+
+def test_the_rate_does_not_apply_while_the_quorum_waits(cluster, whole, prefix):
+    victim, leader = fall_behind(cluster, prefix)
+    other = next(member for member in cluster.serving() if member is not leader)
+    logged = len(leader.log_text())
+    victim.spawn()
+    eventually(lambda: arriving(victim, 0), 30, 0.02)
+    other.kill()
+    eventually(lambda: accepts(leader), 25)
+    assert "without a bound on its rate: the quorum waits for it" in leader.log_text()[logged:]
+    other.spawn()
+    caught_up(cluster, victim, prefix)
 
 
 @pytest.mark.parametrize("delay", [0, 0.004, 0.02, 0.1])

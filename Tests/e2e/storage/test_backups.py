@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+import faultfs
 from cluster import Cluster
 from harness import SERVER_BINARY, Server, eventually, run
 
@@ -101,6 +102,22 @@ def test_a_start_removes_only_its_own_unfinished_files(start, tmp_path):
     # The member looks for the newest backup after it has cleaned up.
     eventually(lambda: metric(server, "moonraft_backup_last_success_timestamp_seconds"), 30)
     assert not own.exists() and all(path.exists() for path in foreign)
+
+
+def test_a_directory_that_hangs_is_reported_and_later_backups_work(tmp_path):
+    directory, disk = tmp_path / "far-away", faultfs.Control(tmp_path / "faultfs")
+    disk.journals = False
+    disk.slow(3600, place="far-away")
+    server = Server(tmp_path, flags=flags(directory, 3, "1s", "--storage.reader-timeout", "1s"), env=disk.environment())
+    try:
+        server.start()
+        failed = eventually(lambda: lines(server, "backup failed"), 30)
+        assert "has not responded for 1 s" in failed[0]["reason"] and not backups(directory)
+        # The thread of the first attempt still hangs.
+        disk.clear()
+        eventually(lambda: backups(directory), 30)
+    finally:
+        server.stop()
 
 
 def test_a_restart_waits_for_the_rest_of_the_interval(start, tmp_path):

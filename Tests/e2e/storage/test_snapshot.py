@@ -84,6 +84,21 @@ def test_contains_what_was_acknowledged(client, tmp_path):
 
 
 @pytest.mark.moonraft
+def test_a_client_that_stops_reading_loses_its_copy(tmp_path):
+    server = Server(tmp_path, flags=["--storage.reader-timeout", "1s"]).start()
+    try:
+        with server.client(options=[("grpc.http2.lookahead_bytes", 65536), ("grpc.http2.bdp_probe", 0)]) as client:
+            fill(client, 150, 60_000, b"slow/")
+            call = client._call("Maintenance.Snapshot")(M.SnapshotRequest(), timeout=60)
+            next(call)
+            eventually(lambda: "the client has stopped reading its snapshot" in server.log_text(), 30)
+            with pytest.raises(Exception, match="storage.reader-timeout"):
+                list(call)
+    finally:
+        server.stop()
+
+
+@pytest.mark.moonraft
 def test_a_client_that_stops_reading_costs_little_and_harms_nobody(server, client, tmp_path):
     """Five streams are opened and not read: four hold a copy each, the fifth is rejected; all end with their
     clients."""

@@ -54,8 +54,8 @@ package struct Effects: Sendable {
     /// Peers that need a snapshot. Send each the backend in its state after `commit`, and report `snapshotSent`
     /// whether that succeeds or not.
     package var snapshots: [SnapshotRequest] = []
-    /// Stop rate-limiting the running transfers to these peers: the log is about to be compacted past their snapshots.
-    package var hurriedSnapshots: [NodeID] = []
+    /// The pace of all running and later transfers. Set when it has changed.
+    package var snapshotPace: SnapshotPace?
     /// This snapshot's marker is durable in the log. Put its file in the backend's place, then report
     /// `snapshotInstalled`.
     package var install: SnapshotMetadata?
@@ -87,7 +87,7 @@ package struct Effects: Sendable {
         mutating get {
             !messages.isEmpty || !handshakes.isEmpty || persist != nil || !applied.isEmpty || !responses.isEmpty
                 || softState != nil || peers != nil || commit != nil || release != nil
-                || !snapshots.isEmpty || !hurriedSnapshots.isEmpty || unusedSnapshot != nil || install != nil
+                || !snapshots.isEmpty || snapshotPace != nil || unusedSnapshot != nil || install != nil
                 || restoredRevision != nil || hashCompaction != nil || followerLag != nil || complaint != nil
                 || !logEvents.isEmpty || fatal != nil || isStopped || isRemoved || defragment
                 || interruptDefragmentation

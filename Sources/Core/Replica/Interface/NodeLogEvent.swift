@@ -6,6 +6,7 @@
 
 import MoonraftRaftCore
 import MoonraftStateMachine
+import MoonraftStorage
 
 /// Something that happened on this member or in its cluster.
 package enum NodeLogEvent: Sendable, Equatable {
@@ -32,6 +33,7 @@ package enum NodeLogEvent: Sendable, Equatable {
     case compacted(revision: Int64, records: Int, requests: Int, took: UInt64, by: Requester)
     /// The backend's file was rebuilt without its free pages; sizes in bytes.
     case defragmented(from: UInt64, to: UInt64, took: UInt64)
+    case longReadEnded(LongRead.Overrun)
 
     // Snapshots between members.
     /// `entriesBehind`: how many entries the member lacked when it turned out to need the snapshot.
@@ -96,6 +98,7 @@ extension NodeLogEvent {
         case .compacted, .defragmented: Topic(kind: .compaction)
         case .snapshotSent(let member, _, _, _, _): Topic(kind: .snapshot, subject: member.id)
         case .snapshotReceived: Topic(kind: .snapshot)
+        case .longReadEnded: Topic(kind: .snapshot, subject: 1)
         case .backupSaved, .backupFailed: Topic(kind: .backup)
         case .backupsOfOtherData: Topic(kind: .backup, subject: 1)
         case .slowSync: Topic(kind: .slowSync)

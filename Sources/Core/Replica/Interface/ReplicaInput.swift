@@ -46,6 +46,8 @@ package enum ReplicaInput: Sendable {
     case snapshotInstalled(InstalledSnapshot)
     /// A transfer requested by `Effects.snapshots` has ended.
     case snapshotSent(to: NodeID, succeeded: Bool)
+    /// Replaces `snapshotSent` for a transfer that the next one can continue (`SnapshotOutcome.interrupted`).
+    case snapshotInterrupted(to: NodeID, reusedBytes: UInt64)
     /// The rebuild requested by `Effects.defragment` has ended.
     case defragmented(DefragmentationOutcome)
     /// The hash requested by `Effects.hashCompaction`.

@@ -9,6 +9,13 @@ struct CommitPacer {
     /// The entry that is being measured, and when it was handed out.
     private var measured: (index: LogIndex, since: UInt64)?
     private var quickUntil: UInt64 = 0
+    /// The longest time that a measured entry has taken since ``takeLatency()``.
+    private var latency: UInt64?
+
+    mutating func takeLatency() -> UInt64? { latency.take() }
+
+    /// How long the measured entry has been waiting for its commit; nil if there is none.
+    func waited(now: UInt64) -> UInt64? { measured.map { now &- $0.since } }
 
     mutating func handedOut(_ index: LogIndex, now: UInt64) {
         if measured == nil { measured = (index, now) }
@@ -18,6 +25,7 @@ struct CommitPacer {
     mutating func isQuick(commit: LogIndex, limit: UInt64, now: UInt64) -> Bool {
         if let (index, since) = measured, commit >= index {
             if now &- since < limit { quickUntil = now &+ Self.memoryNanoseconds }
+            latency = max(latency ?? 0, now &- since)
             measured = nil
         }
         return now < quickUntil

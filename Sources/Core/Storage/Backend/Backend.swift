@@ -17,7 +17,7 @@ package struct BackendSizes: Equatable, Sendable {
 ///
 /// One thread writes with `update`. Any number of threads read, each with its own `BackendReader`. A reader sees
 /// the last commit before its `renew`, and the pages of that state cannot be reused until `reset`. Callers must
-/// therefore limit the time between `renew` and `reset`.
+/// therefore limit the time between `renew` and `reset`, or use a ``LongRead``.
 package final class Backend: Sendable {
     /// The format version of the buckets' contents, stored in `meta` under `formatKey`.
     package static let formatVersion: UInt32 = 1
@@ -25,6 +25,7 @@ package final class Backend: Sendable {
     package static let formatKey = "moonraftFormat"
 
     let environments: BackendEnvironments
+    let longReads = LongReadTable()
     /// The directory of the current environment.
     package let path: String
     let configuration: BackendConfiguration

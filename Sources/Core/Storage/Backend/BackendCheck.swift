@@ -14,9 +14,7 @@ package final class BackendCheck: @unchecked Sendable {
     ///
     /// - Parameter maximumGrowthBytes: the check ends early if the file grows by more than this.
     package init(_ backend: Backend, maximumGrowthBytes: UInt64 = 256 << 20) throws(BackendError) {
-        var configuration = backend.configuration
-        configuration.maxGrowthUnderSnapshot = maximumGrowthBytes
-        let snapshot = try BackendSnapshot(backend.environment, configuration)
+        let snapshot = try BackendSnapshot(backend, purpose: "check", maximumGrowthBytes: maximumGrowthBytes)
         let size = try onBackendDisk { () throws(DiskError) in try PosixDisk().size(snapshot.file) }
         let path = BackendFiles.data(backend.path)
         do throws(BackendFileError) {
@@ -28,7 +26,7 @@ package final class BackendCheck: @unchecked Sendable {
         self.path = path
     }
 
-    /// Reads all pages. It ends early if `isWanted` returns false, or if the file has grown too much.
+    /// Reads all pages. It ends early if `isWanted` returns false, or at a limit of its ``LongRead``.
     ///
     /// - Throws: `.corrupt` with the first error.
     package func run(while isWanted: @escaping () -> Bool = { true }) throws(BackendError) {
@@ -39,6 +37,8 @@ package final class BackendCheck: @unchecked Sendable {
                 return pages % Self.pagesPerStep != 0 || (isWanted() && !snapshot.isTooOld)
             }
         } catch {
+            // The writer may have reused the page.
+            if snapshot.isTooOld { return }
             throw .corrupt(path: path, detail: error.description)
         }
     }

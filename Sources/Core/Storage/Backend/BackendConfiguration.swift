@@ -6,10 +6,11 @@ package struct BackendConfiguration: Sendable {
     package var mapBytes: UInt64
     /// The maximum number of readers that can exist at the same time.
     package var maxReaders: UInt32
-    /// How much the file may grow while a snapshot of it is read, in bytes. Pages of the snapshot cannot be reused
-    /// in that time. Above this limit, and in any case before the map is full, reading the snapshot fails. Nil: a
-    /// quarter of the map.
+    /// How much the file may grow during a ``LongRead``, in bytes. Nil: by its own size or 64 MiB, whichever is more,
+    /// but at most by a quarter of the map. In any case the read ends before the map or the disk is full.
     package var maxGrowthUnderSnapshot: UInt64?
+    /// A ``LongRead`` without progress for this long is ended (`storage.reader-timeout`).
+    package var readerTimeoutNanoseconds: UInt64 = 30_000_000_000
 
     package init(mapBytes: UInt64 = 64 << 30, maxReaders: UInt32 = 126) {
         self.mapBytes = mapBytes

@@ -7,7 +7,7 @@
 
 import CMoonraftLMDB
 
-/// A consistent data file. Its pages cannot be reused until it is released.
+/// A consistent data file. Its pages cannot be reused until it is released, or its ``LongRead`` is over a limit.
 package final class BackendSnapshot: ByteSource {
     /// Offsets of the transaction number and of the last page in a meta page.
     private static let transactionOffset = 16 + 128
@@ -16,18 +16,19 @@ package final class BackendSnapshot: ByteSource {
     private let environment: BackendEnvironment
     private let reader: BackendReader
     let file: DiskFile
-    private let maxUsedBytes: UInt64
+    private let longRead: LongRead
     /// The first two pages of the copy.
     private let metaPages: [UInt8]
     package let byteCount: UInt64
 
     /// Call it on the writer's thread between two updates, so that no meta page changes meanwhile.
-    init(
-        _ environment: BackendEnvironment, _ configuration: BackendConfiguration
-    ) throws(BackendError) {
+    init(_ backend: Backend, purpose: String, maximumGrowthBytes: UInt64? = nil) throws(BackendError) {
+        let environment = backend.environment
         self.environment = environment
-        reader = try BackendReader(environment)
+        let reader = try BackendReader(environment)
+        self.reader = reader
         try reader.renew()
+        longRead = try backend.beginLongRead(purpose, maximumGrowthBytes: maximumGrowthBytes) { reader.reset() }
         var descriptor: mdb_filehandle_t = -1
         try environment.check(mdb_env_get_fd(environment.pointer, &descriptor), "inspect")
         file = DiskFile(descriptor: descriptor, path: environment.path)
@@ -37,10 +38,6 @@ package final class BackendSnapshot: ByteSource {
         let pages = try Self.metaPages(file, pageBytes: pageBytes, of: reader.transactionID)
         metaPages = pages
         byteCount = (PageBytes(bytes: pages).u64(Self.lastPageOffset) + 1) * UInt64(pageBytes)
-        let map = configuration.mapBytes
-        // Leave room for the writer's commits, whatever is being read.
-        maxUsedBytes = min(
-            byteCount &+ (configuration.maxGrowthUnderSnapshot ?? map / 4), map - map / 16)
     }
 
     private static func metaPages(
@@ -67,13 +64,16 @@ package final class BackendSnapshot: ByteSource {
     /// The value of a key in this snapshot.
     package func get(_ bucket: BackendBucket, key: String) throws(BackendError) -> [UInt8]? {
         let bytes = Array(key.utf8)
-        return try bytes.withUnsafeBufferPointer { key throws(BackendError) in
-            try reader.get(bucket, key: UnsafeRawBufferPointer(key)).map { [UInt8]($0) }
+        return try longRead.whilePinned { () throws(BackendError) -> [UInt8]? in
+            try bytes.withUnsafeBufferPointer { key throws(BackendError) in
+                try reader.get(bucket, key: UnsafeRawBufferPointer(key)).map { [UInt8]($0) }
+            }
         }
     }
 
-    /// Whether reading has taken so long that pinned pages would fill the map.
-    var isTooOld: Bool { (try? environment.usedBytes()).map { $0 > maxUsedBytes } ?? true }
+    /// Whether the commit has been released at a limit. Pages that were read from `file` may then be of a later commit.
+    /// Asking counts as progress.
+    var isTooOld: Bool { (try? longRead.proceed()) == nil }
 
     package func read(
         at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
@@ -81,7 +81,6 @@ package final class BackendSnapshot: ByteSource {
         guard offset <= byteCount, UInt64(buffer.count) <= byteCount - offset else {
             throw DiskError(.read, path: file.path, .unexpectedEnd)
         }
-        if isTooOld { throw DiskError(.read, path: file.path, .snapshotTooOld) }
         var rest = buffer
         var offset = offset
         if offset < UInt64(metaPages.count) {
@@ -93,12 +92,13 @@ package final class BackendSnapshot: ByteSource {
         let count = try PosixDisk().read(file, at: offset, into: rest)
         // These pages were freed before they were ever written.
         if count < rest.count { _ = rest[count...].initializeMemory(as: UInt8.self, repeating: 0) }
+        try longRead.proceed()
     }
 }
 
 extension Backend {
     /// The file as of the last commit. Call it on the writer's thread between two updates.
     package func snapshot() throws(BackendError) -> BackendSnapshot {
-        try BackendSnapshot(environment, configuration)
+        try BackendSnapshot(self, purpose: "snapshot for a member")
     }
 }

@@ -39,7 +39,7 @@ package struct DiskError: Error, Equatable, Sendable {
         case etcd
         /// A restore into this data directory was interrupted.
         case incomplete
-        /// The file grew to its limit because a snapshot pinned too many pages.
+        /// A ``LongRead`` was ended at one of its limits.
         case snapshotTooOld
     }
 
@@ -82,8 +82,8 @@ extension DiskError: CustomStringConvertible {
             return "data directory \"\(path)\" is incomplete: a restore into it was interrupted; remove it and "
                 + "restore again"
         case .snapshotTooOld:
-            return "cannot \(operation.rawValue) \"\(path)\": the database has grown too much since the snapshot "
-                + "was taken"
+            return "cannot \(operation.rawValue) \"\(path)\": the read took too long, or the database has grown too "
+                + "much meanwhile"
         }
     }
 }

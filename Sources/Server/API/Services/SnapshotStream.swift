@@ -64,7 +64,7 @@ final class SnapshotStream: CallHandler {
         let back = LoopContinuation { [self] (output: SnapshotWorker.Output) in take(output, call) }
         let loop = context.loop
         let worker = SnapshotWorker(
-            sharedCounters: context.sharedCounters, directory: context.node.snapshotDirectory, format: format
+            sharedCounters: context.sharedCounters, node: context.node, format: format
         ) { output in
             loop.eventLoop.execute { loop.batch { back.body(output) } }
         }

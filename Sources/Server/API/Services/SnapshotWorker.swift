@@ -4,6 +4,7 @@ import MoonraftBackup
 import MoonraftKVCodec
 import MoonraftNode
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftStorage
 import Synchronization
 
@@ -26,16 +27,21 @@ final class SnapshotWorker: Sendable {
     private let sharedCounters: SharedCounters
     private let directory: String
     private let format: BackendCopyFormat
+    /// How long the client may take nothing. It would otherwise keep its copy and its place forever.
+    private let timeoutNanoseconds: UInt64
+    private let report: LogEventHandler
     private let output: @Sendable (Output) -> Void
 
     /// Returns nil if ``maxCopies`` copies are already in progress.
     init?(
-        sharedCounters: SharedCounters, directory: String, format: BackendCopyFormat,
+        sharedCounters: SharedCounters, node: Node, format: BackendCopyFormat,
         output: @escaping @Sendable (Output) -> Void
     ) {
         guard sharedCounters.beginCopy(limit: Self.maxCopies) else { return nil }
         self.sharedCounters = sharedCounters
-        self.directory = directory
+        directory = node.snapshotDirectory
+        timeoutNanoseconds = node.options.backend.readerTimeoutNanoseconds
+        report = node.report
         self.format = format
         self.output = output
     }
@@ -78,7 +84,14 @@ final class SnapshotWorker: Sendable {
                 messages.append(Self.message(chunk, remaining: copy.byteCount - sent))
             }
             output(.chunks(messages))
-            if wait() == .stop { return RPCStatus(.cancelled, "context canceled") }
+            switch wait() {
+            case .more: continue
+            case .stop: return RPCStatus(.cancelled, "context canceled")
+            case nil:
+                let reason = "the client has stopped reading its snapshot (storage.reader-timeout)"
+                report(.note(.warning, "a Snapshot call was ended: \(reason)"))
+                return RPCStatus(.deadlineExceeded, "moonraft: \(reason)")
+            }
         }
         output(.chunks([Self.message(copy.digest, remaining: 0)]))
         return .ok
@@ -93,13 +106,16 @@ final class SnapshotWorker: Sendable {
         return writer.bytes
     }
 
-    private func wait() -> Response {
-        while true {
+    /// Returns nil after the timeout.
+    private func wait() -> Response? {
+        let deadline = monotonicNanoseconds() &+ timeoutNanoseconds
+        while monotonicNanoseconds() < deadline {
             var batch: [Response] = []
-            responses.take(into: &batch, deadline: monotonicNanoseconds() &+ 1_000_000_000)
+            responses.take(into: &batch, deadline: deadline)
             // `stop` takes precedence.
             if batch.contains(.stop) { return .stop }
             if let response = batch.first { return response }
         }
+        return nil
     }
 }

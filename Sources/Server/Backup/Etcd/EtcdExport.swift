@@ -7,9 +7,11 @@ import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 
-/// One export. It reads a single commit, whose pages stay pinned until the end.
+/// One export. It reads a single commit, whose pages stay pinned until the end, or until a limit of its
+/// ``LongRead``.
 final class EtcdExport {
     private let reader: BackendReader
+    private let longRead: LongRead
     private var writer: BoltWriter
     private var meta = StoredMeta()
     private var leaseClock: Int64 = 0
@@ -24,14 +26,16 @@ final class EtcdExport {
             let reader = try backend.makeReader()
             try reader.renew()
             defer { reader.reset() }
-            return try EtcdExport(reader, BoltWriter(file, on: disk)).run()
+            let longRead = try backend.beginLongRead("snapshot for a client")
+            return try EtcdExport(reader, longRead, BoltWriter(file, on: disk)).run()
         } catch {
             if case .disk(let error) = error { throw .disk(error) }
             throw .backend(error)
         }
     }
 
-    private init(_ reader: BackendReader, _ writer: BoltWriter) {
+    private init(_ reader: BackendReader, _ longRead: LongRead, _ writer: BoltWriter) {
+        self.longRead = longRead
         self.reader = reader
         self.writer = writer
     }
@@ -67,6 +71,7 @@ final class EtcdExport {
         var isSound = true
         try reader.scan(bucket) { key, value in
             do throws(DiskError) {
+                try longRead.proceed()
                 if unchanged { try writer.put(key: key, value: value) } else { isSound = try put(bucket, key, value) }
             } catch {
                 failure = error

@@ -56,7 +56,8 @@ package final class BackupThread: Sendable {
     private static let retrySeconds: Int64 = 300
     /// Longest time for this member to catch up with the cluster, in seconds.
     private static let responseTimeoutSeconds: UInt64 = 60
-    private static let chunkBytes = 1 << 20
+    /// How much of a backup may wait for the disk. The final sync has no progress to report, so it must be short.
+    private static let maxUnwrittenBytes: UInt64 = 8 << 20
 
     package let options: BackupOptions
     private let node: Node
@@ -66,6 +67,8 @@ package final class BackupThread: Sendable {
     private let questions = Atomic<UInt64>(0)
     private let state = Mutex(BackupStatistics())
     private let disk = PosixDisk()
+    /// Every call on the backup directory goes through these.
+    private let workers: DirectoryWorkers
 
     /// - Parameters:
     ///   - shared: receives the newest backup in the directory.
@@ -77,6 +80,7 @@ package final class BackupThread: Sendable {
         self.node = node
         self.shared = shared
         self.view = view
+        workers = DirectoryWorkers(timeoutNanoseconds: node.options.backend.readerTimeoutNanoseconds)
     }
 
     package var statistics: BackupStatistics { state.withLock { $0 } }
@@ -84,7 +88,7 @@ package final class BackupThread: Sendable {
     package func start() {
         // Shutdown does not wait for a copy: it leaves the unfinished file behind, and the next run removes it.
         OwnedThread(name: "backup", nice: OwnedThread.bulkNice) { [self] in
-            removeUnfinished()
+            try? workers.run { [self] _ in removeUnfinished() }
             var memory = Memory()
             var pause: Int64 = 0
             while wait(seconds: pause) { pause = step(&memory) }
@@ -134,13 +138,14 @@ package final class BackupThread: Sendable {
     }
 
     private func look(_ memory: Memory) throws -> BackupPlan {
-        // Only the directory itself is created: a missing parent is probably a disk that is not mounted.
-        if mkdir(options.directory, 0o700) != 0, errno != EEXIST {
-            throw DiskError(.createDirectory, path: options.directory, .system(errno))
+        let files = try workers.run { [options, disk] _ in
+            // Only the directory itself is created: a missing parent is probably a disk that is not mounted.
+            if mkdir(options.directory, 0o700) != 0, errno != EEXIST {
+                throw DiskError(.createDirectory, path: options.directory, .system(errno))
+            }
+            return try disk.list(options.directory)
         }
-        return BackupPlan(
-            try disk.list(options.directory), cluster: node.clusterID, view: view(), known: memory.histories,
-            options: options)
+        return BackupPlan(files, cluster: node.clusterID, view: view(), known: memory.histories, options: options)
     }
 
     // MARK: Data that is up to date
@@ -203,28 +208,9 @@ package final class BackupThread: Sendable {
         let (backend, revision) = try levelBackend()
         // A member that was offline learns only now of an alarm that was raised meanwhile.
         if node.status.hasCorruptAlarm { return }
-        var name = plan.name(cluster: node.clusterID, at: time, revision: revision)
-        let part = "\(options.directory)/\(name.text)\(Self.unfinished)"
-        let path: String
-        try DiskSpace.check(options.directory, for: try backend.sizes().inUseBytes)
-        let report: SnapshotReport
-        do {
-            try backend.copy(toFile: part, compacting: true)
-            try appendDigest(part)
-            let file = try BackupFile(part)
-            try file.checkDigest()
-            report = try file.inspect(countsKeys: false)
-            guard report.revision >= revision else {
-                throw BackupError(description: "the copy ends at revision \(report.revision), but \(revision) exists")
-            }
-            name.revision = report.revision
-            path = "\(options.directory)/\(name.text)"
-            try disk.rename(part, to: path)
-            try disk.synchronizeDirectory(options.directory)
-        } catch {
-            try? disk.remove(part)
-            throw error
-        }
+        let planned = plan.name(cluster: node.clusterID, at: time, revision: revision)
+        let (name, report) = try workers.run { [self] in try save(backend, as: planned, $0) }
+        let path = "\(options.directory)/\(name.text)"
         let took = monotonicNanoseconds() &- begun
         state.withLock {
             $0.lastTime = time
@@ -243,22 +229,55 @@ package final class BackupThread: Sendable {
             node.report(.backupsOfOtherData(directory: options.directory, count: others.count, newest: best.text))
         }
         memory.mentioned = others.count
-        for old in surplus { try disk.remove("\(options.directory)/\(old.text)") }
+        for old in surplus {
+            try workers.run { [options, disk] _ in try disk.remove("\(options.directory)/\(old.text)") }
+        }
     }
 
-    /// Adds the SHA-256 that `snapshot verify` and `snapshot restore` expect, and makes the file durable.
-    private func appendDigest(_ path: String) throws {
-        let file = try disk.open(path, .readWrite)
-        defer { try? disk.close(file) }
-        let size = try disk.size(file)
-        let hash = RunningHash(.sha256)
-        var offset: UInt64 = 0
-        while offset < size {
-            let chunk = try disk.read(file, at: offset, count: Self.chunkBytes)
-            guard !chunk.isEmpty else { throw DiskError(.read, path: path, .unexpectedEnd) }
-            hash.update(chunk)
-            offset += UInt64(chunk.count)
+    /// Writes a backup, checks it and gives it its final name. Runs on a worker.
+    private func save(
+        _ backend: Backend, as planned: BackupName, _ job: DirectoryWorkers.Job
+    ) throws -> (BackupName, SnapshotReport) {
+        let part = "\(options.directory)/\(planned.text)\(Self.unfinished)"
+        let revision = planned.revision
+        try DiskSpace.check(options.directory, for: try backend.sizes().inUseBytes)
+        do {
+            try write(backend, to: part, job)
+            let file = try BackupFile(part) { _, _, _ in job.noteProgress() }
+            try file.checkDigest()
+            let report = try file.inspect(countsKeys: false)
+            guard report.revision >= revision else {
+                throw BackupError(description: "the copy ends at revision \(report.revision), but \(revision) exists")
+            }
+            var name = planned
+            name.revision = report.revision
+            try job.proceed()
+            try disk.rename(part, to: "\(options.directory)/\(name.text)")
+            try disk.synchronizeDirectory(options.directory)
+            return (name, report)
+        } catch {
+            try? disk.remove(part)
+            throw error
         }
+    }
+
+    /// Writes a copy with the SHA-256 that `snapshot verify` and `snapshot restore` expect, and makes it durable.
+    private func write(_ backend: Backend, to path: String, _ job: DirectoryWorkers.Job) throws {
+        let file = try disk.open(path, .createNew)
+        defer { try? disk.close(file) }
+        try job.proceed()
+        let hash = RunningHash(.sha256)
+        var written: UInt64 = 0
+        let size = try BackendStream.copy(backend, purpose: "backup") { chunk, offset throws(DiskError) in
+            hash.update(chunk)
+            try disk.write(file, at: offset, chunk)
+            if offset - written >= Self.maxUnwrittenBytes {
+                try disk.writeBack(file, at: written, count: offset - written, wait: true)
+                written = offset
+            }
+            job.noteProgress()
+        }
+        try job.proceed()
         try disk.write(file, at: size, hash.digest.bytes)
         try disk.synchronize(file)
         // The check that follows then reads the disk, not this machine's memory.

@@ -85,11 +85,13 @@ package final class BackendCopy {
     ) throws(BackendCopyError) -> UInt64 {
         if format == .etcd { return try EtcdExport.write(backend, to: file, on: disk) }
         do throws(BackendError) {
-            try backend.copy(toDescriptor: file.descriptor, compacting: true)
+            return try BackendStream.copy(backend, purpose: "snapshot for a client") {
+                chunk, offset throws(DiskError) in
+                try disk.write(file, at: offset, chunk)
+            }
         } catch {
             throw .backend(error)
         }
-        do throws(DiskError) { return try disk.size(file) } catch { throw .disk(error) }
     }
 
     deinit { try? disk.close(file) }

@@ -6,6 +6,7 @@
 
 import MoonraftReplica
 import MoonraftStateMachine
+import MoonraftStorage
 
 /// One line: level, message and fields.
 package struct LogEventLine: Sendable {
@@ -117,6 +118,17 @@ package struct LogEventLine: Sendable {
             add("size-before", size: Int64(clamping: before))
             add("size", size: Int64(clamping: after))
             add("took", time: took)
+        case .longReadEnded(let overrun):
+            self.init(.warning, "long read ended")
+            add("reader", overrun.purpose)
+            add("took", time: overrun.nanoseconds)
+            add("growth", size: Int64(clamping: overrun.grownBytes))
+            switch overrun.limit {
+            case .growth: add("reason", "the database cannot reuse pages during the read, and has grown too much")
+            case .progress: add("reason", "it made no progress for storage.reader-timeout")
+            case .duration: add("reason", "it took too long for the size of the database")
+            }
+            add("advice", "check the directory, disk or network that the reader writes to")
 
         // Snapshots.
         case .snapshotSent(let member, let index, let bytes, let behind, let took):

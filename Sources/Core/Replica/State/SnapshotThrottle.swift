@@ -1,0 +1,61 @@
+// Adapts the rate of snapshot transfers to the latency of clients.
+//
+// The input is the slowest request of each tick. Between transfers, the throttle learns what is usual. During a
+// transfer, a tick that is much slower halves the rate, and any other tick raises it by a quarter. The rate therefore
+// settles where about one tick in four has one slow request, which a busy member's 99th percentile hardly shows.
+
+import DequeModule
+
+/// The rate of a leader's snapshot transfers.
+struct SnapshotThrottle {
+    /// The lowest rate, in bytes per second. A transfer ends even if clients are slow for another reason.
+    static let minimumRate = 4 << 20
+    /// The first rate of a transfer while clients are active.
+    static let initialRate = 32 << 20
+    /// The highest rate while clients are active. From a higher one, slowing down would take too many ticks.
+    static let maximumRate = 512 << 20
+    /// After this many ticks without a request, the rate has no limit.
+    static let idleTicks = 5
+    /// How many ticks with requests define the usual latency.
+    static let historyTicks = 5...50
+    /// A latency below this is never a reason to slow down.
+    static let negligibleNanoseconds: UInt64 = 500_000
+
+    /// The slowest request of the last ticks that no transfer disturbed, oldest first.
+    private var history: Deque<UInt64> = []
+    private var slowest: UInt64?
+    private var ticksWithoutRequest = idleTicks
+    private var rate = initialRate
+
+    /// The limit in bytes per second; nil for none.
+    var bytesPerSecond: Int? { ticksWithoutRequest < Self.idleTicks ? rate : nil }
+
+    /// Records how long a request has taken.
+    mutating func observe(nanoseconds: UInt64) { slowest = max(slowest ?? 0, nanoseconds) }
+
+    mutating func tick(isTransferring: Bool) {
+        if !isTransferring { rate = Self.initialRate }
+        guard let latency = slowest.take() else {
+            ticksWithoutRequest = min(ticksWithoutRequest + 1, Self.idleTicks)
+            return
+        }
+        // The lowest rate disturbs little. Learning from it follows a load that begins or grows during a transfer.
+        if !isTransferring || bytesPerSecond == Self.minimumRate {
+            if history.count == Self.historyTicks.upperBound { history.removeFirst() }
+            history.append(latency)
+        }
+        ticksWithoutRequest = 0
+        guard isTransferring else { return }
+        guard let tolerated else { return rate = Self.minimumRate }
+        rate = latency > tolerated ? max(rate / 2, Self.minimumRate) : min(rate + rate / 4, Self.maximumRate)
+    }
+
+    /// The highest latency that does not count as slow; nil while too little is known. It is at least the history's
+    /// 90th percentile, or a machine with uneven latencies would always send at the lowest rate.
+    private var tolerated: UInt64? {
+        guard history.count >= Self.historyTicks.lowerBound else { return nil }
+        let sorted = history.sorted()
+        let median = sorted[sorted.count / 2]
+        return max(median &+ median / 2, sorted[sorted.count * 9 / 10], Self.negligibleNanoseconds)
+    }
+}

@@ -1,0 +1,62 @@
+// A backup directory is often on another machine, so any system call on it may hang, and nothing can interrupt that.
+// The backup thread therefore leaves these calls to other threads, and abandons one that makes no progress.
+
+import MoonraftNode
+import Synchronization
+
+/// Runs work on the backup directory with a time limit.
+final class DirectoryWorkers: Sendable {
+    /// The directory does not respond.
+    struct Timeout: Error, CustomStringConvertible {
+        let description: String
+    }
+
+    /// One piece of work, as its thread sees it.
+    final class Job: Sendable {
+        fileprivate let progressAt = Atomic(monotonicNanoseconds())
+        fileprivate let isAbandoned = Atomic(false)
+
+        func noteProgress() { progressAt.store(monotonicNanoseconds(), ordering: .relaxed) }
+
+        /// Reports progress. Throws if the job has been abandoned, because a later one may have taken its place.
+        func proceed() throws(Timeout) {
+            if isAbandoned.load(ordering: .relaxed) { throw Timeout(description: "the work was abandoned") }
+            noteProgress()
+        }
+    }
+
+    /// The maximum number of threads. While that many hang, further work fails at once.
+    static let maxThreads = 8
+
+    private let timeoutNanoseconds: UInt64
+    private let threads = Atomic(0)
+
+    init(timeoutNanoseconds: UInt64) { self.timeoutNanoseconds = timeoutNanoseconds }
+
+    /// Runs `work` on a new thread and waits while it makes progress. One caller at a time.
+    func run<Value: Sendable>(_ work: @escaping @Sendable (Job) throws -> Value) throws -> Value {
+        guard threads.load(ordering: .relaxed) < Self.maxThreads else {
+            throw Timeout(description: "\(Self.maxThreads) earlier attempts still hang in the directory")
+        }
+        let job = Job()
+        let results = Mailbox<Result<Value, any Error>>(capacity: 1)
+        threads.add(1, ordering: .relaxed)
+        OwnedThread(name: "backup-io") { [self] in
+            let result = Result { try work(job) }
+            threads.subtract(1, ordering: .relaxed)
+            results.post(result)
+        }.detach()
+        var taken: [Result<Value, any Error>] = []
+        while true {
+            let progressAt = job.progressAt.load(ordering: .relaxed)
+            let deadline = progressAt &+ timeoutNanoseconds
+            results.take(into: &taken, deadline: deadline)
+            if let result = taken.first { return try result.get() }
+            if monotonicNanoseconds() >= deadline, job.progressAt.load(ordering: .relaxed) == progressAt { break }
+        }
+        job.isAbandoned.store(true, ordering: .relaxed)
+        throw Timeout(
+            description: "the directory has not responded for \(timeoutNanoseconds / 1_000_000_000) s "
+                + "(storage.reader-timeout)")
+    }
+}

@@ -1,0 +1,76 @@
+// LMDB keeps its read transaction until it has written the whole copy, and nothing can interrupt a write to a file
+// system that hangs. It therefore writes to a socket, on a thread of its own. Shutting the socket down ends the copy
+// and its transaction at once, wherever the consumer is stuck.
+
+import Glibc
+import MoonraftNode
+import MoonraftStorage
+import Synchronization
+
+/// Copies the backend without its free pages, within the limits of a ``LongRead``.
+enum BackendStream {
+    private static let chunkBytes = 1 << 20
+
+    /// What the threads share. The descriptors stay open until no thread can use them any more.
+    private final class Sockets: Sendable {
+        let reading: Int32
+        let writing: Int32
+        let failure = Mutex<BackendError?>(nil)
+
+        init(for path: String) throws(BackendError) {
+            var pair: [Int32] = [-1, -1]
+            guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &pair) == 0 else {
+                throw .disk(DiskError(.open, path: path, .system(errno)))
+            }
+            (reading, writing) = (pair[0], pair[1])
+        }
+
+        deinit {
+            close(reading)
+            close(writing)
+        }
+
+        /// Fails further writes. The reader gets the bytes that have been written, and then the end.
+        func end() { shutdown(writing, Int32(SHUT_RDWR)) }
+    }
+
+    /// Passes the copy to `consume` in chunks, each with its offset. `consume` may block for any time.
+    ///
+    /// - Returns: the length of the copy.
+    static func copy(
+        _ backend: Backend, purpose: String, _ consume: (UnsafeRawBufferPointer, UInt64) throws(DiskError) -> Void
+    ) throws(BackendError) -> UInt64 {
+        let sockets = try Sockets(for: backend.path)
+        let longRead = try backend.beginLongRead(purpose) { sockets.end() }
+        let thread = OwnedThread(name: "copy") {
+            do throws(BackendError) {
+                try backend.copy(toDescriptor: sockets.writing, compacting: true)
+            } catch {
+                sockets.failure.withLock { $0 = error }
+            }
+            sockets.end()
+        }
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkBytes, alignment: 8)
+        defer {
+            sockets.end()
+            thread.join()
+            buffer.deallocate()
+        }
+        var offset: UInt64 = 0
+        do throws(DiskError) {
+            while true {
+                let count = recv(sockets.reading, buffer.baseAddress, buffer.count, Int32(MSG_WAITALL))
+                if count < 0, errno == EINTR { continue }
+                guard count >= 0 else { throw DiskError(.read, path: backend.path, .system(errno)) }
+                try longRead.proceed()
+                if count == 0 { break }
+                try consume(UnsafeRawBufferPointer(rebasing: buffer[..<count]), offset)
+                offset += UInt64(count)
+            }
+        } catch {
+            throw .disk(error)
+        }
+        if let failure = sockets.failure.withLock({ $0 }) { throw failure }
+        return offset
+    }
+}
