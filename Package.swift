@@ -99,7 +99,8 @@ let package = Package(
         .target(
             name: "MoonraftPeering",
             dependencies: [
-                "CMoonraftSupport", "MoonraftDNS", "MoonraftKVCodec", "MoonraftMetrics", "MoonraftRaftCore",
+                "CMoonraftSupport", "MoonraftCryptography", "MoonraftDNS", "MoonraftKVCodec", "MoonraftMetrics",
+                "MoonraftRaftCore",
                 "MoonraftReplica", "MoonraftStateMachine", "MoonraftStorage", "MoonraftText", nio, nioLocks, nioPosix,
             ],
             path: "Sources/Transport/Peering"),

@@ -29,8 +29,7 @@ extension Replica {
             raft.tick()
             holdFirstElection(now)
         }
-        retrySnapshots(now)
-        hurrySnapshots()
+        tendSnapshots(now)
         tendIntegrity(now)
         expire(now)
         checkTransfer(now)

@@ -71,7 +71,7 @@ package final class Replica {
     package internal(set) var hasAppliedInTerm = false
     /// Batches that the host has not reported as durable, with the time when each was handed out.
     var persistStarted: [(sequence: UInt64, at: UInt64)] = []
-    private var pace = CommitPacer()
+    var pace = CommitPacer()
     var publishAt: UInt64 = 0
     /// Whether the cluster's membership lists this member's name and client URLs.
     package internal(set) var isPublished = false
@@ -87,8 +87,9 @@ package final class Replica {
     var backend: BackendSchedule
     var owedSnapshots: [SnapshotRequest] = []
     var snapshotRetries = SnapshotRetries()
-    /// Members whose running transfer is no longer rate-limited.
-    var hurriedSnapshots: [NodeID] = []
+    var snapshotThrottle = SnapshotThrottle()
+    /// The last reported pace.
+    var snapshotPace = SnapshotPace()
     var installing: Installation?
     var defragmentation = Defragmentation()
     var divergence: DivergenceCheck
@@ -175,6 +176,7 @@ package final class Replica {
         case .receivedHello(let hello): receivedHello(hello, now: now)
         case .reachable(let peer):
             unreachable.removeAll { $0 == peer }
+            snapshotRetries.endWait(for: peer)
             if peer == raft.leader { leaderFound(now: now) }
         case .unreachable(let peer):
             if !unreachable.contains(peer) { unreachable.append(peer) }
@@ -188,6 +190,8 @@ package final class Replica {
         case .snapshotInstalled(let state): snapshotInstalled(state, now: now)
         case .snapshotSent(let peer, let succeeded):
             snapshotSent(to: peer, succeeded: succeeded, now: now)
+        case .snapshotInterrupted(let peer, let reusedBytes):
+            snapshotSent(to: peer, succeeded: false, reusedBytes: reusedBytes, now: now)
         case .defragmented(let outcome): defragmented(outcome)
         case .compactionHashed(let revision, let hash):
             compactionHashed(revision, hash, now: now)
@@ -310,7 +314,7 @@ package final class Replica {
             electionNanoseconds: configuration.electionNanoseconds, heard: heard, name: name)
         integrity.leaderChanged()
         snapshotRetries.removeAll()
-        hurriedSnapshots.removeAll()
+        snapshotThrottle = SnapshotThrottle()
         // A new leader takes over the leases after it has applied what earlier leaders wrote about them.
         hasAppliedInTerm = false
         machine.demote()

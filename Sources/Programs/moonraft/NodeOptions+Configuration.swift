@@ -54,6 +54,7 @@ extension NodeOptions {
         let scrubInterval = settings.storage.corruptCheckTime.milliseconds
         scrubIntervalNanoseconds = scrubInterval == 0 ? nil : scrubInterval * 1_000_000
         backend.mapBytes = UInt64(settings.storage.mapBytes)
+        backend.readerTimeoutNanoseconds = settings.storage.readerTimeout.nanoseconds
         store.rangeChunkKeys = settings.limits.rangeChunkKeys
         machine.quotaBytes = Int64(settings.storage.quotaBytes ?? -1)
         machine.leaseCheckpointIntervalMilliseconds = Int64(

@@ -31,6 +31,7 @@ final class BackendThread: Sendable {
     private let onCommitted: @Sendable (PendingCommit) -> Void
     let onDamage: @Sendable (Damage) -> Void
     private let onSlow: @Sendable (UInt64) -> Void
+    private let report: LogEventHandler
     let commitDurations: DurationHistogram
     private let thread = Mutex<OwnedThread?>(nil)
     /// Not nil while a rebuild runs.
@@ -39,7 +40,7 @@ final class BackendThread: Sendable {
 
     init(
         backend: Backend, slowNanoseconds: UInt64, status: NodeStatus,
-        fatal: @escaping FatalHandler,
+        report: @escaping LogEventHandler = { _ in }, fatal: @escaping FatalHandler,
         onCommitted: @escaping @Sendable (PendingCommit) -> Void,
         onDamage: @escaping @Sendable (Damage) -> Void = { _ in },
         onSlow: @escaping @Sendable (UInt64) -> Void
@@ -51,6 +52,7 @@ final class BackendThread: Sendable {
         self.onCommitted = onCommitted
         self.onDamage = onDamage
         self.onSlow = onSlow
+        self.report = report
         commitDurations = DurationHistogram(HistogramBuckets(start: 0.001, factor: 2, count: 14))
         publishSizes()
     }
@@ -118,6 +120,7 @@ final class BackendThread: Sendable {
                 case .stop: return
                 }
             }
+            for overrun in backend.enforceReadLimits(now: monotonicNanoseconds()) { report(.longReadEnded(overrun)) }
         }
     }
 

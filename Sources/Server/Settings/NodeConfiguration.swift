@@ -72,7 +72,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         /// Longest time without progress.
         package var snapshotTimeout = Duration.seconds(30)
         /// The limit for one transfer, in bytes per second.
-        package var snapshotRate = 16 << 20
+        package var snapshotRate = 1 << 40
     }
 
     /// The bootstrap configuration of the cluster, and the rules for membership changes.
@@ -112,6 +112,7 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var checksums = true
         package var corruptCheckTime = Duration.zero
         package var mapBytes = 64 << 30
+        package var readerTimeout = Duration.seconds(30)
         /// Nil switches the quota off.
         package var quotaBytes: Int? = NodeConfiguration.defaultQuotaBytes
     }

@@ -14,6 +14,7 @@
 //              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
 //              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
 //              welcome to messages: 24 accepts a control connection
+//              26 resumes snapshots
 
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -97,6 +98,8 @@ struct Hello: Equatable {
     var members: [Member] = []
     var rejection: Rejection?
     var acceptsControl = false
+    /// On a snapshot connection: whether the sender knows the frames that resume a transfer (`SnapshotBlock`).
+    var resumesSnapshots = false
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 256)
@@ -124,6 +127,7 @@ struct Hello: Equatable {
         for rate in sender.rates { writer.string(22, rate) }
         for backup in sender.backups { writer.string(23, backup) }
         writer.bool(24, acceptsControl)
+        writer.bool(26, resumesSnapshots)
         if let rejection {
             writer.uint64(12, rejection.code?.rawValue ?? 0)
             writer.string(13, rejection.message)
@@ -165,6 +169,7 @@ extension Hello {
         var code: UInt64 = 0
         var text = ""
         var acceptsControl = false
+        var resumesSnapshots = false
         var reader = ProtoReader(fields)
         while let tag = try reader.next() {
             switch tag.field {
@@ -203,6 +208,7 @@ extension Hello {
             case 23:
                 guard sender.backups.count < Self.maxPlugins else { throw Malformed() }
                 sender.backups.append(try Self.text(&reader, tag))
+            case 26: resumesSnapshots = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }
@@ -211,6 +217,7 @@ extension Hello {
             purpose: purpose, sender: sender, targetID: target, members: members,
             rejection: isRejection ? Rejection(code: RejectionCode(rawValue: code), message: text) : nil)
         self.acceptsControl = acceptsControl
+        self.resumesSnapshots = resumesSnapshots
     }
 
     private static func text(_ reader: inout ProtoReader, _ tag: ProtoTag) throws -> String {
