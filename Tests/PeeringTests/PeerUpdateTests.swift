@@ -35,6 +35,7 @@ private final class Host: PeerInbox {
     func received(_ messages: [PeerMessage], from: NodeID) {}
     func receiving(from id: NodeID) {}
     func peerUnreachable(_ id: NodeID) {}
+    func verifySnapshot(_ message: Message, file: String) -> String? { nil }
     func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
     func note(_ level: PeerNoteLevel, _ text: String) {}
 }

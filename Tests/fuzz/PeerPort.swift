@@ -54,6 +54,7 @@ private final class AgreeingInbox: PeerInbox {
     func introduced(_ hello: PeerHello) {
         if let handshake = hello.handshake { transport.withLock { $0 }?.respond(handshake: handshake, nil) }
     }
+    func verifySnapshot(_ message: Message, file: String) -> String? { nil }
     func snapshotArrived(_ message: Message, file: String, from: NodeID) { unlink(file) }
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: 1, members: [], version: "1.2.3") }
     func received(_ messages: [PeerMessage], from: NodeID) {}

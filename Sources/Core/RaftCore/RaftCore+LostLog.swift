@@ -54,7 +54,8 @@ extension RaftCore {
     func coversLostEntries(index: LogIndex, term: Term) -> Bool {
         guard isLogIncomplete, term <= lostLog.lostTerm else { return true }
         // A member without a membership does not know whom it has to hear.
-        return !confState.voters.isEmpty && awaitedVoters.isEmpty && lostLog.ends.allSatisfy { (term, index) >= ($0.term, $0.index) }
+        return !confState.voters.isEmpty && awaitedVoters.isEmpty
+            && lostLog.ends.allSatisfy { (term, index) >= ($0.term, $0.index) }
     }
 
     /// Records where a candidate's log ends.

@@ -62,15 +62,17 @@ extension Replica {
     func tendSnapshots(_ now: UInt64) {
         if let latency = pace.takeLatency() { snapshotThrottle.observe(nanoseconds: latency) }
         if let waited = pace.waited(now: now) { snapshotThrottle.observe(nanoseconds: waited) }
-        snapshotThrottle.tick(isTransferring: raft.isSendingSnapshots)
+        snapshotThrottle.tick(isTransferring: isSendingSnapshots)
         paceSnapshots(now)
         for peer in snapshotPace.awaited { snapshotRetries.endWait(for: peer) }
         for peer in snapshotRetries.takeDue(now: now) { raft.snapshotReported(to: peer, succeeded: false) }
     }
 
+    private var isSendingSnapshots: Bool { raft.isSendingSnapshots || integrity.nextRepair.values.contains(.max) }
+
     private func paceSnapshots(_ now: UInt64) {
         var next = SnapshotPace()
-        if raft.isSendingSnapshots {
+        if isSendingSnapshots {
             // A follower with a stalled disk still responds to heartbeats. Only the missing commit shows it.
             let isStalled = pace.waited(now: now) ?? 0 > configuration.electionNanoseconds
             next = SnapshotPace(

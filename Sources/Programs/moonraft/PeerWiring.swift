@@ -157,6 +157,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
 
     func peerUnreachable(_ id: NodeID) { node.peerUnreachable(id) }
 
+    func verifySnapshot(_ message: Message, file: String) -> String? { node.verifySnapshot(message, file: file) }
+
     func snapshotArrived(_ message: Message, file: String, from: NodeID) {
         node.snapshotArrived(message, file: file)
     }

@@ -116,7 +116,7 @@ final class SnapshotReceiver: @unchecked Sendable {
         guard case .snapshot(let metadata) = message.body else { return fail("the header is no snapshot message") }
         state = .finishing
         context.disk.submit { [self] _ in
-            let result = file.finish(metadata, checksum: checksum)
+            let result = file.finish(metadata, checksum: checksum) { context.inbox.verifySnapshot(message, file: $0) }
             context.loop.execute { self.finished(result, message) }
         }
     }

@@ -163,7 +163,12 @@ final class IncomingFile: @unchecked Sendable {
     }
 
     /// Makes the complete file durable and gives it its final name.
-    func finish(_ metadata: SnapshotMetadata, checksum expected: UInt32) -> Result<String, SnapshotFailure> {
+    ///
+    /// - Parameter verify: returns what is wrong with the file at a path. A start installs a file with the final name, so
+    ///   this runs before the rename.
+    func finish(_ metadata: SnapshotMetadata, checksum expected: UInt32, verify: (String) -> String?) -> Result<
+        String, SnapshotFailure
+    > {
         let path = directory + "/" + SnapshotFileName.durable(metadata)
         if let failure { return .failure(SnapshotFailure(message: failure)) }
         guard checksum == expected else {
@@ -179,6 +184,7 @@ final class IncomingFile: @unchecked Sendable {
             guard ftruncate(whole.descriptor, off_t(offset)) == 0 else {
                 throw DiskError(.write, path: partialPath, .system(errno))
             }
+            if let problem = verify(partialPath) { return .failure(SnapshotFailure(message: fail(problem))) }
             try disk.synchronize(whole)
             file = nil
             try disk.close(whole)

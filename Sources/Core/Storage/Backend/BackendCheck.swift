@@ -29,6 +29,9 @@ package final class BackendCheck: @unchecked Sendable {
         fileNumber = backend.environment.number
     }
 
+    /// Whether the commit is no longer pinned, so the writer may have reused the pages that were read.
+    var isTooOld: Bool { snapshot.isTooOld }
+
     /// Reads all pages. It ends early if `isWanted` returns false, or at a limit of its ``LongRead``.
     ///
     /// - Throws: `.corrupt` with the first error.

@@ -19,7 +19,8 @@ package struct BackendScrub {
 
     package init() {}
 
-    /// Verifies about `maxBytes` of records. The pass starts again if the backend's file was replaced.
+    /// Verifies about `maxBytes` of records. The pass starts again if the backend's file was replaced, or if the
+    /// step was too slow for the limits of a ``LongRead``.
     ///
     /// - Returns: the records that fail their checksums.
     /// - Throws: `.corrupt` for any other damage. The pass cannot continue then.
@@ -32,14 +33,21 @@ package struct BackendScrub {
                 try verifyState(check.file, summary)
             }
             let damaged = try verifyRecords(check.file, maxBytes: maxBytes)
+            if check.isTooOld { return restart() }
             // After a compaction, the pass has seen a mixture of two sets of records.
             if isFinished, let first = origin?.summary, first.deletedRecords == summary?.deletedRecords {
                 try first.check([.key], against: found)
             }
             return damaged
         } catch {
+            if check.isTooOld { return restart() }
             throw .corrupt(path: check.path, detail: error.description)
         }
+    }
+
+    private mutating func restart() -> [RevisionKey] {
+        self = BackendScrub()
+        return []
     }
 
     private mutating func verifyState(_ file: BackendFile, _ summary: BackendSummary?) throws(BackendFileError) {

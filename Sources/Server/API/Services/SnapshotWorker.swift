@@ -30,6 +30,7 @@ final class SnapshotWorker: Sendable {
     /// How long the client may take nothing. It would otherwise keep its copy and its place forever.
     private let timeoutNanoseconds: UInt64
     private let report: LogEventHandler
+    private let scrub: @Sendable () -> Void
     private let output: @Sendable (Output) -> Void
 
     /// Returns nil if ``maxCopies`` copies are already in progress.
@@ -42,6 +43,7 @@ final class SnapshotWorker: Sendable {
         directory = node.snapshotDirectory
         timeoutNanoseconds = node.options.backend.readerTimeoutNanoseconds
         report = node.report
+        scrub = { node.scrubNow() }
         self.format = format
         self.output = output
     }
@@ -66,6 +68,9 @@ final class SnapshotWorker: Sendable {
             let copy = try BackendCopy(of: backend, in: directory, format: format)
             sharedCounters.copied(nanoseconds: monotonicNanoseconds() &- start)
             return try send(copy)
+        } catch BackendCopyError.backend(let error) where error.isDamage {
+            scrub()
+            return RPCStatus(.dataLoss, "moonraft: \(error)")
         } catch let error as BackendCopyError {
             guard case .noRoom = error else { return RPCStatus(.internal, "\(error)") }
             return RPCStatus(.resourceExhausted, "moonraft: \(error)")

@@ -257,6 +257,8 @@ package final class BackupThread: Sendable {
             return (name, report)
         } catch {
             try? disk.remove(part)
+            // The copy may have failed, or failed its check, because the database is damaged.
+            if error is SnapshotError || (error as? BackendError)?.isDamage == true { node.scrubNow() }
             throw error
         }
     }

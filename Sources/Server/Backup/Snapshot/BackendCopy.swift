@@ -84,14 +84,22 @@ package final class BackendCopy {
         _ file: DiskFile, _ disk: PosixDisk, from backend: Backend, _ format: BackendCopyFormat
     ) throws(BackendCopyError) -> UInt64 {
         if format == .etcd { return try EtcdExport.write(backend, to: file, on: disk) }
+        let size: UInt64
         do throws(BackendError) {
-            return try BackendStream.copy(backend, purpose: "snapshot for a client") {
+            size = try BackendStream.copy(backend, purpose: "snapshot for a client") {
                 chunk, offset throws(DiskError) in
                 try disk.write(file, at: offset, chunk)
             }
         } catch {
             throw .backend(error)
         }
+        // LMDB copies pages without looking at the checksums in them.
+        do throws(BackendFileError) {
+            try BackendFile(disk: disk, file: file, byteCount: size).walk { _, _, _ in }
+        } catch {
+            throw .backend(.corrupt(path: BackendFiles.data(backend.path), detail: error.description))
+        }
+        return size
     }
 
     deinit { try? disk.close(file) }
