@@ -1,6 +1,6 @@
 import CMoonraftLMDB
 import Foundation
-import MoonraftStorage
+@testable import MoonraftStorage
 import Testing
 
 extension BackendTransaction {

@@ -25,13 +25,13 @@ import Testing
     private static func key(_ main: Int64) -> [UInt8] { RevisionKey(main: main, sub: 0).withBytes { [UInt8]($0) } }
 
     private static func record(_ main: Int64) -> [UInt8] {
-        ByteWriter.encode { writer in
-            writer.string(1, "key-\(main)")
-            for field: UInt32 in [2, 3] { writer.int64(field, main) }
-            writer.int64(4, 1)
-            writer.string(5, "value-\(main);" + String(repeating: "x", count: main % 100 == 7 ? 9_000 : 40))
-            writer.int64(6, 77)
-        }
+        var writer = ByteWriter()
+        writer.string(1, "key-\(main)")
+        for field: UInt32 in [2, 3] { writer.int64(field, main) }
+        writer.int64(4, 1)
+        writer.string(5, "value-\(main);" + String(repeating: "x", count: main % 100 == 7 ? 9_000 : 40))
+        writer.int64(6, 77)
+        return writer.bytes
     }
 
     private func flipBit(in text: String) throws {

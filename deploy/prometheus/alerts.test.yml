@@ -184,6 +184,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'moonraft_alarms{job="moonraft",instance="a:2379",type="CORRUPT"}', values: '1x300'}
+      - {series: 'moonraft_database_damaged{job="moonraft",instance="a:2379"}', values: '1x300'}
+      - {series: 'moonraft_database_repairs_total{job="moonraft",instance="a:2379"}', values: '0x10 1x290'}
       - {series: 'moonraft_tls_certificate_expiry_seconds{job="moonraft",instance="a:2379",name="a",file="cert-file"}', values: '87600x300'}
       - {series: 'moonraft_tls_files_broken{job="moonraft",instance="a:2379"}', values: '1x300'}
       - {series: 'process_open_fds{job="moonraft",instance="a:2379"}', values: '900x300'}
@@ -197,6 +199,20 @@ tests:
             exp_annotations:
               runbook_url: docs/operating/runbook.md#a-member-differs
               summary: "The alarm CORRUPT stands: members hold different data."
+      - eval_time: 20m
+        alertname: MoonraftDatabaseDamaged
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "critical"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-database-is-damaged
+              summary: "The database of a:2379 is damaged and has not been repaired."
+      - eval_time: 20m
+        alertname: MoonraftDatabaseRepaired
+        exp_alerts:
+          - exp_labels: {instance: "a:2379", job: "moonraft", severity: "info"}
+            exp_annotations:
+              runbook_url: docs/operating/runbook.md#a-database-is-damaged
+              summary: "a:2379 has replaced a damaged database; check its disk."
       - eval_time: 20m
         alertname: MoonraftCertificateExpires
         exp_alerts:

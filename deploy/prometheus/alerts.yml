@@ -167,6 +167,21 @@ groups:
           summary: "The alarm CORRUPT stands: members hold different data."
           runbook_url: docs/operating/runbook.md#a-member-differs
 
+      - alert: MoonraftDatabaseDamaged
+        expr: moonraft_database_damaged == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ $labels.instance }} is damaged and has not been repaired."
+          runbook_url: docs/operating/runbook.md#a-database-is-damaged
+
+      - alert: MoonraftDatabaseRepaired
+        expr: increase(moonraft_database_repairs_total[1h]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has replaced a damaged database; check its disk."
+          runbook_url: docs/operating/runbook.md#a-database-is-damaged
+
       - alert: MoonraftCertificateExpires
         expr: moonraft_tls_certificate_expiry_seconds - time() < 14 * 86400
         for: 1m

@@ -20,11 +20,11 @@ package struct BackendSizes: Equatable, Sendable {
 package final class Backend: Sendable {
     /// The newest format version of the buckets' contents, stored in `meta` under `formatKey`. Its records have
     /// checksums.
-    package static let formatVersion: UInt32 = 2
+    package static let formatVersion = BackendFormat.newestVersion
     /// The format without checksums.
-    package static let plainFormatVersion: UInt32 = 1
+    package static let plainFormatVersion = BackendFormat.plainVersion
     /// The value is the version as a big-endian u32.
-    package static let formatKey = "moonraftFormat"
+    package static let formatKey = BackendFormat.key
 
     let environments: BackendEnvironments
     let longReads = LongReadTable()

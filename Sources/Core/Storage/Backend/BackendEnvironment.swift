@@ -102,7 +102,7 @@ final class BackendEnvironment: @unchecked Sendable {
                 summary.withLock { $0 = found }
             case .damaged: throw .corrupt(path: path, detail: BackendFormat.damage)
             case .unsupported(let found):
-                throw .unsupportedFormat(path: path, found: found, supported: Backend.formatVersion)
+                throw .unsupportedFormat(path: path, found: found, supported: BackendFormat.newestVersion)
             }
         } catch {
             mdb_txn_abort(transaction)
@@ -122,13 +122,13 @@ final class BackendEnvironment: @unchecked Sendable {
 
     private func format(_ transaction: OpaquePointer) throws(BackendError) -> BackendFormat {
         BackendFormat(
-            version: try storedMeta(transaction, Array(Backend.formatKey.utf8)),
+            version: try storedMeta(transaction, Array(BackendFormat.key.utf8)),
             summary: try storedMeta(transaction, BackendSummary.key))
     }
 
     private func writeFormat(_ transaction: OpaquePointer, checksums: Bool) throws(BackendError) {
-        let version = checksums ? Backend.formatVersion : Backend.plainFormatVersion
-        try Array(Backend.formatKey.utf8).withUnsafeBufferPointer { key throws(BackendError) in
+        let version = checksums ? BackendFormat.newestVersion : BackendFormat.plainVersion
+        try Array(BackendFormat.key.utf8).withUnsafeBufferPointer { key throws(BackendError) in
             try reserve(transaction, .meta, UnsafeRawBufferPointer(key), byteCount: 4)
                 .storeBytes(of: version.bigEndian, as: UInt32.self)
         }

@@ -16,28 +16,6 @@
 //             leaf: data size = low | high << 16; flags 1: the data is the number of the first
 //             overflow page, 2: the data is a named database
 
-/// The first error found in a data file.
-package struct BackendFileError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The page, bucket or key, as far as it is known.
-    package let place: String
-    package let reason: String
-
-    package init(_ place: String, _ reason: String) {
-        self.place = place
-        self.reason = reason
-    }
-
-    /// The error for a record that fails its checksum.
-    init(damaged bucket: BackendBucket, _ key: UnsafeRawBufferPointer) {
-        // Names of users and roles are the only keys that mean something to an operator.
-        let name = bucket == .authUsers || bucket == .authRoles ? ", \(String(decoding: key, as: UTF8.self))" : ""
-        let revision = RevisionKey(key).flatMap { bucket == .key ? ", revision \($0.main)_\($0.sub)" : nil }
-        self.init("bucket \(bucket.name)\(revision ?? name)", "the record fails its checksum")
-    }
-
-    package var description: String { "\(place): \(reason)" }
-}
-
 /// A data file that may be damaged. Used by one thread.
 package struct BackendFile {
     private static let magic: UInt64 = 0xBEEF_C0DE
@@ -160,7 +138,7 @@ package struct BackendFile {
         let walker = BackendFileWalker(self)
         walker.buckets = [.meta]
         try walker.walkMain { _, key, stored in
-            if key.elementsEqual(Backend.formatKey.utf8) { version = [UInt8](stored) }
+            if key.elementsEqual(BackendFormat.key.utf8) { version = [UInt8](stored) }
             if key.elementsEqual(BackendSummary.key) { summary = [UInt8](stored) }
         }
         let format = (version ?? []).withUnsafeBytes { version in

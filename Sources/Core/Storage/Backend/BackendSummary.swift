@@ -39,7 +39,7 @@ struct BucketTally: Equatable, Sendable {
 struct BackendSummary: Equatable, Sendable {
     /// Its key in bucket `meta`. Readers of that bucket do not see it.
     static let key = Array("moonraftSummary".utf8)
-    private static let formatKey = Array(Backend.formatKey.utf8)
+    private static let formatKey = Array(BackendFormat.key.utf8)
     private static let headWords = 5
 
     /// Records that were deleted from bucket `key` since the file was created.
@@ -96,7 +96,8 @@ struct BackendSummary: Equatable, Sendable {
 
     var encoded: [UInt8] {
         let head = [completeAfter, newest.main, newest.sub].map(UInt64.init(bitPattern:))
-        let words = [UInt64(Backend.formatVersion), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
+        let words =
+            [UInt64(BackendFormat.newestVersion), deletedRecords] + head + tallies.flatMap { [$0.count, $0.sum] }
         return words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
     }
 
@@ -109,7 +110,7 @@ struct BackendSummary: Equatable, Sendable {
         func word(_ position: Int) -> UInt64 {
             value.loadUnaligned(fromByteOffset: 8 * position, as: UInt64.self).littleEndian
         }
-        guard word(0) == Backend.formatVersion else { return nil }
+        guard word(0) == BackendFormat.newestVersion else { return nil }
         deletedRecords = word(1)
         completeAfter = Int64(bitPattern: word(2))
         newest = RevisionKey(main: Int64(bitPattern: word(3)), sub: Int64(bitPattern: word(4)))
@@ -122,6 +123,10 @@ struct BackendSummary: Equatable, Sendable {
 
 /// The format of a file, according to the two records that describe it.
 enum BackendFormat {
+    static let key = "moonraftFormat"
+    static let plainVersion: UInt32 = 1
+    static let newestVersion: UInt32 = 2
+
     case plain
     case checksummed(BackendSummary)
     /// The two records contradict each other.
@@ -132,9 +137,9 @@ enum BackendFormat {
     init(version: UnsafeRawBufferPointer?, summary stored: UnsafeRawBufferPointer?) {
         let version = version.flatMap { $0.count == 4 ? $0.loadUnaligned(as: UInt32.self).bigEndian : nil }
         switch (version, stored.flatMap(BackendSummary.init)) {
-        case (Backend.formatVersion, let summary?): self = .checksummed(summary)
-        case (Backend.formatVersion, nil), (_, .some): self = .damaged
-        case (Backend.plainFormatVersion, nil): self = stored == nil ? .plain : .damaged
+        case (Self.newestVersion, let summary?): self = .checksummed(summary)
+        case (Self.newestVersion, nil), (_, .some): self = .damaged
+        case (Self.plainVersion, nil): self = stored == nil ? .plain : .damaged
         default: self = .unsupported(version)
         }
     }
