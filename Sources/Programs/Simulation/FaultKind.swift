@@ -35,4 +35,6 @@ enum FaultEnd {
     case transfersWork
     /// The second step of `damageLastWrite`.
     case damageLastWrite(of: NodeID, leader: NodeID)
+    /// A member crashes again before its log is repaired.
+    case crashAgain(NodeID)
 }

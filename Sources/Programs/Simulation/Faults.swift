@@ -149,7 +149,9 @@ extension Simulation {
         trace.write(now, "m\(victim.id) last write is damaged: \(victim.isDamaged)")
         // Sometimes the leader stays in office and still counts on the damaged write.
         if leader.isRunning, faultRandom.chance(700) { crash([leader]) }
-        schedule(.endFault(.restart(victim.id)), after: faultRandom.within(millisecond...knobs.electionTimeout))
+        let downtime = faultRandom.within(millisecond...knobs.electionTimeout)
+        schedule(.endFault(.restart(victim.id)), after: downtime)
+        if faultRandom.chance(300) { schedule(.endFault(.crashAgain(victim.id)), after: downtime + knobs.tick) }
     }
 
     // MARK: Network
@@ -205,6 +207,7 @@ extension Simulation {
         case .heal(let routes):
             for route in routes { network.heal(from: route.from, to: route.to) }
         case .transfersWork: breaksTransfers = false
+        case .crashAgain(let id): if !isQuiet { crash(running.filter { $0.id == id }) }
         case .damageLastWrite(let victim, let leader):
             if let victim = member(victim), let leader = member(leader) { damageLastWrite(of: victim, leader: leader) }
         }

@@ -129,6 +129,9 @@ extension Simulation {
         }
         if let lost = member.logBeforeDamage, raft.log.lastTerm <= lost.durableTerm {
             checker.require(raft.isLogIncomplete, "member \(member.id) does not know that its log was damaged")
+            checker.require(
+                raft.term > lost.durableTerm,
+                "member \(member.id) continues in term \(raft.term), in which it may have lost a vote")
         }
         member.mirror = new
     }
