@@ -41,4 +41,6 @@ enum FaultEnd {
     case scrub(NodeID)
     /// The second step of `damageLastWrite`.
     case damageLastWrite(of: NodeID, leader: NodeID)
+    /// A member crashes again before its log is repaired.
+    case crashAgain(NodeID)
 }

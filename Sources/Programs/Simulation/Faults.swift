@@ -151,7 +151,9 @@ extension Simulation {
         trace.write(now, "m\(victim.id) last write is damaged: \(victim.isDamaged)")
         // Sometimes the leader stays in office and still counts on the damaged write.
         if leader.isRunning, faultRandom.chance(700) { crash([leader]) }
-        schedule(.endFault(.restart(victim.id)), after: faultRandom.within(millisecond...knobs.electionTimeout))
+        let downtime = faultRandom.within(millisecond...knobs.electionTimeout)
+        schedule(.endFault(.restart(victim.id)), after: downtime)
+        if faultRandom.chance(300) { schedule(.endFault(.crashAgain(victim.id)), after: downtime + knobs.tick) }
     }
 
     /// One record, or so many that the next entry probably needs one of them. The leader is hit more often.
@@ -236,6 +238,7 @@ extension Simulation {
             for route in routes { network.heal(from: route.from, to: route.to) }
         case .transfersWork: breaksTransfers = false
         case .scrub(let id): if let member = member(id) { scrub(member) }
+        case .crashAgain(let id): if !isQuiet { crash(running.filter { $0.id == id }) }
         case .damageLastWrite(let victim, let leader):
             if let victim = member(victim), let leader = member(leader) { damageLastWrite(of: victim, leader: leader) }
         }
