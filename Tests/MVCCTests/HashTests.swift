@@ -77,7 +77,7 @@ import Testing
         store.flush(records)
         let reader = records.reader()
         reader.begin()
-        try reader.scan(from: Revision(main: 0, sub: 0)) { revision, _, record in
+        reader.scan(from: Revision(main: 0, sub: 0)) { revision, _, record in
             moved.append((revision, Bytes(record)))
             return true
         }

@@ -1,11 +1,12 @@
 import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
-import MoonraftStateMachine
+
 import Testing
 
 @testable import MoonraftReplica
 @testable import MoonraftSimulation
+@testable import MoonraftStateMachine
 
 /// A member with a damaged database halts, keeps its log and its vote, and gets a good copy from the leader.
 @Suite struct RepairTests {

@@ -109,20 +109,20 @@ enum MetricsEndpoint {
             status.isDamaged.load(ordering: .relaxed) ? 1 : 0)
         out.single(
             "moonraft_database_damage_found_total", .counter, "How often this member has found damage in its database.",
-            status.damageFindings.load(ordering: .relaxed))
+            Double(status.damageFindings.load(ordering: .relaxed)))
         out.single(
             "moonraft_database_repairs_total", .counter, "Damaged databases that a good copy has replaced.",
-            status.repairs.load(ordering: .relaxed))
+            Double(status.repairs.load(ordering: .relaxed)))
         out.single(
             "moonraft_database_scrubs_total", .counter, "Complete verifications of the database in the background.",
-            status.scrubs.load(ordering: .relaxed))
+            Double(status.scrubs.load(ordering: .relaxed)))
         out.single(
             "moonraft_database_scrubbed_bytes_total", .counter,
             "Bytes of records that were verified in the background.",
-            status.scrubbedBytes.load(ordering: .relaxed))
+            Double(status.scrubbedBytes.load(ordering: .relaxed)))
         out.single(
             "moonraft_hash_comparisons_total", .counter, "Hashes of members that this member has compared as leader.",
-            status.hashComparisons.load(ordering: .relaxed))
+            Double(status.hashComparisons.load(ordering: .relaxed)))
         out.family("moonraft_alarms", .gauge, "Whether an alarm of this type is active on any member.")
         for (type, stands) in [
             (AlarmType.noSpace, status.hasNoSpaceAlarm), (.corrupt, status.hasCorruptAlarm),

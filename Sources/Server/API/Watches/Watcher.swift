@@ -65,6 +65,8 @@ protocol WatcherStream: AnyObject {
     func offer(_ watcher: Watcher, _ head: inout BatchHead, _ payload: EventPayload) -> Bool
     /// Called when a watcher must wait until the stream is writable. The stream then calls ``WatchHub/resume(_:)``.
     func stalled(_ watcher: Watcher)
+    /// Ends the stream with all of its watchers.
+    func fail(_ status: RPCStatus)
     /// Called when a watcher still needs events from before `revision`, which have been compacted.
     func compacted(_ watcher: Watcher, _ revision: Int64)
     /// Called when the user of a watcher may no longer read its range.
