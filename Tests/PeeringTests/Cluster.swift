@@ -125,6 +125,8 @@ func quickConfiguration() -> PeerConfiguration {
     configuration.removalGrace = .milliseconds(300)
     configuration.pingInterval = .milliseconds(100)
     configuration.firstContactGrace = .milliseconds(200)
+    // On a busy machine, heartbeats would otherwise overtake the messages before them.
+    configuration.maxBacklogTime = .minutes(1)
     return configuration
 }
 

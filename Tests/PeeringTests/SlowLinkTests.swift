@@ -55,21 +55,23 @@ private func largeAppend(bytes: Int = 200_000) -> PeerMessage {
         #expect(queues.take(2).count == 2)
     }
 
-    @Test func heartbeatsArriveWhileDataIsStuck() throws {
+    /// A backlog is noticed by its size, or by the time that it takes.
+    @Test(arguments: [200_000, 20_000]) func heartbeatsArriveWhileDataIsStuck(bytes: Int) throws {
         var configuration = quickConfiguration()
         configuration.pingTimeout = .minutes(1)
+        if bytes < configuration.maxBacklogBytes { configuration.maxBacklogTime = .milliseconds(100) }
         let (one, two) = (try TestPeer(1, configuration: configuration), try acceptor())
-        let relay = try Relay(to: two.port, firstConnectionBytes: 100_000)
+        let relay = try Relay(to: two.port, firstConnectionBytes: bytes / 2)
         defer { one.close(); relay.close(); two.close() }
         one.transport.setMembers([Member(id: 2, name: "n2", peerURLs: [relay.url], clientURLs: [])], removed: [])
         try #require(eventually { one.inbox.now.reachable == [2] })
-        one.transport.send([largeAppend()])
+        one.transport.send([largeAppend(bytes: bytes)])
         #expect(
             eventually {
                 one.transport.send([heartbeat(1, 2, 1)])
                 return two.inbox.now.messages.first == heartbeat(1, 2, 1)
             })
-        #expect(!two.inbox.now.messages.contains(largeAppend()))
+        #expect(!two.inbox.now.messages.contains(largeAppend(bytes: bytes)))
     }
 
     @Test func aPartOfAMessageIsASignOfLifeForBothSides() throws {

@@ -64,11 +64,12 @@ final class ControlLink: PeerConnectionOwner, @unchecked Sendable {
         }
     }
 
-    /// Sends the waiting messages, unless the socket is full.
-    func flush() {
-        guard case .open(let connection) = state, connection.isWritable else { return }
+    /// Sends the waiting messages, unless the socket is full. Returns whether it sent any.
+    @discardableResult
+    func flush() -> Bool {
+        guard case .open(let connection) = state, connection.isWritable else { return false }
         let messages = context.queues.takeControl(id)
-        guard !messages.isEmpty else { return }
+        guard !messages.isEmpty else { return false }
         var buffer = connection.newBuffer(capacity: messages.reduce(0) { $0 + $1.size + Frame.headerBytes })
         for queued in messages {
             buffer.writeFrame(.message, sizeBound: queued.size) { queued.message.encode(into: $0) }
@@ -76,6 +77,7 @@ final class ControlLink: PeerConnectionOwner, @unchecked Sendable {
         counters.add(.sentBytes, buffer.readableBytes)
         connection.write(buffer)
         connection.flush()
+        return true
     }
 
     private func dial() {

@@ -38,9 +38,12 @@ package struct PeerConfiguration: Sendable {
     /// Encoding pauses when this many encoded bytes wait for the socket.
     package var writeHighWaterBytes = 1 << 20
 
-    /// While more than this many bytes are queued or under way to a peer, heartbeats, votes and responses take the
-    /// control connection.
-    package var maxBacklogBytes = 64 << 10
+    /// Heartbeats, votes and responses take the control connection while more than this many bytes are queued or under
+    /// way to a peer, or while a ping has waited for this long.
+    package var maxBacklogBytes = 128 << 10
+    package var maxBacklogTime = TimeAmount.milliseconds(100)
+    /// So few bytes delay no heartbeat on any usable link. More are followed by a ping with the next sweep.
+    package var negligibleBytes = 4 << 10
     /// How often the host learns that a long message is still arriving. Far below any useful election timeout.
     package var signOfLifeInterval = TimeAmount.milliseconds(20)
 

@@ -256,9 +256,11 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         if needsConfirmation { ping(connection, now: .now()) }
     }
 
-    /// Whether so much was sent that a ping should find out when the peer has read it.
-    private var needsConfirmation: Bool {
-        control != nil && !pinger.isWaiting && bytesSincePing > context.configuration.maxBacklogBytes
+    /// Whether a ping should confirm the sent bytes now. A fast peer then responds before they count as a backlog.
+    private var needsConfirmation: Bool { mayConfirm(moreThan: context.configuration.maxBacklogBytes / 2) }
+
+    private func mayConfirm(moreThan bytes: Int) -> Bool {
+        control != nil && !pinger.isWaiting && bytesSincePing > bytes
     }
 
     private func ping(_ connection: PeerConnection, now: NIODeadline) {
@@ -308,7 +310,7 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
 
     /// Encodes waiting messages as long as the socket accepts them.
     func flush() {
-        control?.flush()
+        let hasOvertaken = control?.flush() == true
         guard case .open(let connection) = state, connection.isWritable else { return }
         let arrived = context.queues.take(id)
         if nextToSend == sending.count {
@@ -331,7 +333,12 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
             counters.add(.sentBytes, chunk.readableBytes)
             connection.write(chunk)
         }
-        guard nextToSend > first else { return }
+        guard nextToSend > first else {
+            // TCP notices a lost segment by later ones, or else only after a timeout. An empty ping takes the place of
+            // the messages that would have followed the data.
+            if hasOvertaken { connection.send(.ping, []) }
+            return
+        }
         context.queues.encoded(id, messages: nextToSend - first, bytes: encodedBytes)
         if nextToSend == sending.count {
             sending = []
@@ -367,8 +374,10 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
             let timeout = context.configuration.pingTimeout
             if pinger.hasTimedOut(at: now, lastReadAt: connection.lastReadAt, timeout: timeout) {
                 connection.close("no sign of life")
-            } else if pinger.isDue(at: now) {
+            } else if pinger.isDue(at: now) || mayConfirm(moreThan: context.configuration.negligibleBytes) {
                 ping(connection, now: now)
+            } else if pinger.hasWaited(context.configuration.maxBacklogTime, at: now) {
+                context.queues.confirmationIsLate(id)
             }
             control?.sweep(now: now)
         case .waiting, .dialling, .stopped: break

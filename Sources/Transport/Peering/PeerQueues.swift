@@ -22,6 +22,8 @@ final class PeerQueues: Sendable {
         var bytes = 0
         /// The size of the encoded messages that the peer is not known to have read.
         var unconfirmedBytes = 0
+        /// Whether the peer should have confirmed them by now.
+        var isLate = false
         /// Messages for the control connection that the event loop has not taken yet; nil without that connection.
         var control: [Queued]?
     }
@@ -82,8 +84,14 @@ final class PeerQueues: Sendable {
 
     /// Records that the peer has read this many of the encoded bytes.
     func confirmed(_ id: NodeID, bytes: Int) {
-        state.withLockedValue { $0.queues[id]?.unconfirmedBytes -= bytes }
+        state.withLockedValue { state in
+            state.queues[id]?.unconfirmedBytes -= bytes
+            state.queues[id]?.isLate = false
+        }
     }
+
+    /// Until the next confirmation, the peer has a backlog whatever its size.
+    func confirmationIsLate(_ id: NodeID) { state.withLockedValue { $0.queues[id]?.isLate = true } }
 
     /// Takes all messages for the control connection of one peer.
     func takeControl(_ id: NodeID) -> [Queued] {
@@ -145,7 +153,7 @@ extension PeerQueues.Queue {
             return false
         }
         let size = message.encodedSizeBound
-        if bytes + unconfirmedBytes > maxBacklogBytes, message.mayOvertake, let count = control?.count {
+        if isLate || bytes + unconfirmedBytes > maxBacklogBytes, message.mayOvertake, let count = control?.count {
             guard count < maxMessages else {
                 counters.addDropped(1)
                 return false

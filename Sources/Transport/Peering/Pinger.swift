@@ -9,6 +9,8 @@ struct Pinger {
 
     func isDue(at now: NIODeadline) -> Bool { sentAt == nil && nextAt <= now }
 
+    func hasWaited(_ time: TimeAmount, at now: NIODeadline) -> Bool { sentAt.map { $0 + time <= now } ?? false }
+
     /// Whether the peer has ignored a ping for `timeout`. A ping can wait longer behind data, but then the peer sends
     /// pongs of its own while it reads.
     func hasTimedOut(at now: NIODeadline, lastReadAt: NIODeadline, timeout: TimeAmount) -> Bool {
