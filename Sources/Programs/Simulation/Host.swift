@@ -42,7 +42,7 @@ extension Simulation {
             trace.write(now, "m\(member.id) cannot start: \(error)")
             if member.disk.hasFailed {
                 stop(member, losesPower: false)
-            } else if member.isDamaged, ConfState(stored: machine.confState)?.voters.count == 1 {
+            } else if member.isDamaged, (ConfState(stored: machine.confState)?.voters.count ?? 0) <= 1 {
                 member.fate = .lost
             } else {
                 checker.fail("member \(member.id) cannot start: \(error)")

@@ -90,7 +90,7 @@ final class MemberProcess {
 final class SimulatedMember {
     enum Fate {
         case alive
-        /// It was the only voter and refused to start with a damaged log, or its disk was emptied and it must not return.
+        /// It knew no other voter and refused to start with a damaged log, or its disk was emptied and it must not return.
         case lost
         /// It left the cluster and ended.
         case removed

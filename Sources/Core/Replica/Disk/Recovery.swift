@@ -86,6 +86,7 @@ package struct Recovered {
         contents: StoreContents? = nil
     ) throws {
         incarnationStore = IncarnationStore(disk: disk, directory: options.memberDirectory)
+        let incarnations = try incarnationStore.load()
         try machine.restore(from: try host.stateReader(), contents: contents)
         var kept = KeptEntries(options)
         if try WAL.exists(disk: disk, directory: options.walDirectory) {
@@ -94,7 +95,8 @@ package struct Recovered {
             let opened = try OpenedLog(
                 disk: disk, directory: options.walDirectory, memberDirectory: options.memberDirectory,
                 configuration: options.wal, applied: WALSnapshot(index: applied, term: machine.appliedTerm),
-                keepFrom: applied > keep ? applied - keep : 1, discardsDamage: Self.hasOtherVoters(machine)
+                keepFrom: applied > keep ? applied - keep : 1,
+                discardsDamage: Self.hasOtherVoters(machine, incarnations)
             ) { step in kept.take(step, applied: applied) }
             wal = opened.wal
             tornTail = opened.tornTail
@@ -112,16 +114,15 @@ package struct Recovered {
         replayedEntries = kept.entries.count { $0.index > machine.appliedIndex }
         var peerInfo = PeerInfo()
         peerInfo.incarnation = PeerInfo.incarnation(ofLog: wal.metadata.salt)
-        peerInfo.incarnations = try incarnationStore.load()
+        peerInfo.incarnations = incarnations
         replica = try Self.makeReplica(
             machine, wal: wal, kept: kept, hasTornTail: tornTail != nil, peerInfo: peerInfo, options: options)
     }
 
-    /// Whether other members hold what this one has acknowledged. A member without any state is joining them.
-    private static func hasOtherVoters(_ machine: StateMachine) -> Bool {
-        guard machine.appliedIndex > 0, let state = ConfState(stored: machine.confState) else {
-            return machine.appliedIndex == 0
-        }
+    /// Whether other members hold what this one has acknowledged. Without any state, only its earlier handshakes say so.
+    private static func hasOtherVoters(_ machine: StateMachine, _ incarnations: IncarnationTable) -> Bool {
+        guard machine.appliedIndex > 0 else { return !incarnations.entries.isEmpty }
+        guard let state = ConfState(stored: machine.confState) else { return false }
         return state.members.count(where: state.isVoter) > 1
     }
 
