@@ -25,7 +25,8 @@ import Testing
                 .authNotEnabled, .requirementNotMet, .notImporting, .notEmpty, .importGap, .importTakenOver,
                 .importOver, .pluginPackageMissing, .pluginSetOutdated, .pluginActivationUnderWay,
             ],
-            .permissionDenied: [.permissionDenied], .unauthenticated: [.sessionEnded], .dataLoss: [.corrupt],
+            .permissionDenied: [.permissionDenied], .unauthenticated: [.sessionEnded],
+            .dataLoss: [.corrupt, .dataLoss],
             .unavailable: [.importing, .pluginsChanged],
         ]
         for error in ApplyError.allCases {

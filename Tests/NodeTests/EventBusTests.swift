@@ -72,8 +72,9 @@ import Testing
         subscriber.publish([.restored(revision: 4), try change(), .restored(revision: 9)])
         let delivery = subscriber.take()
         #expect(delivery.events.count == 1 && delivery.gap == 3...9)
+        // The repair of a member that had diverged can go back.
         subscriber.publish([.restored(revision: 9), .restored(revision: 7)])
-        #expect(subscriber.take().gap == nil && subscriber.activate() == 9)
+        #expect(subscriber.take().gap == nil && subscriber.activate() == 7)
     }
 
     @Test func anInactiveSubscriberOnlyFollowsTheRevision() throws {

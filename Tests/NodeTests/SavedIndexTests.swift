@@ -2,6 +2,7 @@
 
 import Foundation
 import MoonraftMVCC
+import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftStorage
 import Testing
@@ -128,27 +129,28 @@ import Testing
         "backend: the record of revision 4 in \"\(directory.path)/member/db/data.mdb\" is damaged"
     }
 
-    /// Starts from the saved index, and returns the message with which the node would stop the process.
-    private func fatalMessage() throws -> String {
-        let box = Mailbox<String>(capacity: 1)
-        let node = try Node(options: options) { message in
-            box.post(message)
-            while true { pause() }
-        }
-        var messages: [String] = []
-        box.take(into: &messages, deadline: monotonicNanoseconds() + 60_000_000_000)
+    /// Starts from the saved index, and returns the first report of damage.
+    private func reportedDamage() throws -> NodeLogEvent? {
+        let box = Mailbox<NodeLogEvent>(capacity: 8)
+        let report: LogEventHandler = { if $0.topic.kind == .damage { box.post($0) } }
+        let node = try Node(options: options, report: report) { fatalError($0) }
+        node.start(sinks: [CollectingSink()])
+        defer { node.stop() }
+        var events: [NodeLogEvent] = []
+        box.take(into: &events, deadline: monotonicNanoseconds() + 60_000_000_000)
         #expect(node.usesSavedIndex)
-        return messages.joined()
+        return events.first
     }
 
     @Test func aSavedIndexDoesNotHideADamagedRecord() throws {
         try damageARecord()
-        #expect(try fatalMessage() == damageMessage)
+        #expect(try reportedDamage() == .recordDamaged(revision: 4, key: Array("Z".utf8), isRepairable: false))
+        #expect(!FileManager.default.fileExists(atPath: file.path), "the next start must read the records")
     }
 
     @Test func aSavedIndexDoesNotHideADamagedPage() throws {
         try damageAPage()
-        #expect(try fatalMessage().contains("(bucket key): is not the leaf page"))
+        #expect(String(describing: try reportedDamage()).contains("(bucket key): is not the leaf page"))
     }
 
     @Test func pagesAreCheckedBeforeTheStartIfTheSavedIndexIsOfNoUse() throws {

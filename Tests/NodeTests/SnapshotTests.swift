@@ -175,7 +175,6 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
             (.meta, Array("currentRevision".utf8), [0, 0, 0, 0, 0, 0, 0, 9], "but a record has"),
             (.meta, Array("confState".utf8), [0xFF], "membership"),
             (.meta, Array("consistent_index".utf8), [1], "bucket meta, key 0x"),
-            (.meta, Array("moonraftFormat".utf8), [0, 0, 0, 200], "format version 200"),
             (.lease, [0, 0, 0, 0, 0, 0, 0, 8], [0x08, 7], "bucket lease"),
             (.auth, Array("authRevision".utf8), [1], "bucket auth,"),
             (.authUsers, Array("u".utf8), [0x0A, 1, 0x76], "bucket authUsers"),
@@ -206,6 +205,15 @@ private let newMembers: [(name: String, peerURLs: [String])] = [
             let error = #expect(throws: SnapshotError.self) { try file.inspect() }
             #expect(error?.description.contains(wrong.says) == true, "\(error?.description ?? "")")
         }
+    }
+
+    @Test func aNewerFormatIsNamed() throws {
+        var inspection = SnapshotInspection()
+        try Array(Backend.formatKey.utf8).withUnsafeBytes { key in
+            try ([0, 0, 0, 200] as [UInt8]).withUnsafeBytes { try inspection.check("meta", key, $0) }
+        }
+        let error = #expect(throws: BackendFileError.self) { try inspection.finish(dataBytes: 0, hasDigest: false) }
+        #expect(error?.description.contains("format version 200") == true)
     }
 
     // MARK: Restore

@@ -239,6 +239,12 @@ import Testing
         cluster.crash(2)
         cluster.members[2]?.member.backend.state = BackendState()
         cluster.configure = { $0.beginning = .found([]) }
+        try cluster.start(2)
+        #expect(try cluster.replica(2).isRepairing && cluster.replica(2).machine.members.isEmpty)
+
+        // Without its copy of the membership, it cannot ask anybody.
+        cluster.crash(2)
+        try MembershipStore(disk: try #require(cluster.members[2]?.member.disk), directory: "/").save(nil)
         #expect(throws: RecoveryError.self) { try cluster.start(2) }
     }
 }

@@ -25,7 +25,8 @@ import Testing
                 "auth-token-ttl=300", "bcrypt-cost=4", "auto-tls=false", "backend-bbolt-freelist-type=map",
                 "backend-batch-interval=0", "backend-batch-limit=0", "bcrypt-cost=10",
                 "bootstrap-defrag-threshold-megabytes=0", "cert-file=", "cipher-suites=", "client-cert-auth=false",
-                "compact-hash-check-time=1m", "corrupt-check-time=0s", "cors=*", "cors=", "cors=http://a,http://b",
+                "compact-hash-check-time=1m", "corrupt-check-time=0s", "corrupt-check-time=1h",
+                "experimental-corrupt-check-time=4h", "cors=*", "cors=", "cors=http://a,http://b",
                 "discovery=",
                 "discovery-fallback=proxy",
                 "discovery-srv=", "downgrade-check-time=5s", "enable-grpc-gateway=false", "enable-grpc-gateway",
@@ -52,10 +53,10 @@ import Testing
         (
             "noted",
             [
-                "compact-hash-check-time=10s", "corrupt-check-time=1h",
+                "compact-hash-check-time=10s",
                 "enable-pprof", "enable-pprof=true", "experimental-backend-bbolt-freelist-type=array",
                 "experimental-bootstrap-defrag-threshold-megabytes=100", "experimental-compact-hash-check-enabled=true",
-                "experimental-corrupt-check-time=4h", "experimental-enable-lease-checkpoint",
+                "experimental-enable-lease-checkpoint",
                 "experimental-enable-lease-checkpoint-persist=true", "experimental-initial-corrupt-check=true",
                 "experimental-stop-grpc-service-on-defrag=true", "feature-gates=InitialCorruptCheck=true",
                 "feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true,CompactHashCheck=true", "logger=capnslog",

@@ -22,7 +22,8 @@ final class Scrubber: Sendable {
         var isHurried = false
         var isStopped = false
         var pinned: Result<BackendCheck, BackendError>?
-        var nextConversion: UInt64 = 0
+        /// When a conversion may be requested again, and the wait before that; nil while none is needed.
+        var conversion: (next: UInt64, wait: UInt64)?
     }
 
     private static let second: UInt64 = 1_000_000_000
@@ -31,8 +32,8 @@ final class Scrubber: Sendable {
     private static let bytesPerSecond: UInt64 = 4 << 20
     /// The shortest time from one pass to the next, unless `corrupt-check-time` is set.
     private static let defaultInterval = 10 * second
-    /// Wait before a conversion is requested again, for example after a failure on a full disk.
-    private static let conversionRetry = 60 * second
+    /// The wait before a conversion is requested again, for example after a failure on a full disk, doubles up to this.
+    private static let maxConversionWait = 300 * second
 
     private let backend: BackendThread
     private let replica: Mailbox<ReplicaInput>
@@ -140,12 +141,13 @@ final class Scrubber: Sendable {
 
     /// A defragmentation writes the new file in the wanted format.
     private func convertIfDue(_ schedule: inout Schedule) {
-        guard backend.wantsChecksums != backend.backend.hasChecksums else { return schedule.nextConversion = 0 }
+        guard backend.wantsChecksums != backend.backend.hasChecksums else { return schedule.conversion = nil }
         let now = monotonicNanoseconds()
-        guard now >= schedule.nextConversion, !backend.status.isDefragmenting.load(ordering: .relaxed),
+        guard now >= schedule.conversion?.next ?? 0, !backend.status.isDefragmenting.load(ordering: .relaxed),
             !backend.status.isDamaged.load(ordering: .relaxed), replica.offer(.defragment(ConversionWaiter()))
         else { return }
-        schedule.nextConversion = now &+ Self.conversionRetry
+        let wait = min(2 * (schedule.conversion?.wait ?? Self.second), Self.maxConversionWait)
+        schedule.conversion = (now &+ wait, wait)
     }
 }
 

@@ -1,11 +1,10 @@
 """Data bugs that etcd had, on three real members: each number below is an issue of etcd (docs/internals/known-bugs.md lists them all).
 
 Method: one cluster for the whole file, behind the faulty network of Tests/torture and, where there is a C compiler, on its
-faulty disks. Members are cut off, stopped, told that their disk failed, and one gets another byte in its database.
+faulty disks. Members are cut off, stopped, and told that their disk failed.
 """
 
 import errno
-import json
 import threading
 import time
 import urllib.request
@@ -16,9 +15,8 @@ import pytest
 
 import faultfs
 from cluster import Cluster
-from clusters import (
-    ELECTION_SECONDS, FLAGS, accepts, ctl, found_somewhere, hand_over, http_status, leader_and_followers, put_somewhere)
-from harness import DELETE, PUT, Client, brief, eventually, failure, prefix_end, put_op, range_op, refused
+from clusters import ELECTION_SECONDS, FLAGS, accepts, found_somewhere, hand_over, leader_and_followers, put_somewhere
+from harness import DELETE, PUT, Client, brief, eventually, failure, prefix_end, put_op, range_op
 from wire import M
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("whole"), pytest.mark.moonraft]
