@@ -1,4 +1,4 @@
-"""No damaged record reaches a client, a snapshot or a backup, and a member of a cluster repairs itself.
+"""No damaged record reaches a client, a plugin, a snapshot or a backup, and a member of a cluster repairs itself.
 
 Method: flip bits in the database files of real members, while they run and while they are stopped.
 """
@@ -9,6 +9,7 @@ import re
 import shutil
 import time
 
+import grpc
 import pytest
 
 import bitrot
@@ -16,6 +17,7 @@ from bitrot import metric
 from cluster import Cluster
 from clusters import FLAGS, accepts, ctl, http_status, leader_and_followers
 from harness import Server, compare, eventually, moonctl_binary, put_op, refused, run
+from production import Production
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
 KEY, VALUE = b"/account/alice", b"balance=100 and nothing else"
@@ -87,6 +89,32 @@ def test_a_database_that_is_damaged_or_missing_at_a_start_is_replaced_while_the_
             damage()
             victim.spawn()
             wait_for_repairs(victim, count)
+
+
+def test_a_member_without_its_database_serves_nobody_until_it_has_its_users_and_plugins_back(tmp_path, binary):
+    with Production(tmp_path) as cluster:
+        victim = cluster.start().follower()
+        with victim.client() as client:
+            client.put(KEY, VALUE)
+        for member in cluster.members:
+            member.kill()
+        database(victim).unlink()
+
+        def anonymous_read():
+            with victim.stranger() as client, pytest.raises(grpc.RpcError) as error:
+                client.get(KEY, serializable=True)
+            return error.value.details()
+        victim.spawn()
+        eventually(lambda: "repairing its database" in anonymous_read(), 40)
+        for member in cluster.members:
+            if member is not victim:
+                member.spawn()
+        victim.wait_ready()
+        assert "repairing" not in anonymous_read()
+        with victim.client() as client:
+            assert client.get(KEY).value == VALUE
+            with refused("INVALID_ARGUMENT"):
+                client.put(b"/policy/json/a", b"no json")
 
 
 def test_a_damaged_snapshot_replaces_nothing(tmp_path, binary):
@@ -181,6 +209,23 @@ def test_a_single_member_answers_data_loss_for_the_damaged_key_only(single, text
         # The advice in the log.
         client.compact(client.put(KEY, b"balance=0").header.revision, physical=True)
         eventually(lambda: http_status(single.url + "/readyz")[0] == 200, 20)
+
+
+def test_a_hook_does_not_take_a_damaged_key_for_a_missing_one(single, tmp_path):
+    package = tmp_path / "plugins/unless-account"
+    package.mkdir(parents=True)
+    (package / "plugin.toml").write_text(
+        'name = "unless-account"\nversion = "1.0.0"\napi = "1"\nhooks = ["admit_validate"]\ncapabilities = ["kv.read"]\n')
+    (package / "init.lua").write_text(
+        "return { admit_validate = function() return not kv.get('%s'), 'the account exists' end }" % KEY.decode())
+    single.config = tmp_path / "moonraft.toml"
+    single.config.write_text('[[plugin]]\nname = "unless-account"\n')
+    flip(database(single))
+    with single.start().client() as client:
+        with pytest.raises(grpc.RpcError):
+            client.put(b"/new")
+        assert client.get(b"/new") is None
+        eventually(lambda: "a stored record is damaged" in single.log_text())
 
 
 def test_damage_reaches_no_backup(single, tmp_path):
