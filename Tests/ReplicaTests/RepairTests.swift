@@ -2,6 +2,7 @@ import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftRaftCore
 
+import MoonraftStorage
 import Testing
 
 @testable import MoonraftReplica
@@ -11,8 +12,11 @@ import Testing
 /// A member with a damaged database halts, keeps its log and its vote, and gets a good copy from the leader.
 @Suite struct RepairTests {
     /// The members know each other's releases, and their backends have the key "a". Member 1 leads.
-    private func cluster(_ count: Int = 3) throws -> Cluster {
+    private func cluster(_ count: Int = 3, configure: @escaping (inout RecoveryOptions) -> Void = { _ in }) throws
+        -> Cluster
+    {
         let cluster = Cluster(count)
+        cluster.configure = configure
         try cluster.startAll()
         try cluster.pass(ticks: 1)
         try cluster.exchangeHellos()
@@ -77,6 +81,20 @@ import Testing
         #expect(replica.term == before.term && replica.raft.vote == before.vote)
         try cluster.expectRepair(of: 2)
         #expect(try cluster.version(of: "a", at: 2) == 1)
+    }
+
+    @Test func aMemberWithoutItsDatabaseStartsAlthoughAPowerFailureUndidItsLastMarker() throws {
+        let cluster = try cluster { options in
+            options.wal.segmentBytes = 4_096
+            options.raft.maxEntryBytes = options.wal.maxEntryBytes
+            (options.replica.snapshotCount, options.replica.catchUpEntries) = (100, 3)
+        }
+        for _ in 0..<150 { try cluster.put("b", by: 1) }
+        try cluster.pass(ticks: 2)
+        try cluster.loseDatabase(of: 2)
+        #expect(try cluster.members[2]?.wal?.snapshot.index == 1 && cluster.replica(2).raft.log.firstIndex > 100)
+        try cluster.expectRepair(of: 2)
+        #expect(try cluster.version(of: "b", at: 2) == 150)
     }
 
     @Test func aComparisonWithADamagedValueHaltsTheMemberBeforeItsNextCommit() throws {

@@ -113,8 +113,8 @@ package struct Recovered {
                 isStateLost = try !Self.catchUp(
                     machine, with: wal.snapshot, host: host, options: options, mayRepair: membership != nil)
             } else {
-                // The log was lost too.
-                isStateLost = applied == 0 && membership != nil
+                // The log was lost too. A member that is still joining has saved no members.
+                isStateLost = applied == 0 && membership?.members.isEmpty == false
             }
         } else {
             wal = try Self.begin(machine, host: host, disk: disk, options: options)
@@ -238,7 +238,7 @@ package struct Recovered {
         var applied = WALSnapshot(index: machine.appliedIndex, term: machine.appliedTerm)
         let confState: ConfState
         if isStateLost, let membership {
-            (applied, confState) = kept.committedPoint(after: wal.snapshot, membership)
+            (applied, confState) = kept.committedPoint(in: wal, membership)
         } else if !machine.confState.isEmpty {
             guard let stored = ConfState(stored: machine.confState) else {
                 throw RecoveryError(description: "the backend's membership cannot be read")
@@ -315,7 +315,15 @@ private struct KeptEntries {
 
     /// For a member without state: a committed entry, and the membership there. The membership is empty if it belongs to a
     /// snapshot that never reached the log. The member then follows and votes, but does not campaign.
-    func committedPoint(after marker: WALSnapshot, _ saved: SavedMembership) -> (WALSnapshot, ConfState) {
+    func committedPoint(in wal: WAL, _ saved: SavedMembership) -> (WALSnapshot, ConfState) {
+        var marker = wal.snapshot
+        // The member's own markers are not synced, so a power failure can undo one although the segments before it are
+        // deleted. Only applied entries are deleted, and the first one that stays is applied too.
+        if let first = entries.first {
+            if first.index > marker.index + 1 { marker = WALSnapshot(index: first.index, term: first.term) }
+        } else {
+            marker = WALSnapshot(index: wal.lastIndex, term: wal.lastTerm)
+        }
         if saved.index <= marker.index { return (marker, saved.confState) }
         guard entries.contains(where: { $0.index == saved.index && $0.term == saved.term }) else {
             return (marker, ConfState())

@@ -87,6 +87,7 @@ package final class WAL {
     /// The hard state, including what has not been flushed.
     package var hardState: WALHardState { state.hardState }
     package var lastIndex: UInt64 { state.lastIndex }
+    package var lastTerm: UInt64 { state.lastTerm }
     package var snapshot: WALSnapshot { state.snapshot }
     /// Encoded bytes that the next `flush` will write.
     package var pendingBytes: Int { encoder.count }
