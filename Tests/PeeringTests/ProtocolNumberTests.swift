@@ -57,7 +57,9 @@ import Testing
                 [4, 5, 6] + fields)
         }
         try expect(.report(CompactionReport(from: 1, to: 2, compactRevision: 4, hash: 5)), 32, [4, 5])
-        try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .hashRequest(round: 4, index: 5))), 40, [4, 5])
+        try expect(
+            .integrity(IntegrityMessage(from: 1, to: 2, body: .hashRequest(round: 4, index: 5, includesHistory: true))),
+            40, [4, 5, 1])
         try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .hash(round: 4, hash: 5))), 41, [4, 5])
         try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .diverged)), 42, [])
         try expect(.integrity(IntegrityMessage(from: 1, to: 2, body: .repairRequest(index: 5))), 43, [5])

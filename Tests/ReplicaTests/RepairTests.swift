@@ -61,6 +61,41 @@ import Testing
         try cluster.expectRepair(of: 2)
     }
 
+    @Test func aDamagedLeaderHandsOverToMembersThatWereJustRepaired() throws {
+        let cluster = try cluster()
+        for id in [2, 3] as [NodeID] { try cluster.give(.damaged(.file("bad page")), to: id) }
+        try cluster.sendSnapshots()
+        try cluster.give(.damaged(.file("bad page")), to: 1)
+        try cluster.expectRepair(of: 1)
+    }
+
+    @Test func withoutAnyIntactCopyTheLeaderSaysSo() throws {
+        let cluster = try cluster()
+        for id in [2, 3, 1] as [NodeID] { try cluster.give(.damaged(.file("bad page")), to: id) }
+        try cluster.pass(ticks: 101)
+        let wait = NodeLogEvent.repairWaits(
+            since: 10_000_000_000, leader: MemberName(id: 1, name: "m1"), isLeader: true)
+        #expect(cluster.logEvents[1]?.contains(wait) == true)
+    }
+
+    @Test func theGoodCopyWaitsUntilTheLogHasItsLastEntry() throws {
+        let cluster = try cluster()
+        try cluster.give(.damaged(.file("bad page")), to: 2)
+        let replica = try cluster.replica(2)
+        let (index, term) = (replica.lastIndex + 1, replica.term)
+        let append = Message.AppendRequest(
+            previousIndex: index - 1, previousTerm: term, commit: index,
+            entries: [Entry(index: index, term: term, data: [])])
+        replica.handle(.received(.raft(Message(from: 1, to: 2, term: term, body: .append(append)))), now: cluster.now)
+        let metadata = SnapshotMetadata(index: index, term: term, confState: replica.raft.confState)
+        replica.handle(
+            .snapshotArrived(Message(from: 1, to: 2, term: term, body: .snapshot(metadata))), now: cluster.now)
+        let effects = replica.takeEffects(now: cluster.now)
+        #expect(effects.install == nil)
+        replica.handle(.persisted(sequence: try #require(effects.persist).sequence), now: cluster.now)
+        #expect(replica.takeEffects(now: cluster.now).install == metadata)
+    }
+
     @Test func aDamagedMemberWithTheOnlyNewestLogPassesItOn() throws {
         let cluster = try cluster()
         cluster.crash(3)
@@ -139,6 +174,14 @@ import Testing
             #expect(replica.machine.alarms.isEmpty && replica.statistics.repairsStarted == (member == id ? 1 : 0))
         }
         #expect(try cluster.version(of: "stray", at: id) == 0)
+    }
+
+    @Test func aDamagedSoleVoterDoesNotOutvoteItsLearner() throws {
+        let cluster = try cluster(1)
+        try cluster.give(.damaged(.file("bad page")), to: 1)
+        let replica = try cluster.replica(1)
+        replica.compareRunningHash(of: 1, round: 1, hash: 7, now: cluster.now)
+        #expect(replica.statistics.hashComparisons == 0)
     }
 
     @Test func withoutAMajorityNoCopyWinsAndTheAlarmIsRaised() throws {

@@ -54,6 +54,7 @@ extension Replica {
             let result = machine.apply(
                 index: entry.index, term: entry.term, data: entry.data, now: time)
             if machine.hasReadDamage, !isSoleVoter { return false }
+            if machine.hasFailedOnDamage { failedOnDamage(entry) }
             if entry.index == integrity.hashRequest?.index { reportRunningHash(now) }
             let queued = takeProposal(entry)
             if entry.data.isEmpty { return true }

@@ -12,8 +12,10 @@ extension Replica {
         guard request.term <= raft.term, request.term > uncertainTerm else { return }
         var count: UInt64 = 1
         if case .propose(let entries) = request.body { count = UInt64(entries.count) }
+        // A renewal may overtake earlier requests, which must still be accepted. Repeating it does no harm.
+        let isRenewal = if case .renewLease = request.body { true } else { false }
         guard count > 0, request.number <= .max - count,
-            noteTaken(request.run, through: request.number + count - 1, first: request.number)
+            isRenewal || noteTaken(request.run, through: request.number + count - 1, first: request.number)
         else { return }
         guard request.term == raft.term, raft.role == .leader else {
             return respond(to: request, count: count, .rejected(.leaderChanged))

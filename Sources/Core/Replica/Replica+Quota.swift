@@ -35,7 +35,7 @@ extension Replica {
         // Behind an alarm, writes need no space: they fail at apply.
         var isBehindAlarm = machine.hasNoSpaceAlarm
         for (position, entry) in entries.enumerated() {
-            let cost = QuotaCost.entry(entry)
+            let cost = QuotaCost.entry(entry, store: machine.store)
             let verdict = isBehindAlarm ? .fits : budget.claim(cost)
             if verdict == .full {
                 let alarm = Command.alarm(.activate, member: raft.id, type: .noSpace, origin: .core)
@@ -58,7 +58,7 @@ extension Replica {
             quotaLedger = QuotaLedger(term: raft.term)
             for index in stride(from: machine.appliedIndex + 1, through: raft.lastIndex, by: 1) {
                 guard let entry = raft.log.entry(at: index), entry.kind == .normal else { continue }
-                quotaLedger.charge(QuotaCost.entry(entry.data), through: index)
+                quotaLedger.charge(QuotaCost.entry(entry.data, store: machine.store), through: index)
             }
         }
         quotaLedger.release(through: machine.appliedIndex)

@@ -25,10 +25,13 @@ extension Replica {
     func tendIntegrity(_ now: UInt64) {
         integrity.isSupportedByAll = machine.appliedIndex > 0 && machine.members.allSatisfy { supportsRepairs($0.id) }
         noticeDamagedRecords(now)
+        forgetRepairedPeers(now)
         if let own = integrity.ownHash.take() {
             take(IntegrityMessage(from: raft.id, to: raft.id, body: own), now: now)
         }
-        if isRepairing { seekRepair(now) } else { requestHashes(now) }
+        guard isRepairing else { return requestHashes(now) }
+        seekRepair(now)
+        reportLongRepair(now)
     }
 
     // MARK: The damaged member
@@ -51,6 +54,18 @@ extension Replica {
         if case .failedCommit(let reason) = damage { return effects.fatal = reason }
         report(damage, isRepairable: false)
         integrity.isUnrepairable = true
+    }
+
+    /// Handles an entry that has changed nothing on a sole voter, because its outcome depends on a damaged record.
+    func failedOnDamage(_ entry: Entry) {
+        // A replay could not tell this failure from a success before the damage, so the entry should not be replayed.
+        backend.nextCommit = 0
+        guard entry.index <= integrity.lastIndexAtStart, entry.index > machine.forcedMembershipIndex else { return }
+        effects.fatal = """
+            entry \(entry.index) of the log cannot be replayed, because its outcome depends on a damaged record. It may have \
+            been acknowledged. Restore a backup, or start once with --force-new-cluster to skip it; see "A damaged \
+            database" in docs/operating/disaster-recovery.md
+            """
     }
 
     /// The scrub has read the whole file without finding damage. On a sole voter, a compaction may have deleted it.
@@ -109,6 +124,15 @@ extension Replica {
         send(.repairRequest(index: raft.appliedIndex), to: leader)
     }
 
+    private func reportLongRepair(_ now: UInt64) {
+        guard let repair = integrity.repair, installing == nil else { return }
+        let wait = (repair.reportedAt == nil ? 10 : 60) &* configuration.electionNanoseconds
+        guard now &- (repair.reportedAt ?? repair.since) >= wait else { return }
+        integrity.repair?.reportedAt = now
+        effects.logEvents.append(
+            .repairWaits(since: now &- repair.since, leader: raft.leader.map(name), isLeader: role == .leader))
+    }
+
     /// A halted member cannot compact its log, so it stops taking entries at the limit for unapplied bytes.
     var isHaltedLogFull: Bool { raft.isHalted && raft.log.payloadBytes > configuration.maxPendingBytes }
 
@@ -131,10 +155,10 @@ extension Replica {
 
     func take(_ message: IntegrityMessage, now: UInt64) {
         switch message.body {
-        case .hashRequest(let round, let index):
-            if message.from == raft.leader { hashRequested(round: round, index: index, now: now) }
+        case .hashRequest(let round, let index, let includesHistory):
+            if message.from == raft.leader { hashRequested((round, index, includesHistory), now: now) }
+        case .historyHash(let round, let hash): compareHistory(of: message.from, round: round, hash: hash, now: now)
         case .hash(let round, let hash):
-            raft.report(message.from, isHalted: false)
             compareRunningHash(of: message.from, round: round, hash: hash, now: now)
         case .diverged:
             if message.from == raft.leader { found(.diverged, now: now) }
@@ -148,15 +172,24 @@ extension Replica {
     private func repair(_ peer: NodeID, from index: LogIndex, now: UInt64) {
         guard raft.role == .leader, let progress = raft.progress.first(where: { $0.id == peer }) else { return }
         raft.report(peer, isHalted: true)
+        integrity.haltedPeers = integrity.haltedPeers.filter { $0.id != peer } + [(peer, now)]
         // A snapshot that Raft has asked for repairs the member too.
         if case .snapshot = progress.state { return }
-        guard !isRepairing, hasAppliedInTerm, raft.appliedIndex >= index, now >= integrity.nextRepair[peer] ?? 0 else {
+        guard !isDamaged, hasAppliedInTerm, raft.appliedIndex >= index, now >= integrity.nextRepair[peer] ?? 0 else {
             return
         }
         integrity.nextRepair[peer] = .max
         effects.logEvents.append(.repairRequested(name(peer)))
         let metadata = SnapshotMetadata(index: raft.appliedIndex, term: machine.appliedTerm, confState: raft.confState)
-        oweSnapshot(Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata)))
+        oweSnapshot(Message(from: raft.id, to: peer, term: raft.term, body: .snapshot(metadata)), isRepair: true)
+    }
+
+    /// A halted member asks once in each election timeout, so one that has stopped asking may lead again.
+    private func forgetRepairedPeers(_ now: UInt64) {
+        for peer in integrity.haltedPeers where now &- peer.at > 2 &* configuration.electionNanoseconds {
+            raft.report(peer.id, isHalted: false)
+            integrity.haltedPeers.removeAll { $0.id == peer.id }
+        }
     }
 
     /// Ignores the member's requests for a while. After a success they were sent before the snapshot arrived.

@@ -18,8 +18,9 @@ extension Replica {
     // MARK: Sending
 
     /// Queues a snapshot for the receiver of this message.
-    func oweSnapshot(_ message: Message) {
-        let next = raft.progress.first { $0.id == message.to }?.next ?? 1
+    func oweSnapshot(_ message: Message, isRepair: Bool = false) {
+        // A member that asks for a repair lacks no entries.
+        let next = isRepair ? raft.lastIndex &+ 1 : raft.progress.first { $0.id == message.to }?.next ?? 1
         var request = SnapshotRequest(
             to: message.to, name: name(message.to), entriesBehind: raft.lastIndex &+ 1 &- next, message: message)
         request.readsChecksums = supportsRepairs(message.to)

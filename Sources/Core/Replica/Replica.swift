@@ -129,7 +129,9 @@ package final class Replica {
         // Continue a compaction that a crash interrupted. If there is none, the first step finds that out.
         backend.isCompacting = machine.store.compactRevision > 0
         divergence = DivergenceCheck(limit: configuration.maxComparedCompactions)
-        integrity = Integrity(savedMembership: savedMembership, runningHashes: divergence)
+        integrity = Integrity(
+            lastIndexAtStart: raft.lastIndex, savedMembership: savedMembership, runningHashes: divergence,
+            historyHashes: divergence)
         effects.peers = machine.members
         effects.removedPeers = departedMembers
         waiting.appliedTerm = machine.appliedTerm
@@ -195,6 +197,7 @@ package final class Replica {
         case .defragmented(let outcome): defragmented(outcome)
         case .compactionHashed(let revision, let hash):
             compactionHashed(revision, hash, now: now)
+        case .historyHashed(let round, let hash): historyHashed(round: round, hash: hash, now: now)
         case .damaged(let damage): found(damage, now: now)
         case .scrubbed: foundNoDamage()
         case .stop: beginStop(now)

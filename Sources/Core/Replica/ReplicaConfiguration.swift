@@ -53,6 +53,8 @@ package struct ReplicaConfiguration: Sendable {
     package var maxComparedCompactions = 10
     /// Time between two comparisons of the members' running hashes, in milliseconds.
     package var hashComparisonMilliseconds: UInt64 = 1_000
+    /// Time between two comparisons of the members' histories (`corrupt-check-time`); nil for one in each run.
+    package var historyComparisonNanoseconds: UInt64?
     /// Wait before a damaged member gets another snapshot after a failed transfer, in milliseconds.
     package var repairRetryMilliseconds: UInt64 = 3_000
     /// Reject membership changes that would risk the quorum (`strict-reconfig-check`).

@@ -62,6 +62,8 @@ package final class StateMachine {
     /// Whether the last entry has read a damaged record. If its outcome depends on that record, it
     /// changes nothing. Otherwise it is carried out, and only its response is lost.
     package internal(set) var hasReadDamage = false
+    /// Whether the last entry has changed nothing because of that.
+    package private(set) var hasFailedOnDamage = false
 
     /// - Parameter reader: the replica's own reader of committed records.
     package init(
@@ -89,7 +91,9 @@ package final class StateMachine {
                 return ApplyResult(error: error, revision: store.currentRevision)
             }
         }
-        return hasReadDamage ? ApplyResult(error: .dataLoss, revision: result.revision, events: result.events) : result
+        guard hasReadDamage else { return result }
+        hasFailedOnDamage = result.error == .dataLoss
+        return ApplyResult(error: .dataLoss, revision: result.revision, events: result.events)
     }
 
     /// Records an entry as applied.
@@ -97,7 +101,7 @@ package final class StateMachine {
         precondition(
             index > appliedIndex && term >= appliedTerm,
             "entry \(index) of term \(term) applied after \(appliedIndex) of term \(appliedTerm)")
-        hasReadDamage = false
+        (hasReadDamage, hasFailedOnDamage) = (false, false)
         appliedIndex = index
         appliedTerm = term
     }

@@ -125,6 +125,12 @@ extension Simulation {
                 of: process.reader, configuration: process.replica.machine.store.configuration)
             post(
                 .snapshotInstalled(InstalledSnapshot(state: file.state, contents: contents)), to: member)
+        case .hashHistory(let request):
+            if let found = try? process.replica.machine.store.hash(revision: request.revision, reader: process.reader),
+                found.compactRevision == request.compactRevision
+            {
+                post(.historyHashed(round: request.round, hash: found.hash), to: member)
+            }
         case .hash(let revision):
             let machine = process.replica.machine
             // A later compaction makes this hash impossible and unnecessary.

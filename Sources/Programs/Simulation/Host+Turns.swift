@@ -97,6 +97,7 @@ extension Simulation {
         if let revision = effects.hashCompaction {
             enqueue(.hash(compactRevision: revision), member, process)
         }
+        if let request = effects.hashHistory { enqueue(.hashHistory(request), member, process) }
         if let release = effects.release {
             process.logQueue.append((.release(release), .max))
             startLog(member, process)

@@ -95,6 +95,7 @@ extension Simulation {
         replica.snapshotCount = knobs.snapshotCount
         replica.catchUpEntries = UInt64(knobs.catchUpEntries)
         replica.maxEntriesPerApplyBatch = knobs.maxEntriesPerApplyBatch
+        replica.historyComparisonNanoseconds = 3 * second
         replica.clusterVersion = "3.6.0"
         replica.activationTimeoutMilliseconds = 3_000
         // Longer than any fault, so members that know more are always heard in time.

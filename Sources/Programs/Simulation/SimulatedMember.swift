@@ -20,6 +20,7 @@ enum BackendJob {
     case copy(SnapshotRequest)
     case install(SnapshotMetadata)
     case hash(compactRevision: Int64)
+    case hashHistory(HistoryHashRequest)
 }
 
 /// The file of a received snapshot, complete and durable.

@@ -53,6 +53,7 @@ extension NodeOptions {
         backend.checksums = settings.storage.checksums
         let scrubInterval = settings.storage.corruptCheckTime.milliseconds
         scrubIntervalNanoseconds = scrubInterval == 0 ? nil : scrubInterval * 1_000_000
+        replica.historyComparisonNanoseconds = scrubIntervalNanoseconds
         backend.mapBytes = UInt64(settings.storage.mapBytes)
         backend.readerTimeoutNanoseconds = settings.storage.readerTimeout.nanoseconds
         store.rangeChunkKeys = settings.limits.rangeChunkKeys

@@ -37,6 +37,11 @@ final class APILoop {
         auth = AuthService(path, passwords)
         election = ElectionService(queues)
         plugins = PluginService(context, admin)
+        context.loop.availability = { [status = context.status] in
+            ServerLoop.Availability(
+                isAvailable: !status.isRepairing.load(ordering: .relaxed),
+                outages: status.repairsStarted.load(ordering: .relaxed))
+        }
         hub.subscribe()
         queues.followers.subscribe()
     }

@@ -1,4 +1,4 @@
-// Hashes the store after each compaction. Nothing else should wait for these long reads.
+// Hashes the store after each compaction, and when the leader asks. Nothing else should wait for these long reads.
 
 import MoonraftMVCC
 import MoonraftReplica
@@ -12,10 +12,12 @@ final class HashThread: Sendable {
     private let store: MVCCStore
     private let fatal: FatalHandler
     private let mailbox: Mailbox<ReplicaInput>
+    private let isHashingHistory = Atomic(false)
     private let thread = Mutex<OwnedThread?>(nil)
 
     private enum Job: Sendable {
         case hash(Int64)
+        case history(HistoryHashRequest)
         case stop
     }
 
@@ -45,6 +47,12 @@ final class HashThread: Sendable {
 
     func hash(_ compactRevision: Int64) { _ = jobs.offer(.hash(compactRevision)) }
 
+    /// At most one of these waits or runs, because a short `corrupt-check-time` could otherwise keep the queue full.
+    func hash(_ request: HistoryHashRequest) {
+        if isHashingHistory.exchange(true, ordering: .relaxed) { return }
+        jobs.post(.history(request))
+    }
+
     private func run() {
         var batch: [Job] = []
         while true {
@@ -53,10 +61,21 @@ final class HashThread: Sendable {
             for job in batch {
                 switch job {
                 case .hash(let revision): hashNow(revision)
+                case .history(let request): hashNow(request)
                 case .stop: return
                 }
             }
         }
+    }
+
+    private func hashNow(_ request: HistoryHashRequest) {
+        defer { isHashingHistory.store(false, ordering: .relaxed) }
+        // After another compaction the hash would cover other records than on the other members.
+        guard let reader = try? LMDBRecordReader(backend, fatal: fatal),
+            let found = try? store.hash(revision: request.revision, reader: reader),
+            found.compactRevision == request.compactRevision, store.compactRevision == request.compactRevision
+        else { return }
+        mailbox.post(.historyHashed(round: request.round, hash: found.hash))
     }
 
     private func hashNow(_ compactRevision: Int64) {

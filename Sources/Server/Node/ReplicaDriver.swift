@@ -162,6 +162,7 @@ final class ReplicaDriver {
         if let lag = effects.followerLag { parts.status.followerLag.withLock { $0 = lag } }
         if let release = effects.release { parts.log.release(release) }
         if let revision = effects.hashCompaction { parts.hashes.hash(revision) }
+        if let request = effects.hashHistory { parts.hashes.hash(request) }
         if let unused = effects.unusedSnapshot {
             let files = parts.files
             parts.backend.performSurely { _ in files.remove(index: unused.index, term: unused.term) }

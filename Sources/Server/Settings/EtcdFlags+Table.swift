@@ -5,7 +5,7 @@ extension EtcdFlags {
     private static let withoutDiscovery: Handling = .noted("without discovery it has no effect")
     private static let withoutProxy: Handling = .noted("without a proxy it has no effect")
     private static let hashes: Handling = .noted(
-        "members compare the hashes of their data after every compaction in any case")
+        "members compare their data every second and after every compaction in any case")
     private static let checkpoints: Handling = .noted(
         "lease checkpoints are always written, see lease.checkpoint-interval")
     private static let startCheck: Handling = .noted("log and database are checked at every start in any case")

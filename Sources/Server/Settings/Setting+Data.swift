@@ -32,8 +32,9 @@ extension Setting {
             "storage.corrupt-check-time", \.storage.corruptCheckTime, in: .zero...(.seconds(365 * 86_400)),
             flag: "corrupt-check-time",
             """
-            Time in which the member verifies every record of its database once. 0 means continuously, at 4MiB per \
-            second. Members compare their data every second in any case.
+            Time in which the member verifies every record of its database once, and after which a leader compares the \
+            members' histories again. 0 means a continuous verification at 4MiB per second. Members compare their current \
+            data every second in any case.
             """),
         .size(
             "storage.map-size", \.storage.mapBytes, in: (16 << 20)...(16 << 40),

@@ -16,7 +16,7 @@ import bitrot
 from bitrot import metric
 from cluster import Cluster
 from clusters import FLAGS, accepts, ctl, http_status, leader_and_followers
-from harness import Server, compare, eventually, moonctl_binary, put_op, refused, run
+from harness import ETCDCTL_35, Server, compare, eventually, failure, moonctl_binary, put_op, refused, run, run_to_end
 from production import Production
 
 pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(150)]
@@ -65,7 +65,7 @@ def test_a_leader_finds_damage_that_nobody_reads_and_repairs_itself(tmp_path, bi
         with leader.client.watch() as stream:
             stream.open(b"/elsewhere")
             flip(database(leader))
-            assert stream.ended(20) == ("UNAVAILABLE", "moonraft: this member is repairing its database; use another one")
+            assert stream.ended(20)[0] == "UNAVAILABLE"
         wait_for_repairs(leader)
         assert cluster.wait_leader() is not leader
         assert any("a record is damaged" in line and KEY.decode() in line for line in leader.log_text().splitlines())
@@ -91,6 +91,20 @@ def test_a_database_that_is_damaged_or_missing_at_a_start_is_replaced_while_the_
             wait_for_repairs(victim, count)
 
 
+def test_clients_move_on_while_a_member_is_repaired(tmp_path, binary):
+    with Cluster(tmp_path, flags=["--corrupt-check-time", "200ms", "--peers.snapshot-rate", "1MiB"]) as cluster:
+        write(cluster.start())
+        leader, (victim, other) = leader_and_followers(cluster)
+        for number in range(20):
+            leader.client.put(b"/large/%d" % number, bytes(1 << 20))
+        flip(database(victim))
+        eventually(lambda: "repair started" in victim.log_text(), 20)
+        endpoints = "--endpoints=" + ",".join(member.address for member in (victim, leader, other))
+        for tool in [moonctl_binary(), *[ETCDCTL_35] * 6]:
+            run([tool, endpoints, "put", "key", "value"], env={"ETCDCTL_API": "3"})
+        assert metric(victim, "moonraft_database_damaged") == 1
+
+
 def test_a_member_without_its_database_serves_nobody_until_it_has_its_users_and_plugins_back(tmp_path, binary):
     with Production(tmp_path) as cluster:
         victim = cluster.start().follower()
@@ -101,16 +115,22 @@ def test_a_member_without_its_database_serves_nobody_until_it_has_its_users_and_
         database(victim).unlink()
 
         def anonymous_read():
-            with victim.stranger() as client, pytest.raises(grpc.RpcError) as error:
-                client.get(KEY, serializable=True)
-            return error.value.details()
+            with victim.stranger() as client:
+                return failure(client.get, KEY, serializable=True)[0]
+
+        def page():
+            """curl prefers HTTP/2, as Prometheus does."""
+            certificate, key = cluster.identity
+            return run(["curl", "-s", "--cacert", cluster.authority.path("ca.crt"), "--cert", certificate, "--key", key,
+                        victim.url + "/readyz"], check=False).stdout
         victim.spawn()
-        eventually(lambda: "repairing its database" in anonymous_read(), 40)
+        eventually(lambda: "repairing it" in page(), 40)
+        assert anonymous_read() == "UNAVAILABLE"
         for member in cluster.members:
             if member is not victim:
                 member.spawn()
         victim.wait_ready()
-        assert "repairing" not in anonymous_read()
+        assert anonymous_read() == "INVALID_ARGUMENT"
         with victim.client() as client:
             assert client.get(KEY).value == VALUE
             with refused("INVALID_ARGUMENT"):
@@ -134,16 +154,20 @@ def test_a_damaged_snapshot_replaces_nothing(tmp_path, binary):
         assert away.client.get(KEY).value == VALUE and "repair started" not in away.log_text()
 
 
-def test_a_value_that_changed_before_the_upgrade_is_found_by_comparison(tmp_path, binary):
+@pytest.mark.parametrize("is_overwritten", [False, True], ids=["current", "history"])
+def test_a_value_that_changed_before_the_upgrade_is_found_by_comparison(tmp_path, binary, is_overwritten):
     """Without checksums nothing is wrong with the file, and the conversion gives the wrong value a right checksum."""
-    with Cluster(tmp_path, flags=PLAIN) as cluster:
+    with Cluster(tmp_path, flags=PLAIN + ["--corrupt-check-time", "1s"] * is_overwritten) as cluster:
         write(cluster.start())
         victim = cluster.followers()[0]
+        if is_overwritten:
+            victim.client.put(KEY, b"newer")
         victim.terminate()
         flip(database(victim))
         cluster.flags = []
         victim.spawn()
-        wait_for_repairs(victim)
+        eventually(lambda: "repair finished" in victim.log_text() and accepts(victim), 40)
+        assert victim.client.get(KEY, revision=2).value == VALUE
         assert "differs from that of the majority" in victim.log_text()
         # The good copy came from a member without checksums.
         eventually(lambda: metric(victim, "moonraft_database_checksums") == 1, 20)
@@ -209,6 +233,26 @@ def test_a_single_member_answers_data_loss_for_the_damaged_key_only(single, text
         # The advice in the log.
         client.compact(client.put(KEY, b"balance=0").header.revision, physical=True)
         eventually(lambda: http_status(single.url + "/readyz")[0] == 200, 20)
+
+
+def test_a_replay_does_not_silently_drop_a_write_that_compared_a_damaged_value(single):
+    single.flags = ["--backend-batch-interval", "60s"]
+    with single.start().client() as client:
+        assert client.txn([compare(KEY, "VALUE", "EQUAL", VALUE)], [put_op(b"/acknowledged")]).succeeded
+        single.kill()
+    flip(database(single))
+    status, output = run_to_end(single)
+    assert status == 70 and "cannot be replayed" in output, output
+    single.flags = ["--force-new-cluster"]
+    with single.start().client() as client:
+        assert client.get(b"/intact").value == b"yes"
+
+
+def test_a_deleted_database_is_noticed(single):
+    single.flags = ["--corrupt-check-time", "200ms"]
+    single.start()
+    database(single).unlink()
+    eventually(lambda: "the file has been deleted" in single.log_text(), 20)
 
 
 def test_a_hook_does_not_take_a_damaged_key_for_a_missing_one(single, tmp_path):

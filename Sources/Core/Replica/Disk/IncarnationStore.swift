@@ -14,7 +14,12 @@ package struct IncarnationStore {
 
     package func load() throws -> IncarnationTable {
         var incarnations = IncarnationTable()
-        guard let bytes = try file.read() else { return incarnations }
+        let content: [UInt8]?
+        do throws(DiskError) { content = try file.read() } catch {
+            throw RecoveryError(
+                description: "\(error); see \"Other damaged files\" in docs/operating/disaster-recovery.md")
+        }
+        guard let bytes = content else { return incarnations }
         let isSound = try bytes.withUnsafeBytes { bytes in
             var reader = ProtoReader(bytes)
             while let tag = try reader.next() {

@@ -158,7 +158,8 @@ package struct Recovered {
                 throw RecoveryError(
                     description: """
                         the log in "\(options.walDirectory)" belongs to an initial member, but the backend is \
-                        empty; remove the data directory and add the member again
+                        empty. Restore a backup if it was the only member; otherwise replace the member (see \
+                        docs/operating/disaster-recovery.md)
                         """)
             }
             try found(machine, members, host: host)

@@ -66,6 +66,8 @@ package struct Effects: Sendable {
     package var restoredRevision: Int64?
     /// Compute the hash of the store at this compaction and report `compactionHashed`.
     package var hashCompaction: Int64?
+    /// Compute this hash of the store and report `historyHashed`, unless a later compaction prevents it.
+    package var hashHistory: HistoryHashRequest?
     /// Log events for the operator, in the order in which they happened.
     package var logEvents: [NodeLogEvent] = []
     /// How far the followers are behind, while this member is the leader. Set when it has changed; empty after this
@@ -90,9 +92,16 @@ package struct Effects: Sendable {
                 || !snapshots.isEmpty || snapshotPace != nil || unusedSnapshot != nil || install != nil
                 || restoredRevision != nil || hashCompaction != nil || followerLag != nil || complaint != nil
                 || !logEvents.isEmpty || fatal != nil || isStopped || isRemoved || defragment
-                || interruptDefragmentation
+                || interruptDefragmentation || hashHistory != nil
         }
     }
+}
+
+/// The hash of the history from `compactRevision` to `revision`, for one round of comparison.
+package struct HistoryHashRequest: Sendable, Equatable {
+    package var round: Int64
+    package var revision: Int64
+    package var compactRevision: Int64
 }
 
 /// What the log may delete, because the backend holds everything up to `applied`.

@@ -46,6 +46,7 @@ package enum NodeLogEvent: Sendable, Equatable {
     case databaseDamaged(reason: String, isRepairable: Bool)
     case damageGone
     case repairStarted
+    case repairWaits(since: UInt64, leader: MemberName?, isLeader: Bool)
     case repairRequested(MemberName)
     case repairFinished(revision: Int64, took: UInt64)
     /// The database was rebuilt in the format with checksums, or in the one without.
@@ -115,7 +116,7 @@ extension NodeLogEvent {
         case .recordDamaged(let revision, let key, _):
             Topic(kind: .damage, subject: UInt64(truncatingIfNeeded: revision &+ Int64(key.hashValue)))
         case .databaseDamaged, .damageGone, .databaseConverted: Topic(kind: .damage)
-        case .repairStarted, .repairFinished: Topic(kind: .repair)
+        case .repairStarted, .repairWaits, .repairFinished: Topic(kind: .repair)
         case .repairRequested(let member): Topic(kind: .repair, subject: member.id)
         case .longReadEnded: Topic(kind: .snapshot, subject: 1)
         case .backupSaved, .backupFailed: Topic(kind: .backup)

@@ -39,10 +39,11 @@
 //
 //   32 compaction report  n compact revision, n hash
 //
-//   40 hash request       n round, n index
+//   40 hash request       n round, n index, b includesHistory
 //   41 hash               n round, n hash
 //   42 diverged
 //   43 repair request     n index
+//   44 history hash       n round, n hash
 
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -147,7 +148,7 @@ extension PeerMessage {
         case propose = 16, changeMembership, renewLease, leaseTimeToLive
         case rejected = 24, leaseRenewed, leaseStatus
         case report = 32
-        case hashRequest = 40, hash, diverged, repairRequest
+        case hashRequest = 40, hash, diverged, repairRequest, historyHash
 
         var family: Family {
             switch self {
@@ -157,7 +158,7 @@ extension PeerMessage {
             case .propose, .changeMembership, .renewLease, .leaseTimeToLive: .request
             case .rejected, .leaseRenewed, .leaseStatus: .response
             case .report: .report
-            case .hashRequest, .hash, .diverged, .repairRequest: .integrity
+            case .hashRequest, .hash, .diverged, .repairRequest, .historyHash: .integrity
             }
         }
     }

@@ -1,3 +1,5 @@
+import Glibc
+
 /// Checks the file of an open backend while writes continue. It pins the last commit, so the backend cannot reuse pages
 /// until the check is released.
 ///
@@ -19,6 +21,8 @@ package final class BackendCheck: @unchecked Sendable {
         let snapshot = try BackendSnapshot(backend, purpose: "check", maximumGrowthBytes: maximumGrowthBytes)
         let size = try onBackendDisk { () throws(DiskError) in try PosixDisk().size(snapshot.file) }
         let path = BackendFiles.data(backend.path)
+        // An open file works without its name, but the next start would not find it.
+        if access(path, F_OK) != 0, errno == ENOENT { throw .corrupt(path: path, detail: "the file has been deleted") }
         do throws(BackendFileError) {
             file = try BackendFile(disk: PosixDisk(), file: snapshot.file, byteCount: size, isLive: true)
         } catch {

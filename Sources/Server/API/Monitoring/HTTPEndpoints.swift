@@ -112,6 +112,9 @@ final class HTTPEndpoints {
             return respondToHealthCheck(responder, reason: readLocally())
         }
         if context.isRepairing { return respondToHealthCheck(responder, reason: "REPAIRING") }
+        if status.isDamaged.load(ordering: .relaxed) && !excluded.contains("CORRUPT") {
+            return respondToHealthCheck(responder, reason: "DATABASE DAMAGED")
+        }
         if !status.hasLeader { return respondToHealthCheck(responder, reason: "RAFT NO LEADER") }
         confirmRead { [self] error in
             respondToHealthCheck(responder, reason: error.map { "RANGE ERROR:\($0)" } ?? readLocally())

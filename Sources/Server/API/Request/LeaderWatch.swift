@@ -1,6 +1,5 @@
 // Ends streams that require a leader (`hasleader: true`) when there has been none for a while. Their clients then try
-// another member (etcd api/v3rpc/interceptor.go, monitorLeader). For the same reason, a repair of this member ends all
-// calls that are open for long.
+// another member (etcd api/v3rpc/interceptor.go, monitorLeader).
 //
 // Streams that begin without a leader are held for a moment before they are rejected. Kubernetes reopens a rejected
 // watch without a pause, which uses a whole core and fills its log. If a leader appears in time, the streams are
@@ -9,11 +8,10 @@
 import MoonraftRPC
 import NIOCore
 
-/// The streams and waiting calls of one event loop. Confined to that loop.
+/// The streams of one event loop that require a leader. Confined to that loop.
 final class LeaderWatch {
     private let context: LoopContext
-    /// `repairs`: how many repairs had started when the call began.
-    private var streams: [ObjectIdentifier: (call: ServerCall, needsLeader: Bool, repairs: UInt64)] = [:]
+    private var streams: [ObjectIdentifier: ServerCall] = [:]
     private var timer: RepeatedTask?
     /// Consecutive election timeouts without a leader.
     private var timeoutsWithoutLeader = 0
@@ -33,16 +31,16 @@ final class LeaderWatch {
 
     init(_ context: LoopContext) { self.context = context }
 
-    /// Wraps the handler of a call, and watches the call until it closes.
+    /// Returns the handler for a stream. If the stream requires a leader, the handler is wrapped and the stream is
+    /// watched.
     func guarding(_ call: ServerCall, _ handler: any CallHandler) -> any CallHandler {
-        // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
-        let needsLeader = Method(call)?.flow != .unary && context.requiresLeader(call)
-        if needsLeader, !context.node.status.hasLeader { hold(call) } else { follow(call, needsLeader: needsLeader) }
+        guard context.requiresLeader(call) else { return handler }
+        if context.node.status.hasLeader { follow(call) } else { hold(call) }
         return LeaderBoundStream(handler, self)
     }
 
-    private func follow(_ call: ServerCall, needsLeader: Bool) {
-        streams[ObjectIdentifier(call)] = (call, needsLeader, context.status.repairsStarted.load(ordering: .relaxed))
+    private func follow(_ call: ServerCall) {
+        streams[ObjectIdentifier(call)] = call
         startTimer()
     }
 
@@ -71,7 +69,7 @@ final class LeaderWatch {
                     stream.call.finish(.noLeader)
                     continue
                 }
-                follow(stream.call, needsLeader: true)
+                follow(stream.call)
                 stream.call.resumeReceiving()
             }
         }
@@ -108,14 +106,15 @@ final class LeaderWatch {
     }
 
     private func electionTimeoutPassed() {
-        let needsLeader = streams.values.contains { $0.needsLeader }
-        timeoutsWithoutLeader = context.node.status.hasLeader || !needsLeader ? 0 : timeoutsWithoutLeader + 1
-        let isLeaderGone = timeoutsWithoutLeader >= Self.maxTimeoutsWithoutLeader
-        let repairs = context.status.repairsStarted.load(ordering: .relaxed)
-        let ending = streams.values.filter { $0.repairs != repairs || ($0.needsLeader && isLeaderGone) }
-        if ending.isEmpty { return }
+        if context.node.status.hasLeader {
+            timeoutsWithoutLeader = 0
+            return
+        }
+        timeoutsWithoutLeader += 1
+        if timeoutsWithoutLeader < Self.maxTimeoutsWithoutLeader { return }
+        let ending = streams.values
         context.loop.batch {
-            for stream in ending { stream.call.finish(stream.repairs != repairs ? .repairing : .noLeader) }
+            for call in ending { call.finish(.noLeader) }
         }
     }
 }

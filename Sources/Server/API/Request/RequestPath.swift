@@ -32,9 +32,11 @@ final class RequestPath {
                 call.finish(status)
                 return nil
             }
+            // As in etcd, a unary call needs a leader only when it begins. If it waits in a queue, it keeps its place.
+            let isStream = Method(call)?.flow != .unary
             let handler =
                 call.isFromUnauthenticatedClient ? ScreenedStream(make(call), screen: screenAtOnce) : make(call)
-            return leaderWatch.guarding(call, handler)
+            return isStream ? leaderWatch.guarding(call, handler) : handler
         }
     }
 
@@ -61,7 +63,10 @@ final class RequestPath {
     func rejection(_ call: ServerCall) -> RPCStatus? {
         let method = Method(call)
         let isUnary = method?.flow == .unary
-        if context.isRepairing { return .repairing }
+        if context.isRepairing {
+            context.loop.checkAvailabilitySoon()
+            return .repairing
+        }
         if context.isLearner, method?.isServedByLearner != true { return .notForLearner }
         if context.node.store.isSealed, method?.isServedWhileImporting != true {
             return RPCStatus(ApplyError.importing)

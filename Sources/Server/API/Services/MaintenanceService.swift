@@ -50,6 +50,7 @@ final class MaintenanceService {
         for alarm in alarms {
             response.errors.append("memberID:\(alarm.member) alarm:\(alarm.type.wireName) ")
         }
+        if status.isDamaged.load(ordering: .relaxed) { response.errors.append("moonraft: the database is damaged") }
         // etcdctl does not show the warning of a request, but it shows these lines.
         response.errors += gate?.recentWarnings ?? []
         return response

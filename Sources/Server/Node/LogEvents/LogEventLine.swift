@@ -138,14 +138,14 @@ package struct LogEventLine: Sendable {
             add("size", size: Int64(clamping: bytes))
             add("took", time: took)
             add("entries-behind", count: behind)
-            add("reason", "the log no longer has the entries that this member needs")
+            if behind > 0 { add("reason", "the log no longer has the entries that this member needs") }
         case .snapshotReceived(let member, let index, let bytes, let took):
             self.init(.info, "snapshot received")
             add("remote-peer", member)
             add("snapshot-index", count: index)
             add("size", size: Int64(clamping: bytes))
             add("took", time: took)
-            add("reason", "this member is new, or was too far behind")
+            add("reason", "this member is new, was too far behind, or is being repaired")
 
         // Damaged data.
         case .recordDamaged(let revision, let key, let isRepairable):
@@ -153,7 +153,8 @@ package struct LogEventLine: Sendable {
             if let key { add("key", Self.escaped(key)) }
             add("revision", count: revision)
             if !isRepairable {
-                add("advice", "check the disk. Put the key again and compact, or restore a backup")
+                let remedy = key == nil ? "compact" : "put the key again and compact"
+                add("advice", "check the disk. Restore a backup, or \(remedy), which deletes the history")
             }
         case .databaseDamaged(let reason, let isRepairable):
             self.init(.error, "the database is damaged")
@@ -163,6 +164,12 @@ package struct LogEventLine: Sendable {
         case .repairStarted:
             self.init(.warning, "repair started")
             add("reason", "this member serves no clients until it has a good copy of the database; it still votes")
+        case .repairWaits(let since, let leader, let isLeader):
+            self.init(.warning, "the repair has not finished")
+            add("took", time: since)
+            if let leader { add("leader", leader) }
+            add("reason", isLeader ? "no member has an intact and current copy" : "no snapshot has arrived yet")
+            add("advice", "see \"A damaged database\" in docs/operating/disaster-recovery.md")
         case .repairRequested(let member):
             self.init(.warning, "sending a snapshot to a damaged member")
             add("member", member)

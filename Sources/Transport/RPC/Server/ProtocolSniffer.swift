@@ -13,6 +13,10 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     private static let prefaceStart: [UInt8] = Array("PRI ".utf8)
     /// A TLS connection begins with a record of the type "handshake" and the major version 3.
     private static let handshakeStart: [UInt8] = [0x16, 0x03]
+    private static let prefaceBytes = 24
+    /// During an outage, an HTTP/2 client has this much time and room for its first request.
+    private static let requestWait = TimeAmount.milliseconds(100)
+    private static let maxBytesBeforeRequest = 4 << 10
 
     private let loop: ServerLoop
     private let sessions: ServerConnection.Shared
@@ -23,6 +27,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
     /// Whether the pipeline has been built. If the first response cannot be written, NIO reads the rest of the input
     /// before that write returns. So more bytes can arrive before this handler has been removed.
     private var hasDecided = false
+    private var isAwaitingRequest = false
     /// After a rejection, input is discarded until this time, so the peer can read the response.
     private var lingersUntil: NIODeadline?
 
@@ -52,8 +57,9 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
         buffered.writeBuffer(&bytes)
         guard buffered.readableBytes >= Self.prefaceStart.count else { return }
         if buffered.readableBytesView.starts(with: Self.handshakeStart) { return rejectTLS(context) }
-        hasDecided = true
         let isHTTP2 = buffered.readableBytesView.starts(with: Self.prefaceStart)
+        if isHTTP2, loop.availability?().isAvailable == false, !hasRequest { return awaitRequest(context) }
+        hasDecided = true
         let pipeline = context.pipeline.syncOperations
         do {
             let peer = client.peer
@@ -81,6 +87,30 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Swe
         context.fireChannelRead(wrapInboundOut(buffered))
         buffered = ByteBuffer()
         pipeline.removeHandler(self, promise: nil)
+    }
+
+    // MARK: During an outage
+
+    /// Whether a HEADERS frame follows the preface, or so many bytes that the connection must deal with them.
+    private var hasRequest: Bool {
+        if buffered.readableBytes > Self.maxBytesBeforeRequest { return true }
+        var position = buffered.readerIndex + Self.prefaceBytes
+        // A frame of 9 bytes or more begins with 3 bytes of length and 1 byte of type (RFC 9113, section 4.1).
+        while let head = buffered.getInteger(at: position, as: UInt32.self) {
+            if head & 0xFF == 1 { return true }
+            position += 9 + Int(head >> 8)
+        }
+        return false
+    }
+
+    /// A gRPC client waits for the server's SETTINGS before it uses a connection, so it takes this one for a failure. A
+    /// client of a page, such as Prometheus, sends its request at once.
+    private func awaitRequest(_ context: ChannelHandlerContext) {
+        if isAwaitingRequest { return }
+        isAwaitingRequest = true
+        _ = context.eventLoop.assumeIsolated().scheduleTask(in: Self.requestWait) { [self] in
+            if !hasDecided { self.context?.close(promise: nil) }
+        }
     }
 
     /// Responds to a client that expects TLS here. Go clients recognize this response and report the cause.

@@ -18,6 +18,21 @@ package final class ServerLoop: @unchecked Sendable {
     package internal(set) var now = NIODeadline.now()
     package private(set) var isDraining = false
 
+    /// Whether the services can serve calls. During an outage, gRPC clients see a server that is down, so they use another
+    /// one. An error would not do that: clients do not repeat a write, and keep a connection that works. Pages are still
+    /// served.
+    package struct Availability {
+        var isAvailable: Bool
+        /// How many outages have begun. Each one drains the open connections, however short it is.
+        var outages: UInt64
+
+        package init(isAvailable: Bool, outages: UInt64) { (self.isAvailable, self.outages) = (isAvailable, outages) }
+    }
+
+    /// Nil if the services are always available. Released with the services.
+    package var availability: (() -> Availability)?
+    private var drainedOutages: UInt64 = 0
+
     /// Unsent response bytes, incomplete request bytes and metadata of all connections.
     var bufferedBytes = 0
     var partialBytes = 0
@@ -170,6 +185,8 @@ package final class ServerLoop: @unchecked Sendable {
     // MARK: Connections
 
     func add(_ connection: any SweptConnection) {
+        // An outage that has passed without any connection must not drain this one.
+        if connections.isEmpty { drainedOutages = availability?().outages ?? 0 }
         connections[ObjectIdentifier(connection)] = connection
         statistics.connectionsAccepted &+= 1
         statistics.connectionsOpen += 1
@@ -203,6 +220,20 @@ package final class ServerLoop: @unchecked Sendable {
         batch {
             for connection in Array(connections.values) { connection.sweep(now: now) }
         }
+        drainAfterOutage()
+    }
+
+    /// Drains the connections after the current event, instead of at the next sweep, if an outage has begun.
+    package func checkAvailabilitySoon() {
+        if availability?().outages != drainedOutages { eventLoop.execute { [self] in drainAfterOutage() } }
+    }
+
+    private func drainAfterOutage() {
+        guard let outages = availability?().outages, outages != drainedOutages else { return }
+        drainedOutages = outages
+        batch {
+            for connection in Array(connections.values) { connection.beginDrain() }
+        }
     }
 
     /// Asks every connection to accept no new calls and to finish the open ones.
@@ -226,6 +257,7 @@ package final class ServerLoop: @unchecked Sendable {
         for connection in Array(connections.values) { connection.closeNow() }
         userState = nil
         loginPolicy = nil
+        availability = nil
         turnEnded?()
         turnEnded = nil
     }
