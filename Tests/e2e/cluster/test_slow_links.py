@@ -43,6 +43,17 @@ def test_a_large_value_deposes_no_leader_and_delays_no_read(cluster):
     assert {status.raftTerm for status in cluster.statuses(10).values()} == {term}
 
 
+def test_a_renewal_through_a_follower_does_not_wait_behind_a_large_value(cluster):
+    leader, (follower, _) = leader_and_followers(cluster)
+    lease, before = follower.client.grant(60).ID, moved(cluster)
+    # Only the first renewal may need the log.
+    follower.client.keep_alive(lease)
+    put = leader.client.future("KV.Put", key=b"large", value=VALUE, timeout=30)
+    eventually(lambda: moved(cluster) > before + len(VALUE) // 2, 10)
+    assert follower.client.keep_alive(lease)[0].TTL == 60
+    assert not put.done()
+
+
 def test_a_frozen_leader_is_replaced_while_its_data_still_arrives(cluster):
     leader, followers = leader_and_followers(cluster)
     term, before = leader.status().raftTerm, moved(cluster)

@@ -13,7 +13,7 @@ import time
 import grpc
 import pytest
 
-from harness import Server, compare, put_op, run, run_to_end
+from harness import Server, compare, eventually, put_op, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
 
@@ -229,7 +229,7 @@ def test_a_damaged_database_is_rejected_with_a_message(tmp_path, binary):
 
 @pytest.mark.parametrize("use", ["watch", "put", "txn"])
 def test_a_record_that_changes_under_the_running_process(tmp_path, binary, use):
-    """The file is mapped, so rot shows at once. What cannot go on without the record ends the process with the reason."""
+    """The file is mapped, so rot shows at once. What cannot go on without the record fails, and the member goes on."""
     member, _ = filled(tmp_path, writes=30)
     # After a clean stop all records are in the file, and none in memory.
     member.start()
@@ -249,14 +249,14 @@ def test_a_record_that_changes_under_the_running_process(tmp_path, binary, use):
         if use == "watch":
             with client.watch() as stream:
                 stream.create(b"d/", b"d0", start_revision=start)
-                status = member.process.wait(10)
+                assert stream.ended()[0] == "DATA_LOSS"
         else:
             future = client.future("KV.Put", key=b"d/7", ignore_value=True) if use == "put" else client.future(
                 "KV.Txn", compare=[compare(b"d/7", "VALUE", "EQUAL", b"x")], success=[put_op(b"d/7")])
-            status = member.process.wait(10)
-            assert future.exception().code().name == "UNAVAILABLE"
-    assert status == 70, member.tail()
-    assert "backend" in member.tail() and "ecord" in member.tail(), member.tail()
+            assert future.exception().code().name == "DATA_LOSS"
+        assert client.get(b"d/8")
+    eventually(lambda: "a record is damaged" in member.log_text())
+    member.stop()
 
 
 # -- The backend behind the log

@@ -130,7 +130,7 @@ def test_a_member_without_its_database_serves_nobody_until_it_has_its_users_and_
             if member is not victim:
                 member.spawn()
         victim.wait_ready()
-        assert anonymous_read() == "INVALID_ARGUMENT"
+        assert anonymous_read() == "PERMISSION_DENIED"
         with victim.client() as client:
             assert client.get(KEY).value == VALUE
             with refused("INVALID_ARGUMENT"):

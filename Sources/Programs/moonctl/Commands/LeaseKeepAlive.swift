@@ -73,6 +73,7 @@ struct LeaseKeepAlive: ClientCommand {
                 switch error.code {
                 case .deadlineExceeded: return
                 case .unavailable:
+                    session.client.moveOn(ifTurnedAwayWith: error)
                     try? await Task.sleep(for: reconnectPause)
                     continue
                 default: throw CommandError(.badConnection, error.clientText)

@@ -113,6 +113,7 @@ private struct Watch {
             case .timedOut: continue
             case .closed(let status, _):
                 if session.client.forgetToken(rejectedWith: status.message) { throw .lost }
+                session.client.moveOn(ifTurnedAwayWith: status)
                 switch status.code {
                 case .unavailable, .internal, .ok: throw .lost
                 default: throw .failed(canceled(status.clientText))

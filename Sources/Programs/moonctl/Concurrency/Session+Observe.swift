@@ -28,6 +28,7 @@ extension Session {
                     case .closed(let status, _):
                         let isLost = status.code == .unavailable || client.forgetToken(rejectedWith: status.message)
                         if !isLost { throw status }
+                        client.moveOn(ifTurnedAwayWith: status)
                         isOpen = false
                     }
                 }

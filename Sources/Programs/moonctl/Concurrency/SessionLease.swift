@@ -45,6 +45,7 @@ final class SessionLease: Sendable {
                 try? await Task.sleep(for: ttl / 3)
             } catch {
                 stream = nil
+                client.moveOn(ifTurnedAwayWith: error)
                 try? await Task.sleep(for: Self.retryPause)
             }
         }

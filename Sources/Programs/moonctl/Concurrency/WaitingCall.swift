@@ -33,6 +33,7 @@ struct WaitingCall {
             switch stream.receive(timeout: Self.pause.timeAmount) {
             case .message(let bytes): return bytes
             case .closed(let status, _):
+                session.client.moveOn(ifTurnedAwayWith: status)
                 if status.code == .unavailable || session.client.forgetToken(rejectedWith: status.message) {
                     return nil
                 }

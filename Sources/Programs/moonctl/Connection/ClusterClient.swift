@@ -110,6 +110,15 @@ final class ClusterClient {
         firstIndex = connectedIndex + 1
     }
 
+    /// Leaves a member that rejects all calls because it is being repaired. Returns whether that was the error.
+    @discardableResult
+    func moveOn(ifTurnedAwayWith error: RPCStatus) -> Bool {
+        guard error.code == .unavailable, error.message.contains("is repairing its database") else { return false }
+        connectFailure = "\(connected?.text ?? ""): \(error.message)"
+        moveOn()
+        return true
+    }
+
     // MARK: Authentication
 
     /// Gets a token for the user in the options. Does this once and within the dial timeout.
@@ -209,8 +218,10 @@ final class ClusterClient {
                     try await authenticate()
                     continue
                 }
-                // Repeat only calls that were never sent or that may be sent twice.
-                let isRetried = error.code == .unavailable && (client == nil || method.isRepeatable)
+                // Repeat only calls that had no effect or that may be sent twice.
+                let isTurnedAway = moveOn(ifTurnedAwayWith: error)
+                if isTurnedAway, endpoints.count == 1 { throw error }
+                let isRetried = error.code == .unavailable && (isTurnedAway || client == nil || method.isRepeatable)
                 if !isRetried { throw error }
             }
             if ContinuousClock.now + pause >= deadline || client == nil && !waitsForServer {

@@ -51,7 +51,7 @@ final class LoopContext {
     /// The status that a client gets for an error. Damaged data is lost only on a sole voter. Any other member is about to
     /// repair it, and clients repeat a request elsewhere only after UNAVAILABLE.
     func shown(_ error: RPCStatus) -> RPCStatus {
-        let isDamage = error.code == .dataLoss && error != RPCStatus(ApplyError.corrupt)
+        let isDamage = error.code == .dataLoss && error.message.hasPrefix("moonraft: ")
         return isDamage && !status.isSoleVoter.load(ordering: .relaxed) ? .repairing : error
     }
 
