@@ -32,6 +32,22 @@ def calls(method, connections, streams, **options):
     return run
 
 
+def stored_range(keys):
+    """Reads this many keys from the database file. After a restart, no record is in memory."""
+    def run(make, seconds):
+        with make() as cluster:
+            port = cluster.ports[0]
+            for number in range(keys):
+                cluster.load("Put", put(KEY + b"%03d" % number, VALUE), 1, 1, 1)
+            cluster.processes[port].terminate()
+            cluster.processes[port].wait()
+            cluster.start(port)
+            cluster.wait(port)
+            message = get(KEY + b"000") if keys == 1 else get(KEY) + field(2, KEY + b"999")
+            return saturate(cluster, "Range", message, 10, 10, seconds)
+    return run
+
+
 @contextlib.contextmanager
 def watch_streams(cluster, count):
     """Opens streams on ten connections. Yields them, and discards their events."""
@@ -205,6 +221,8 @@ SCENARIOS = {
 }
 # These run only when they are named: etcd has no plugins, handshakes need Go, and ten million keys take minutes.
 ON_REQUEST = {
+    "stored-range-100": stored_range(1),
+    "stored-list-100": stored_range(100),
     "handshakes": handshakes("chrt", "--idle", "0"),
     "handshakes-competing": handshakes(),
     "plugins-put-100": calls("Put", 10, 10, tls=True, flags=[
