@@ -238,8 +238,11 @@ def test_a_single_member_answers_data_loss_for_the_damaged_key_only(single, text
 def test_a_replay_does_not_silently_drop_a_write_that_compared_a_damaged_value(single):
     single.flags = ["--backend-batch-interval", "60s"]
     with single.start().client() as client:
+        # The first commit after a start does not wait for the interval. It must not hold the transaction.
+        client.put(b"/earlier", b"v")
         assert client.txn([compare(KEY, "VALUE", "EQUAL", VALUE)], [put_op(b"/acknowledged")]).succeeded
         single.kill()
+    assert b"/acknowledged" not in database(single).read_bytes()
     flip(database(single))
     status, output = run_to_end(single)
     assert status == 70 and "cannot be replayed" in output, output
