@@ -41,6 +41,17 @@ package struct EventRecords: RandomAccessCollection, Equatable, Sendable {
     }
 }
 
+/// The plugin that has added changes to a revision. They reach from `firstEvent` to the changes of the next plugin.
+package struct EventAuthor: Sendable, Equatable {
+    package let name: String
+    let firstEvent: Int
+
+    package init(name: String, firstEvent: Int) {
+        self.name = name
+        self.firstEvent = firstEvent
+    }
+}
+
 /// All changes of one revision: immutable, encoded once, shared by reference.
 @usableFromInline package final class EventBatch: Sendable {
     package let revision: Int64
@@ -49,13 +60,18 @@ package struct EventRecords: RandomAccessCollection, Equatable, Sendable {
     /// `mvccpb.Event` {1 type, 2 kv} without prev_kv.
     @usableFromInline package let bytes: [UInt8]
     package let events: EventRecords
+    private let authors: [EventAuthor]?
 
-    init(revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords) {
+    init(revision: Int64, reason: EventReason, bytes: [UInt8], events: EventRecords, authors: [EventAuthor]? = nil) {
+        self.authors = authors
         self.revision = revision
         self.reason = reason
         self.bytes = bytes
         self.events = events
     }
+
+    /// The plugin that has added the event at this position. Nil for other events, and for all events from history.
+    package func author(of position: Int) -> String? { authors?.last { $0.firstEvent <= position }?.name }
 
     /// The bytes of an event's key, record or whole field.
     @inlinable package func with<R>(

@@ -31,7 +31,7 @@ enum EventBatchBuilder {
     }
 
     static func build(
-        revision: Int64, reason: EventReason, changes: UnsafeBufferPointer<Change>
+        revision: Int64, reason: EventReason, changes: UnsafeBufferPointer<Change>, authors: [EventAuthor]? = nil
     ) -> EventBatch {
         var total = 0
         for change in changes { total &+= sizes(change, revision).field }
@@ -40,7 +40,7 @@ enum EventBatchBuilder {
             let base = cursor.pointer
             for change in changes { events.append(encode(change, revision, &cursor, base: base)) }
         }
-        return EventBatch(revision: revision, reason: reason, bytes: bytes, events: events)
+        return EventBatch(revision: revision, reason: reason, bytes: bytes, events: events, authors: authors)
     }
 
     private static func encode(

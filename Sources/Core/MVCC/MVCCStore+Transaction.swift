@@ -19,6 +19,9 @@ extension MVCCStore {
         return transaction.nextSub == 0 ? transaction.main &- 1 : transaction.main
     }
 
+    /// The number of changes that the open transaction has made.
+    package var transactionChanges: Int { changes.count }
+
     /// Writes a new version of `key`.
     ///
     /// - Returns: the version that it replaces; nil when the key did not exist.
@@ -152,7 +155,7 @@ extension MVCCStore {
 
     /// Ends the transaction. If it has written something, the revision advances; otherwise returns nil.
     @discardableResult
-    package func commit(reason: EventReason) -> EventBatch? {
+    package func commit(reason: EventReason, authors: [EventAuthor]? = nil) -> EventBatch? {
         guard transaction != nil else { preconditionFailure("commit without begin") }
         let main = transaction?.main ?? 0
         transaction?.session.close()
@@ -160,7 +163,7 @@ extension MVCCStore {
         if changes.isEmpty { return nil }
         publishedRevision.store(main, ordering: .releasing)
         let batch = changes.withUnsafeBufferPointer {
-            EventBatchBuilder.build(revision: main, reason: reason, changes: $0)
+            EventBatchBuilder.build(revision: main, reason: reason, changes: $0, authors: authors)
         }
         // A range delete may have made the array far larger than transactions usually need.
         changes.removeAll(keepingCapacity: changes.capacity <= Self.keptChanges)

@@ -138,7 +138,7 @@ extension Replica {
     /// new command is therefore only proposed when all members have reported that they support it. Once it is in the
     /// log, no older member may participate.
     var newestCommandInUse: UInt8 {
-        if !machine.plugins.isUnused { return Command.Kind.importData.rawValue }
+        if !machine.plugins.isUnused { return max(Command.Kind.importData.rawValue, machine.newestCommand) }
         let known = machine.auth.revision > 1 ? Command.Kind.authenticate.rawValue : Command.Kind.newestKnownToAll
         return max(known, machine.newestCommand)
     }

@@ -12,7 +12,7 @@ extension Replica {
     func report(_ effect: ApplyEffect, of entry: Entry, by waiter: (any ResponseWaiter)?, _ now: UInt64) {
         switch effect {
         case .none, .leaseGranted, .leaseRevoked, .leasesCheckpointed, .clusterVersionChanged,
-            .membershipChanged, .authenticated, .pluginsStored, .imported,
+            .membershipChanged, .authenticated, .pluginsStored, .timerAdvanced, .contention, .imported,
             .usersImported, .importEnded:
             break
         case .pluginsProposed(let activation):

@@ -20,6 +20,12 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
     case dataLoss
     /// A plugin's requirement is not met. `ApplyResult.unmet` says which one.
     case requirementNotMet
+    /// Keys have changed since a plugin read them. `ApplyResult.unmet` has the position of the read. The member that
+    /// proposed the command evaluates the request again.
+    case conflict
+    /// Another command has taken this step of a timer.
+    case timerStepTaken
+    case leaseIsShared
     // The request conflicts with the membership.
     case memberNotFound
     case memberExists
@@ -90,6 +96,9 @@ package enum ApplyError: Error, Equatable, Hashable, Sendable, CaseIterable {
         case .corrupt: "etcdserver: corrupt cluster"
         case .dataLoss: "moonraft: a stored record is damaged; the log of the member names its key"
         case .requirementNotMet: "moonraft: a plugin's requirement is not met"
+        case .conflict: "moonraft: keys have changed since a plugin read them"
+        case .timerStepTaken: "moonraft: this step of the timer has already been taken"
+        case .leaseIsShared: "moonraft: a plugin gave the keys of this lease their lifetime; delete the keys instead"
         case .memberNotFound: "etcdserver: member not found"
         case .memberExists: "etcdserver: member ID already exist"
         case .peerURLExists: "etcdserver: Peer URLs already exists"

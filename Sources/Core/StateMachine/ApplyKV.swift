@@ -13,7 +13,7 @@ extension StateMachine {
         let cost = QuotaCost.put(request)
         try rejectGrowth(cost: cost)
         let fits = fitsQuota(cost: cost)
-        if request.lease != 0 && !lessor.contains(request.lease) { throw .leaseNotFound }
+        if request.lease != 0 && !hasLease(request.lease) { throw .leaseNotFound }
 
         store.begin(reader: reader)
         var response: [UInt8] = []
@@ -42,7 +42,7 @@ extension StateMachine {
     private func finishPut(_ response: [UInt8], _ origin: Command.Origin, _ fits: Bool)
         -> ApplyResult
     {
-        let events = store.commit(reason: reason(for: origin, otherwise: .client))
+        let events = commitWrites(reason: reason(for: origin, otherwise: .client))
         return ApplyResult(
             error: fits ? nil : .noSpace, revision: store.currentRevision,
             body: fits ? response : [], events: events)
@@ -57,7 +57,7 @@ extension StateMachine {
         store.begin(reader: reader)
         var writer = ByteWriter(capacity: 0)
         deleteRange(request, into: &writer)
-        let events = store.commit(reason: reason(for: origin, otherwise: .client))
+        let events = commitWrites(reason: reason(for: origin, otherwise: .client))
         return ApplyResult(revision: store.currentRevision, body: writer.bytes, events: events)
     }
 
@@ -88,7 +88,9 @@ extension StateMachine {
         let oldLease = previous?.lease ?? 0
         if oldLease == lease { return }
         if oldLease != 0 { lessor.detach(key, from: oldLease) }
-        if lease != 0 { lessor.attach(key, to: lease) }
+        if lease == 0 { return }
+        grantIfShared(lease)
+        lessor.attach(key, to: lease)
     }
 
     /// Applies a put to an existing key when its flags refer to the previous key-value pair. Writes `prev_kv`
@@ -120,18 +122,20 @@ extension StateMachine {
 
     /// Deletes a range and detaches its keys from their leases. Writes fields 2 and 3 of DeleteRangeResponse.
     func deleteRange(_ request: DeleteRangeRequestView, into writer: inout ByteWriter) {
-        operations.deletes &+= 1
         var previous = ByteWriter(capacity: 0)
         if request.prevKV {
             rangeForDelete(request, into: &previous)
         }
-        let lessor = self.lessor
-        let deleted = store.deleteRange(key: request.key, rangeEnd: request.rangeEnd) {
-            key, metadata in
+        writer.int64(2, delete(request.key, request.rangeEnd))
+        writer.raw(previous.bytes)
+    }
+
+    /// - Returns: the number of deleted keys.
+    func delete(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> Int64 {
+        operations.deletes &+= 1
+        return store.deleteRange(key: key, rangeEnd: rangeEnd) { [lessor] key, metadata in
             if metadata.lease != 0 { lessor.detach(key, from: metadata.lease) }
         }
-        writer.int64(2, deleted)
-        writer.raw(previous.bytes)
     }
 
     /// Writes the key-value pairs of a range as field 3, `prev_kvs`.

@@ -32,9 +32,11 @@ extension StateMachine {
         try rejectWhenCorrupt()
         guard let lease = lessor.lease(id) else { throw .leaseNotFound }
         let expired = origin == .core
+        // Its keys belong to many clients, and none of them has asked for it.
+        if lease.isShared && !expired { throw .leaseIsShared }
         let keys = lease.sortedKeys
         var events: EventBatch?
-        if !keys.isEmpty {
+        if !keys.isEmpty || openAdditions != nil {
             store.begin(reader: reader)
             for key in keys {
                 key.withUnsafeBytes { bytes in
@@ -43,7 +45,7 @@ extension StateMachine {
                     ) { _, _ in }
                 }
             }
-            events = store.commit(reason: expired ? .leaseExpired : .leaseRevoked)
+            events = commitWrites(reason: expired ? .leaseExpired : .leaseRevoked)
             operations.deletes &+= UInt64(keys.count)
         }
         lessor.remove(id)

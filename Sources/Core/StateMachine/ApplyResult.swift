@@ -18,7 +18,10 @@ package struct ApplyResult: Sendable {
     /// The changes to keys; nil when the revision did not advance.
     package var events: EventBatch?
     /// Any other change, for the event bus and the log.
-    package var effect: ApplyEffect { details?.effect ?? ApplyEffect.none }
+    package var effect: ApplyEffect {
+        get { details?.effect ?? ApplyEffect.none }
+        set { details = Details(unmet: unmet, body: body, effect: newValue) }
+    }
 
     /// Nil for a plain put. A result is copied several times on its way to the client, and each copy counts every
     /// reference in it.
@@ -76,6 +79,9 @@ package enum ApplyEffect: Equatable, Sendable {
     indirect case pluginsProposed(PluginActivation)
     /// An activation has ended. Unless it has a failure reason, its set is active for all entries that follow.
     indirect case pluginsDecided(PluginActivation)
+    /// A timer of a plugin has taken a step.
+    case timerAdvanced
+    indirect case contention(Contention)
     /// A user has logged in. All members accept the token from now on.
     indirect case authenticated(user: AuthName, token: String)
 }

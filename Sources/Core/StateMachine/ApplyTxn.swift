@@ -38,7 +38,7 @@ extension StateMachine {
         var writer = ByteWriter(capacity: 0)
         var rest = path[...]
         carryOut(request, &rest, into: &writer)
-        let events = store.commit(reason: reason(for: origin, otherwise: .transaction))
+        let events = commitWrites(reason: reason(for: origin, otherwise: .transaction))
         if writer.count > configuration.maximumResponseBytes {
             // The writes have happened; only the response is dropped.
             return ApplyResult(
@@ -77,7 +77,7 @@ extension StateMachine {
         return found ? result : Comparison.holdsForNothing(compare)
     }
 
-    private func holds(_ compare: CompareView, _ metadata: KeyMetadata) -> Bool {
+    func holds(_ compare: CompareView, _ metadata: KeyMetadata) -> Bool {
         if compare.target != CompareTarget.value { return Comparison.holds(compare, metadata) }
         return keyValue(of: metadata).map { Comparison.holds(compare, $0) } ?? false
     }
@@ -111,7 +111,7 @@ extension StateMachine {
     }
 
     private func checkPut(_ request: PutRequestView, _ check: PathCheck) throws(ApplyError) {
-        if request.lease != 0 && !lessor.contains(request.lease) { throw .leaseNotFound }
+        if request.lease != 0 && !hasLease(request.lease) { throw .leaseNotFound }
         guard request.ignoreValue || request.ignoreLease else { return }
         guard let previous = store.metadata(inTransaction: request.key) else { throw .keyNotFound }
         if request.ignoreValue, keyValue(of: previous) == nil { throw .dataLoss }

@@ -4,12 +4,13 @@
 //   byte 1   kind (`Command.Kind`)
 //   byte 2   origin (`Command.Origin`)
 //   byte 3   flags: bit 0 says that a tag follows, bit 1 that a caller follows, bit 2 that requirements follow, bit 3
-//            that the id of an activation follows, the others are 0
+//            that the id of an activation follows, bit 4 that additions follow, the others are 0
 //   then     with bit 0: 16 bytes that the state machine ignores (Replica/Peers/EntryTag.swift)
 //   then     with bit 3: 8 bytes little endian: the activation whose plugins evaluated the request
 //            (Plugins/PluginState.swift); without it, 0
 //   then     with bit 1: the caller (Auth/Caller.swift)
 //   then     with bit 2: a varint with their length, and the requirements (Requirements/Requirement.swift)
+//   then     with bit 4: a varint with their length, and the additions of plugins (Additions/Additions.swift)
 //   then     the body: one protobuf message, or the bytes of a string
 //
 //   kind  body
@@ -48,6 +49,7 @@
 //   29    {1 activation, 2 absent*, 3 member, 4 rejection}: the leader ends an activation
 //   30    data imported from etcd (Import/ImportStep.swift)
 //   31    no command. A member that knows this number reads databases with checksums, and takes part in repairs
+//   32    no command. A member that knows this number knows additions
 //
 // The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -69,6 +71,8 @@ package enum Command {
     /// Set in byte 3 when the id of an activation follows the header and the tag.
     package static let activationFlag: UInt8 = 8
     package static let activationSize = 8
+    /// Set in byte 3 when additions precede the body.
+    package static let additionsFlag: UInt8 = 16
 
     /// The kinds of commands.
     package enum Kind: UInt8, CaseIterable, Sendable {
@@ -106,8 +110,10 @@ package enum Command {
         package static let requirements: UInt8 = 24
         /// Represents checksums in the database, comparisons of running hashes, and repairs. No command has this number.
         package static let repairs: UInt8 = 31
+        /// Represents what plugins add to commands. No command has this number.
+        package static let additions: UInt8 = 32
         /// The number of the newest command that this version supports. Members report it to each other.
-        package static var newest: UInt8 { repairs }
+        package static var newest: UInt8 { additions }
         /// The newest command that all compatible versions support.
         package static var newestKnownToAll: UInt8 { memberURLs.rawValue }
     }
@@ -157,6 +163,8 @@ package enum Command {
         package var caller: UnsafeRawBufferPointer
         /// Encoded requirements; empty when there are none.
         package var requirements: UnsafeRawBufferPointer
+        /// Encoded ``Additions``; empty when there are none.
+        package var additions: UnsafeRawBufferPointer
         package var body: UnsafeRawBufferPointer
     }
 
@@ -172,51 +180,60 @@ package enum Command {
         if flags == 0 {
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
             return Parts(
-                kind: kind, origin: origin, caller: nothing, requirements: nothing,
+                kind: kind, origin: origin, caller: nothing, requirements: nothing, additions: nothing,
                 body: UnsafeRawBufferPointer(rebasing: entry[headerSize...]))
         }
         let afterTag = flags & tagFlag == 0 ? headerSize : headerSize + tagSize
         let start = flags & activationFlag == 0 ? afterTag : afterTag + activationSize
-        guard flags & ~(tagFlag | callerFlag | requirementsFlag | activationFlag) == 0, entry.count >= start else {
-            throw .unknownCommand
-        }
+        let knownFlags = tagFlag | callerFlag | requirementsFlag | activationFlag | additionsFlag
+        guard flags & ~knownFlags == 0, entry.count >= start else { throw .unknownCommand }
         let rest = UnsafeRawBufferPointer(rebasing: entry[start...])
         let size = flags & callerFlag == 0 ? 0 : try Caller.size(in: rest)
         let caller = UnsafeRawBufferPointer(rebasing: rest[..<size])
-        let last = UnsafeRawBufferPointer(rebasing: rest[size...])
-        let requirements =
-            flags & requirementsFlag == 0 ? UnsafeRawBufferPointer(rebasing: last[..<0]) : try block(in: last)
-        let end = flags & requirementsFlag == 0 ? 0 : varintSize(UInt64(requirements.count)) + requirements.count
+        var body = UnsafeRawBufferPointer(rebasing: rest[size...])
+        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        let requirements = flags & requirementsFlag == 0 ? nothing : try takeBlock(from: &body)
+        let additions = flags & additionsFlag == 0 ? nothing : try takeBlock(from: &body)
         var parts = Parts(
-            kind: kind, origin: origin, caller: caller, requirements: requirements,
-            body: UnsafeRawBufferPointer(rebasing: last[end...]))
+            kind: kind, origin: origin, caller: caller, requirements: requirements, additions: additions, body: body)
         if start > afterTag {
             parts.activation = UInt64(littleEndian: entry.loadUnaligned(fromByteOffset: afterTag, as: UInt64.self))
         }
         return parts
     }
 
-    /// The bytes that follow their length.
+    /// Removes a length and that many bytes from the start of `bytes`, and returns the latter.
     ///
     /// - Throws: `unknownCommand` when they are incomplete.
-    static func block(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> UnsafeRawBufferPointer {
+    private static func takeBlock(from bytes: inout UnsafeRawBufferPointer) throws(ApplyError) -> UnsafeRawBufferPointer
+    {
         var reader = ProtoReader(bytes)
         guard let block = try? reader.slice(ProtoTag(field: 0, wireType: 2)) else { throw .unknownCommand }
+        bytes = UnsafeRawBufferPointer(rebasing: bytes[(varintSize(UInt64(block.count)) + block.count)...])
         return block
     }
 
-    /// Adds requirements to an entry that has neither a tag nor requirements.
+    /// Adds requirements to an entry that has no tag, requirements or additions.
     package static func requiring(_ requirements: [UInt8], for entry: [UInt8]) -> [UInt8] {
+        inserting(requirements, requirementsFlag, into: entry)
+    }
+
+    /// Adds encoded ``Additions`` to an entry that has neither a tag nor additions.
+    package static func adding(_ additions: [UInt8], to entry: [UInt8]) -> [UInt8] {
+        inserting(additions, additionsFlag, into: entry)
+    }
+
+    private static func inserting(_ block: [UInt8], _ flag: UInt8, into entry: [UInt8]) -> [UInt8] {
         let body = entry.withUnsafeBytes { bytes in (try? parse(bytes))?.body.count }
-        guard let body, entry[3] & (tagFlag | requirementsFlag) == 0 else {
-            preconditionFailure("requirements for an entry with flags \(entry.dropFirst(3).first ?? 0)")
+        guard let body, entry[3] & (tagFlag | additionsFlag | flag) == 0 else {
+            preconditionFailure("a block with flag \(flag) for an entry with flags \(entry.dropFirst(3).first ?? 0)")
         }
-        var writer = ByteWriter(capacity: entry.count + requirements.count + 5)
+        var writer = ByteWriter(capacity: entry.count + block.count + 5)
         writer.bytes.append(contentsOf: entry[..<(entry.count - body)])
-        writer.varint(UInt64(requirements.count))
-        writer.raw(requirements)
+        writer.varint(UInt64(block.count))
+        writer.raw(block)
         writer.bytes.append(contentsOf: entry[(entry.count - body)...])
-        writer.bytes[3] |= requirementsFlag
+        writer.bytes[3] |= flag
         return writer.bytes
     }
 
@@ -251,6 +268,7 @@ package enum Command {
     /// The command version that a member must support to apply an entry, as a number of `Kind.newest`.
     package static func knowledge(for entry: [UInt8]) -> UInt8 {
         guard entry.count >= headerSize else { return 0 }
+        if entry[3] & additionsFlag != 0 { return Kind.additions }
         return entry[3] & requirementsFlag == 0 ? entry[1] : max(entry[1], Kind.requirements)
     }
 

@@ -41,7 +41,7 @@ extension ProtoReader {
 
 extension ByteWriter {
     /// The message that `write` produces.
-    static func encode(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
+    package static func encode(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
         var writer = ByteWriter()
         write(&writer)
         return writer.bytes

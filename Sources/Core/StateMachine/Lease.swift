@@ -9,6 +9,8 @@ final class Lease {
     let ttlSeconds: Int64
     /// The user to whom it was granted; empty if it was granted while authentication was off.
     private(set) var owner: AuthName
+    /// Whether plugins have made it for keys with a lifetime (``SharedLease``).
+    let isShared: Bool
     /// Ascends with every lease that this member adds. Leases with the same expiry are listed in this order.
     let serial: UInt64
     /// The remaining time at the last checkpoint, in seconds. 0 means that there is no checkpoint: the lease may
@@ -37,9 +39,10 @@ final class Lease {
     var isCheckpointPending = false
 
     init(
-        id: Int64, ttlSeconds: Int64, owner: AuthName, serial: UInt64, remainingSeconds: Int64 = 0,
-        checkpointedAt: Int64 = 0
+        id: Int64, ttlSeconds: Int64, owner: AuthName, isShared: Bool = false, serial: UInt64,
+        remainingSeconds: Int64 = 0, checkpointedAt: Int64 = 0
     ) {
+        self.isShared = isShared
         self.id = id
         self.ttlSeconds = ttlSeconds
         self.owner = owner
@@ -56,9 +59,9 @@ final class Lease {
         keys.map(\.bytes).sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// The value in bucket `lease`: leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL}, `checkpointedAt` as field 4 and
-    /// `owner` as field 5. A checkpoint always has field 4, also when it is 0. Version 0.2 writes checkpoints without
-    /// it.
+    /// The value in bucket `lease`: leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL}, `checkpointedAt` as field 4,
+    /// `owner` as field 5 and `isShared` as field 6. A checkpoint always has field 4, also when it is 0. Version 0.2
+    /// writes checkpoints without it.
     var record: [UInt8] {
         var writer = ByteWriter(capacity: 32)
         writer.int64(1, id)
@@ -69,6 +72,7 @@ final class Lease {
             writer.varint(UInt64(bitPattern: checkpointedAt))
         }
         writer.string(5, owner.text)
+        writer.bool(6, isShared)
         return writer.bytes
     }
 }
@@ -81,6 +85,7 @@ struct LeaseRecord {
     /// Nil when the field is absent.
     var checkpointedAt: Int64?
     var owner: AuthName = ""
+    var isShared = false
 
     /// - Throws: `malformed` also for id 0.
     init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
@@ -91,6 +96,7 @@ struct LeaseRecord {
             case 3: remainingSeconds = try reader.int64(tag)
             case 4: checkpointedAt = try reader.int64(tag)
             case 5: owner = AuthName(try reader.text(tag))
+            case 6: isShared = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }

@@ -15,6 +15,8 @@ extension Lessor {
         guard isPrimary else { return .notLeader }
         guard let lease = lease(id) else { return .notFound }
         if lease.revocationWeight > 0 { return .expired }
+        // No client may extend the lifetime that a plugin has set.
+        if lease.isShared { return .renewed(ttlSeconds: max(1, lease.expiry.milliseconds(since: now) / 1000)) }
         if lease.remainingSeconds > 0 || lease.isCheckpointPending {
             return .checkpointFirst(Command.leaseCheckpoint([(id: id, remainingSeconds: 0)]))
         }

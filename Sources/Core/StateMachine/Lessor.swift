@@ -65,12 +65,14 @@ final class Lessor {
 
     /// - Returns: the granted TTL.
     /// - Throws: `leaseNotFound` for id 0, as in etcd; `leaseTTLTooLarge`; `leaseExists`.
-    func grant(id: Int64, ttlSeconds: Int64, owner: AuthName = "", now: LeaseTime) throws(ApplyError) -> Int64 {
+    func grant(id: Int64, ttlSeconds: Int64, owner: AuthName = "", isShared: Bool = false, now: LeaseTime)
+        throws(ApplyError) -> Int64
+    {
         if id == 0 { throw .leaseNotFound }
         if ttlSeconds > configuration.maximumLeaseTTLSeconds { throw .leaseTTLTooLarge }
         if leases[id] != nil { throw .leaseExists }
         let ttl = max(ttlSeconds, configuration.minimumLeaseTTLSeconds)
-        let lease = Lease(id: id, ttlSeconds: ttl, owner: owner, serial: nextSerial())
+        let lease = Lease(id: id, ttlSeconds: ttl, owner: owner, isShared: isShared, serial: nextSerial())
         leases[id] = lease
         changed.insert(id)
         if isPrimary { start(lease, now: now, extendMilliseconds: 0) }
@@ -129,7 +131,7 @@ final class Lessor {
             max(record.ttlSeconds, configuration.minimumLeaseTTLSeconds),
             configuration.maximumLeaseTTLSeconds)
         leases[record.id] = Lease(
-            id: record.id, ttlSeconds: ttl, owner: record.owner, serial: nextSerial(),
+            id: record.id, ttlSeconds: ttl, owner: record.owner, isShared: record.isShared, serial: nextSerial(),
             remainingSeconds: min(max(record.remainingSeconds, 0), ttl),
             checkpointedAt: min(max(record.checkpointedAt ?? clock, 0), clock))
         if record.remainingSeconds > 0, record.checkpointedAt == nil { changed.insert(record.id) }

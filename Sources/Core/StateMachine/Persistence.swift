@@ -110,6 +110,10 @@ extension StateMachine {
                 BucketChange(bucket: .meta, key: [UInt8](StateKey.importing.utf8), value: importing?.stored))
             persistence.frozenImport = importing
         }
+        if timers != persistence.frozenTimers {
+            changes.append(meta(StateKey.timers, timers.stored))
+            persistence.frozenTimers = timers
+        }
         if store.compactRevision >= 0 {
             changes.append(
                 meta(

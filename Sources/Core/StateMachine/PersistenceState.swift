@@ -9,6 +9,7 @@ struct PersistenceState {
     var frozenAuth = AuthState()
     /// The cluster's plugins as the last commit wrote them.
     var frozenPlugins = PluginState()
+    var frozenTimers = TimerTable()
     var deletedRevisions: [Revision] = []
     var frozenIndex: UInt64 = 0
     var frozenConfState: [UInt8] = []

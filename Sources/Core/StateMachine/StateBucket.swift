@@ -12,8 +12,10 @@
 //   meta             newestCommand                    1 byte: what a member must know to apply the log (Command.swift);
 //                                                     absent while every release does
 //   meta             import                           24 bytes (Import/ImportState.swift); only during an import
+//   meta             timers                           Additions/TimerState.swift; absent until a timer has run
 //   lease            8 bytes big endian: lease id     leasepb.Lease {1 ID, 2 TTL, 3 RemainingTTL} in seconds, and
-//                                                     4 the lease clock at the last checkpoint, 5 the owner
+//                                                     4 the lease clock at the last checkpoint, 5 the owner,
+//                                                     6 whether it is shared
 //   alarm            etcdserverpb.AlarmMember         empty
 //   auth             authEnabled                      1 byte: 1 while authentication is on
 //   auth             authRevision                     8 bytes big endian
@@ -57,6 +59,7 @@ package enum StateKey {
     /// `lease` refers to it.
     package static let leaseClock = "leaseClock"
     package static let newestCommand = "newestCommand"
+    package static let timers = "timers"
     /// The state of a migration from etcd.
     package static let importing = "import"
     package static let importedFrom = "importedFrom"

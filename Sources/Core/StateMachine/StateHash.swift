@@ -46,6 +46,7 @@ extension StateMachine {
         writer.uint64(15, UInt64(newestCommand))
         if let importing { writer.message(16, importing.stored) }
         writer.uint64(17, importedFrom)
+        writer.data(18, timers.stored)
         return Self.fold(writer.bytes)
     }
 

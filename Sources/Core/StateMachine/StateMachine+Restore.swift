@@ -25,6 +25,7 @@ extension StateMachine {
         clusterVersion = nil
         auth = AuthState()
         plugins = PluginState()
+        timers = TimerTable()
         newestCommand = 0
         appliedIndex = 0
         appliedTerm = 0
@@ -68,6 +69,9 @@ extension StateMachine {
             case StateKey.newestCommand:
                 guard value.count == 1 else { return false }
                 newestCommand = value[0]
+            case StateKey.timers:
+                guard let table = try? TimerTable(stored: value) else { return false }
+                (timers, persistence.frozenTimers) = (table, table)
             case StateKey.importing:
                 guard let state = ImportState(stored: value) else { return false }
                 importing = state

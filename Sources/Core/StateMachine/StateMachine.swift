@@ -33,6 +33,10 @@ package final class StateMachine {
     package let appliedAuth = AppliedAuth()
     /// The plugins that all members share.
     package internal(set) var plugins = PluginState()
+    /// How far the timers of plugins have come.
+    package internal(set) var timers = TimerTable()
+    /// Set while a command with additions is carried out.
+    var openAdditions: OpenAdditions?
 
     /// Nil unless data is being imported from etcd.
     package internal(set) var importing: ImportState?
@@ -113,19 +117,12 @@ package final class StateMachine {
         if command.activation != plugins.activation { try checkActivation(command) }
         if importing != nil, command.kind.isStoppedByImport { throw .importing }
         let requester = try admit(command)
+        if !command.additions.isEmpty { return try applyWithAdditions(command, requester, now) }
         if command.requirements.isEmpty { return try carryOut(command, requester, now) }
-        newestCommand = max(newestCommand, Command.Kind.requirements)
-        let (unmet, forbids) = try evaluate(command.requirements, of: command.kind, command.body)
-        if hasReadDamage { throw .dataLoss }
-        if forbids {
-            return ApplyResult(error: .requirementNotMet, unmet: unmet, revision: store.currentRevision)
-        }
-        var result = try carryOut(command, requester, now)
-        result.unmet = unmet
-        return result
+        return try applyIfRequirementsHold(command, nil, requester, now)
     }
 
-    private func carryOut(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime) throws(ApplyError)
+    func carryOut(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime) throws(ApplyError)
         -> ApplyResult
     {
         switch command.kind {

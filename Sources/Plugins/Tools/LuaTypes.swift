@@ -64,7 +64,7 @@ package enum LuaTypes {
         ---@field user string?
         ---@field roles string[]
         ---@field peer string?
-        ---@field source "none"|"plugin"
+        ---@field source "none"|"plugin"|"core"|"timer"
 
         """
 
@@ -97,6 +97,8 @@ package enum LuaTypes {
             ---@field target string?
             ---@field result string?
             ---@field number integer?
+            ---@field ttl integer?
+            ---@field author string?
 
             """,
         "id": identityFields,
@@ -167,6 +169,8 @@ package enum LuaTypes {
         ---@field on_event? fun(batch: moonraft.event[]): boolean?, string?
         ---@field metrics_collect? fun()
         ---@field health? fun(): boolean?, string?
+        ---@field procedures? table<string, fun(args: any, id: moonraft.id): any, string?, moonraft.code?>
+        ---@field timers? table<string, fun(run: {time: number, step: integer, cursor: string?}): string?>
 
         ---@alias moonraft.code \(names(RPCCode.ofAdmissionHooks.map(\.luaName)))
         ---@alias moonraft.rpc \(names(RPCKind.allCases.map { "\($0.name)" }))
@@ -190,7 +194,7 @@ package enum LuaTypes {
         ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
         ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}
         ---@alias moonraft.decision {id: string, version: string, hook: string, verdict: string, text: string, us: integer}
-        ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, fields: table?}
+        ---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, author: string?, fields: table?}
 
         ---@class moonraft.keys
 
@@ -225,6 +229,10 @@ package enum LuaTypes {
         ---@field sink fun(self: self, path: string): string[]
         ---@field fail_sink fun(self: self, path: string, text: string?)
         ---@field logs fun(self: self): {level: string, message: string, fields: table<string, string>}[]
+        ---@field write fun(self: self, req: table, id: table?): table
+        ---@field call fun(self: self, name: string, args: any, id: table?): table
+        ---@field timer fun(self: self, name: string): table
+        ---@field kv_get fun(self: self, key: string): string?
         ---@field kv_put fun(self: self, key: string, value: string, lease: integer?)
         ---@field kv_delete fun(self: self, key: string)
         ---@field advance fun(self: self, seconds: number)

@@ -67,6 +67,8 @@ struct AuthModel {
 
     /// Takes the next command of the log.
     mutating func evaluate(_ kind: Operation.Kind, by caller: Caller?) -> Expectation {
+        // These entries have the origin `plugin`, and no user.
+        if case .script = kind { return .allowed }
         if isEnabled {
             guard let caller, let user = users[caller.user] else { return .denied }
             if caller.revision < user.since { return .ended }
@@ -87,7 +89,7 @@ struct AuthModel {
         case .grant: return .allowed
         case .revoke: return .unknown
         case .compact, .users, .plugins: return .denied
-        case .keepAlive, .timeToLive, .read, .members, .change, .transfer: return .allowed
+        case .keepAlive, .timeToLive, .read, .members, .change, .transfer, .script: return .allowed
         }
     }
 

@@ -28,6 +28,7 @@ extension Checker {
         {
             checkLimit(operation, key, limit, result)
         }
+        if case .script(let write) = operation.kind { check(write, result) }
         if let error = result.error { return rejected(operation, error) }
         // A write must get a higher revision than everything that was known when it was requested.
         let isChange = result.events != nil
@@ -80,6 +81,35 @@ extension Checker {
                 + "after revision \(before)")
     }
 
+    /// Checks that a script's entry fails exactly when the state before it is not the one that the script has seen.
+    private func check(_ write: ScriptWrite, _ result: ApplyResult) {
+        guard result.error != .pluginsChanged else { return }
+        let before = result.error == nil ? result.revision - 1 : result.revision
+        let (key, seen): ([UInt8], Int64) =
+            switch write {
+            case .count(let value, _): (ScriptWrite.counter, value)
+            case .tick(let sequence): (ScriptWrite.ticks, Int64(sequence) - 1)
+            }
+        let found = history.version(of: key, at: before)?.version ?? 0
+        require(
+            (found == seen) == (result.error == nil) && (result.error == nil) == (result.events != nil),
+            "a script has seen \(seen) in \(text(key)), which is \(found): \(String(describing: result.error))")
+    }
+
+    /// Checks the keys of scripts at a revision, whether or not a client learns of its entry.
+    private func checkScriptKeys(at revision: Int64) {
+        let (counter, ticks) = (history.version(of: ScriptWrite.counter, at: revision), history.version(of: ScriptWrite.ticks, at: revision))
+        for version in [counter, ticks].compactMap(\.self) {
+            require(
+                version.value == ScriptWrite.text(version.version),
+                "version \(version.version) of a script's key is \(text(version.value)) at revision \(revision)")
+        }
+        require(
+            history.version(of: ScriptWrite.mirror, at: revision) == counter
+                && history.version(of: ScriptWrite.never, at: revision) == nil,
+            "the added writes do not match their operations at revision \(revision)")
+    }
+
     private func rejected(_ operation: Operation, _ error: ApplyError) {
         let isPossible: Bool
         switch (operation.kind, error) {
@@ -90,7 +120,7 @@ extension Checker {
         // These rejections were checked when the commands were applied.
         case (.add, .requirementNotMet), (_, .permissionDenied), (_, .userNameEmpty), (_, .sessionEnded), (.users, _):
             isPossible = true
-        case (_, .pluginsChanged), (.plugins, _): isPossible = true
+        case (_, .pluginsChanged), (.plugins, _), (.script, .conflict), (.script, .timerStepTaken): isPossible = true
         case (.compact, .compacted), (.compact, .futureRevision): isPossible = true
         default: isPossible = false
         }
@@ -202,5 +232,6 @@ extension Checker {
             batch.revision == last + 1,
             "member \(member) publishes revision \(batch.revision) after \(last)")
         if let problem = history.note(batch) { fail("member \(member): \(problem)") }
+        checkScriptKeys(at: batch.revision)
     }
 }

@@ -21,6 +21,7 @@ struct Operation {
         case compact(revision: Int64)
         case users(UserChange)
         case plugins(PluginRequest)
+        case script(ScriptWrite)
         case keepAlive(lease: Int64)
         case timeToLive(lease: Int64)
         /// Reads one key, or all keys if `key` is nil.
@@ -62,6 +63,7 @@ extension Operation.Kind {
         case .compact: "COMPACT"
         case .users: "USERS"
         case .plugins: "PLUGINS"
+        case .script: "SCRIPT"
         case .change: "CHANGE"
         case .keepAlive: "keepAlive"
         case .timeToLive: "timeToLive"
@@ -74,7 +76,7 @@ extension Operation.Kind {
     /// Whether plugins must have evaluated the request when it is applied.
     var isEvaluatedByPlugins: Bool {
         switch self {
-        case .put, .add, .delete, .swap, .grant, .revoke, .compact: true
+        case .put, .add, .delete, .swap, .grant, .revoke, .compact, .script: true
         default: false
         }
     }
@@ -109,6 +111,8 @@ extension Operation.Kind {
             return OperationMark.append(number, to: change.command)
         case .plugins(let request):
             return OperationMark.append(number, to: request.command)
+        case .script(let write):
+            return OperationMark.append(number, to: write.command)
         case .keepAlive, .timeToLive, .read, .members, .change, .transfer:
             return nil
         }

@@ -45,6 +45,7 @@ extension Simulation {
         schedule(.operatorTurn, after: second)
         schedule(.compareStates, after: second)
         if usesUsers { schedule(.administratorTurn, after: 0) }
+        if usesScripts { schedule(.scriptTurn, after: 0) }
         if usesPlugins {
             schedule(.pluginTurn, after: 0)
             schedule(.voteTurn, after: 0)

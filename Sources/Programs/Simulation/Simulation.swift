@@ -33,6 +33,8 @@ enum SimulationEvent {
     case pluginTurn
     /// The members vote on an activation of plugins.
     case voteTurn
+    /// Members run scripts that write.
+    case scriptTurn
     case fault
     case endFault(FaultEnd)
     case compareStates
@@ -68,12 +70,15 @@ package final class Simulation {
     var faultRandom: SimulationRandom
     var authRandom: SimulationRandom
     var pluginRandom: SimulationRandom
+    var scriptRandom: SimulationRandom
     /// Whether there are users and roles in this run.
     let usesUsers: Bool
     /// Whether the cluster has plugins in this run.
     let usesPlugins: Bool
     /// Whether some commands have requirements.
     var usesRequirements: Bool { seed % 4 == 3 }
+    /// Whether scripts add writes, and timers run.
+    var usesScripts: Bool { seed % 4 == 2 }
     /// How many changes of users and roles the administrator has asked for.
     var changesMade = 0
 
@@ -106,6 +111,7 @@ package final class Simulation {
         faultRandom = random.fork()
         authRandom = random.fork()
         pluginRandom = random.fork()
+        scriptRandom = random.fork()
         usesUsers = authRandom.chance(500)
         usesPlugins = pluginRandom.chance(500)
         trace = Trace(isOn: isTraced)
@@ -161,6 +167,7 @@ package final class Simulation {
         case .administratorTurn: administratorTurn()
         case .pluginTurn: pluginTurn()
         case .voteTurn: voteTurn()
+        case .scriptTurn: scriptTurn()
         case .fault: nextFault()
         case .endFault(let end): endFault(end)
         case .compareStates: compareStates()

@@ -58,7 +58,7 @@ extension Simulation {
         case .read(_, let isSerializable, _):
             guard isSerializable else { return post(.read(waiter), to: member) }
             if let process = member.process, !process.isPaused { serve(operation, member, process) }
-        case .put, .add, .delete, .swap, .grant, .revoke, .compact, .users, .plugins: break
+        case .put, .add, .delete, .swap, .grant, .revoke, .compact, .users, .plugins, .script: break
         }
     }
 
@@ -139,6 +139,7 @@ extension Simulation {
             checker.acknowledged(operation, result, index: index, term: term)
             noteLeases(operation, result)
             trace.write(now, "#\(number) applied at \(index), revision \(result.revision)")
+            if result.error == .conflict, !isQuiet, scriptRandom.chance(700) { count(on: member) }
         case .readReady(let term):
             checker.confirmed(operation, term: term, applied: process.replica.machine.appliedIndex)
             return serve(operation, member, process)

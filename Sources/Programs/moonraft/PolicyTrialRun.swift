@@ -128,6 +128,7 @@ struct PolicyTrialRun {
         }
         if isScan {
             view.forEachKey(by: options.identity) { ask(trial, $0) }
+            for step in trial.timerSteps { ask(trial, step) }
         } else {
             history.forEachRequest(by: options.identity) { ask(trial, $0) }
         }

@@ -16,6 +16,7 @@ final class APILoop {
     private let auth: AuthService
     private let election: ElectionService
     private let plugins: PluginService
+    private let timers: TimerService?
     private let console: ConsoleFeed?
 
     /// - Parameter console: nil while the console is switched off.
@@ -37,6 +38,7 @@ final class APILoop {
         auth = AuthService(path, passwords)
         election = ElectionService(queues)
         plugins = PluginService(context, admin)
+        timers = context.loop.index == 0 ? gate.map { [path] in TimerService(path, $0) } : nil
         context.loop.availability = { [status = context.status] in
             ServerLoop.Availability(
                 isAvailable: !status.isRepairing.load(ordering: .relaxed),
@@ -53,6 +55,12 @@ final class APILoop {
         return LoopServices(routes: routes) { request, loop, responder in
             http.handle(request, loop, responder)
         }
+    }
+
+    /// Ends the requests that wait, so their audit records are written before the plugins stop.
+    func stopWaiting() {
+        context.stopWaitingForSpace()
+        path.gate?.conflicts.check()
     }
 
     private func kind(_ method: Method) -> MethodKind {
@@ -114,6 +122,7 @@ final class APILoop {
         case .pluginGetPiece: path.administrative(plugins.getPiece)
         case .pluginStatus: path.administrative(plugins.status)
         case .pluginReload: path.administrative(auditsItself: plugins.canReload, plugins.reload)
+        case .call: path.unary(ProcedureService.call)
         case .importData: path.unary(Migration.step)
         case .consoleFigures, .consoleActivity:
             path.handled { [path, console] _ in ConsoleCall(path, console, method) }

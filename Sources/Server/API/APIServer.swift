@@ -131,7 +131,7 @@ package final class APIServer: Sendable {
         try rpc.drainAndClose()
         for loop in rpc.loops {
             try loop.eventLoop.submit { [loops] in
-                loop.batch { loops.all.first { $0.context.loop === loop }?.context.stopWaitingForSpace() }
+                loop.batch { loops.all.first { $0.context.loop === loop }?.stopWaiting() }
             }.wait()
         }
         console?.stop()

@@ -86,6 +86,7 @@ package final class Node: Sendable {
             let status = NodeStatus()
             status.publish(opened.machine.auth)
             status.plugins.withLock { $0 = opened.machine.plugins }
+            status.timers.withLock { $0 = opened.machine.timers }
             tokens = SessionTokens(lifetimeNanoseconds: options.tokenLifetimeNanoseconds)
             let mailbox = Mailbox<ReplicaInput>(capacity: options.mailboxCapacity)
             let bus = bus

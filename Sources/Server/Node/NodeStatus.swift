@@ -94,6 +94,9 @@ import Synchronization
     package let isPublished = Atomic<Bool>(false)
     /// The plugins that all members share, at least as new as every response that this member has given.
     package let plugins = Mutex(PluginState())
+    /// The timers of plugins, just as new.
+    package let timers = Mutex(TimerTable())
+    package let claims = KeyClaims()
 
     package init() {}
 

@@ -248,6 +248,7 @@ final class ReplicaDriver {
         parts.tokens.removeAll()
         publishAuth()
         publishPlugins()
+        publishTimers()
         events.append(.auth(revision: replica.machine.auth.revision))
     }
 
@@ -282,6 +283,8 @@ final class ReplicaDriver {
             events.append(.auth(revision: replica.machine.auth.revision))
             isAuthOutdated = true
         case .pluginsStored, .pluginsProposed, .pluginsDecided: arePluginsOutdated = true
+        case .timerAdvanced: publishTimers()
+        case .contention(let contention): parts.status.claims.note(contention, index: applied.index)
         case .authenticated(let user, let token): parts.tokens.add(token, user: user)
         case .memberUpdated(let id):
             events.append(.membership(MembershipEvent(kind: .updated, memberID: id)))
@@ -312,6 +315,8 @@ final class ReplicaDriver {
         parts.status.plugins.withLock { $0 = plugins }
         arePluginsOutdated = false
     }
+
+    private func publishTimers() { parts.status.timers.withLock { $0 = replica.machine.timers } }
 
     private func publishAlarms() {
         var bits: UInt8 = 0

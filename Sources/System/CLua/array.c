@@ -4,6 +4,8 @@
 const char key_array = 0;
 
 int array_is_marked(lua_State *L, int index) {
+    // Every encoder asks this before it writes a table without items.
+    pending_check(L, index);
     if (!lua_getmetatable(L, index)) return 0;
     lua_rawgetp(L, LUA_REGISTRYINDEX, &key_array);
     int marked = lua_rawequal(L, -1, -2);

@@ -12,6 +12,7 @@ void vm_begin(moonraft_vm *vm, int phase, moonraft_budget budget) {
     vm->pending = 0;
     vm->rejections = 0;
     vm->depth = 0;
+    vm->has_pending_pair = 0;
     vm->limit = budget.instructions;
     vm->start = moonraft_monotonic_nanoseconds();
     vm->deadline = vm->start + budget.nanoseconds;
@@ -82,7 +83,7 @@ int32_t vm_protected_call(moonraft_vm *vm, lua_CFunction function, vm_request *r
 
 static const char *const phase_names[MOONRAFT_PHASES] = {
     "load", "init", "shutdown", "authn", "authz", "admit_mutate", "admit_validate",
-    "audit", "on_event", "metrics_collect", "health", "test",
+    "audit", "on_event", "metrics_collect", "health", "procedure", "timer", "test",
 };
 
 static int load_entry(lua_State *L) {
@@ -112,6 +113,7 @@ static int load_entry(lua_State *L) {
         lua_settop(L, table + 1);
     }
     lua_settop(L, table);
+    scripts_keep(L, table);
     return 1;
 }
 
@@ -169,6 +171,26 @@ int32_t moonraft_vm_hook_name(const moonraft_vm *vm, int32_t index, const char *
     if (index < 0 || index >= vm->hook_name_count) return 0;
     *name = vm->hook_names[index];
     return 1;
+}
+
+static int script_names(lua_State *L) {
+    moonraft_vm *vm = vm_of(L);
+    lua_newtable(L);
+    scripts_push(L, vm->phase);
+    lua_Integer count = 0;
+    for (lua_pushnil(L); lua_next(L, 3); lua_settop(L, 4)) {
+        lua_pushvalue(L, 4);
+        lua_rawseti(L, 2, ++count);
+    }
+    vm->encoded.count = 0;
+    marshal_encode(L, &vm->encoded, 2);
+    vm->outcome.verdict = 2;
+    return 0;
+}
+
+int32_t moonraft_vm_script_names(moonraft_vm *vm, int32_t phase) {
+    vm_begin(vm, phase, (moonraft_budget){UINT64_MAX / 2, 10000000000u});
+    return vm_protected_call(vm, script_names, NULL, 0);
 }
 
 static size_t copy_string(lua_State *L, int index, char *target, size_t limit) {
@@ -249,14 +271,38 @@ static void take_results(lua_State *L, moonraft_vm *vm) {
     bad_result(vm, what, advice);
 }
 
+// Reads the return values of a procedure or a timer. `false` and nil reject only together with a message, because they
+// are valid results of a procedure. A timer returns a string if its run continues.
+static void take_script_results(lua_State *L, moonraft_vm *vm) {
+    if (!lua_toboolean(L, 1) && !lua_isnoneornil(L, 2)) return take_rejection(L, vm);
+    lua_settop(L, 1);
+    if (vm->phase == MOONRAFT_PHASE_PROCEDURE) {
+        lua_pushcfunction(L, json_encode);
+        lua_insert(L, 1);
+        lua_call(L, 1, 1);
+    } else if (lua_isnil(L, 1) || (lua_isboolean(L, 1) && lua_toboolean(L, 1))) {
+        return;
+    } else if (lua_type(L, 1) != LUA_TSTRING) {
+        return bad_result(vm, luaL_typename(L, 1), "return nothing to end the run, or a string to continue it");
+    }
+    vm->encoded.count = 0;
+    marshal_encode(L, &vm->encoded, 1);
+    vm->outcome.verdict = 2;
+}
+
 // Upvalues: hooks by phase, then objects. Argument: request.
 int vm_call_hook(lua_State *L) {
     moonraft_vm *vm = vm_of(L);
     vm_request *r = lua_touserdata(L, 1);
     lua_settop(L, 0);
-    lua_pushvalue(L, lua_upvalueindex(UPVALUE_HOOK + vm->phase));
-    int arguments = 0;
-    if (r->count) arguments += marshal_decode(L, r->bytes, r->count);
+    int is_script = vm->phase == MOONRAFT_PHASE_PROCEDURE || vm->phase == MOONRAFT_PHASE_TIMER;
+    if (!is_script) lua_pushvalue(L, lua_upvalueindex(UPVALUE_HOOK + vm->phase));
+    if (r->count) marshal_decode(L, r->bytes, r->count);
+    if (is_script && !scripts_prepare_call(L)) {
+        take_rejection(L, vm);
+        return 0;
+    }
+    int arguments = lua_gettop(L) - 1;
     if (r->object1) {
         lua_pushvalue(L, lua_upvalueindex(UPVALUE_OBJECT + r->object1 - MOONRAFT_HANDLE_REQ));
         arguments++;
@@ -266,7 +312,10 @@ int vm_call_hook(lua_State *L) {
         arguments++;
     }
     lua_call(L, arguments, LUA_MULTRET);
-    take_results(L, vm);
+    if (is_script)
+        take_script_results(L, vm);
+    else
+        take_results(L, vm);
     return 0;
 }
 

@@ -87,6 +87,8 @@ struct moonraft_vm {
     moonraft_view *view;
     // Bit set of the kinds of objects that are valid in this call.
     uint32_t live;
+    // Whether this call has received a pair whose write is not applied yet.
+    int has_pending_pair;
 
     moonraft_outcome outcome;
     char text[MAX_TEXT];
@@ -153,6 +155,12 @@ int vm_pcall(lua_State *L);
 // Leaves the compiled chunk on the stack, with the plugin's globals. Raises an error if it does not compile.
 void vm_load_text(lua_State *L, const char *chunk, const uint8_t *bytes, size_t count);
 int vm_require(lua_State *L);
+
+// pending.c
+// Marks the table on top of the stack as a pair whose write is not applied yet.
+void pending_mark(lua_State *L);
+// Stops the call if the table at `index` is such a pair. For functions that read all fields of a table.
+void pending_check(lua_State *L, int index);
 
 // array.c
 // Whether a table is marked as an array, like the arrays that json.decode returns.
@@ -252,6 +260,15 @@ int text_prefix_of(lua_State *L);
 int base_open(lua_State *L);
 int string_open(lua_State *L);
 int table_open(lua_State *L);
+
+// scripts.c
+// Keeps the procedures and timers of the entry table at `index`.
+void scripts_keep(lua_State *L, int index);
+// Pushes a table from the names of the procedures, or of the timers, to their functions.
+void scripts_push(lua_State *L, int phase);
+// The stack holds the name of a procedure or timer and its argument. Replaces them with the function and the decoded
+// argument. Returns 0 and leaves a rejection instead if the argument is invalid.
+int scripts_prepare_call(lua_State *L);
 
 // call.c
 typedef struct {

@@ -140,6 +140,11 @@ static const uint8_t *decode(lua_State *L, const uint8_t *p, const uint8_t *end,
         }
         return p + 1;
     }
+    case MOONRAFT_PENDING:
+        if (left == 0 || *p != MOONRAFT_MAP) break;
+        p = decode(L, p, end, depth);
+        pending_mark(L);
+        return p;
     case MOONRAFT_MAP: {
         luaL_checkstack(L, 4, "value nested too deep");
         lua_newtable(L);

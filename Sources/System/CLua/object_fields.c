@@ -30,6 +30,8 @@ enum {
     OP_TARGET,
     OP_RESULT,
     OP_NUMBER,
+    OP_TTL,
+    OP_AUTHOR,
     OP_FLAG,
 };
 
@@ -69,7 +71,7 @@ static const field op_fields[] = {
     {"kind", OP_KIND}, {"path", OP_PATH}, {"key", OP_KEY}, {"range_end", OP_RANGE_END},
     {"write", OP_WRITE}, {"value", OP_VALUE}, {"value_size", OP_VALUE_SIZE}, {"lease", OP_LEASE},
     {"limit", OP_LIMIT}, {"revision", OP_REVISION}, {"target", OP_TARGET}, {"result", OP_RESULT},
-    {"number", OP_NUMBER}, {"prev_kv", OP_FLAG + MOONRAFT_FLAG_PREV_KV},
+    {"number", OP_NUMBER}, {"ttl", OP_TTL}, {"author", OP_AUTHOR}, {"prev_kv", OP_FLAG + MOONRAFT_FLAG_PREV_KV},
     {"ignore_value", OP_FLAG + MOONRAFT_FLAG_IGNORE_VALUE},
     {"ignore_lease", OP_FLAG + MOONRAFT_FLAG_IGNORE_LEASE},
     {"skipped", OP_FLAG + MOONRAFT_FLAG_SKIPPED},
@@ -149,6 +151,11 @@ static int push_op_field(lua_State *L, moonraft_view *view, int index, int code)
         if (op->op.kind != MOONRAFT_OP_COMPARE) break;
         lua_pushinteger(L, op->op.number);
         return 1;
+    case OP_TTL:
+        if (op->op.kind != MOONRAFT_OP_PUT || op->op.number == 0) break;
+        lua_pushinteger(L, op->op.number);
+        return 1;
+    case OP_AUTHOR: return push_slice(L, view, op->author);
     default: lua_pushboolean(L, op->op.flags & (code - OP_FLAG)); return 1;
     }
     lua_pushnil(L);
@@ -203,7 +210,9 @@ int object_answer(const moonraft_view *view, int32_t kind, int32_t number, int c
     case OP_REVISION: a->integer = op->op.revision; return 1;
     case OP_TARGET: a->integer = op->op.target; return 1;
     case OP_RESULT: a->integer = op->op.result; return 1;
-    case OP_NUMBER: a->integer = op->op.number; return 1;
+    case OP_NUMBER:
+    case OP_TTL: a->integer = op->op.number; return 1;
+    case OP_AUTHOR: answer_text(view, op->author, a); return 1;
     default: a->integer = op->op.flags & (code - OP_FLAG); return 1;
     }
 }

@@ -90,9 +90,14 @@ void moonraft_view_add_op(
     }
     view_op *entry = &view->ops[view->op_count++];
     entry->op = *op;
+    entry->author = (slice){0};
     entry->path = keep(view, path, path_count);
     entry->key = keep(view, key, key_count);
     entry->range_end = keep(view, range_end, range_end_count);
+}
+
+void moonraft_view_set_author(moonraft_view *view, const uint8_t *bytes, size_t count) {
+    if (view->op_count) view->ops[view->op_count - 1].author = keep(view, bytes, count);
 }
 
 void moonraft_view_update_op(

@@ -16,6 +16,7 @@ typedef struct {
     slice path;
     slice key;
     slice range_end;
+    slice author;
 } view_op;
 
 struct moonraft_view {

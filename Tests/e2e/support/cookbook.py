@@ -30,9 +30,11 @@ def install(directory, titles):
 
 
 @contextmanager
-def members_with(directory, titles, flags=(), metadata=()):
-    """Three members whose configuration file has these recipes and nothing else. Their clients send `metadata`."""
+def members_with(directory, titles, flags=(), metadata=(), bindings=""):
+    """Three members whose configuration file has these recipes and nothing else. Their clients send `metadata`.
+    `bindings` continues the last binding."""
     config, folder = install(directory, titles), directory / "plugins"
+    config.write_text(config.read_text() + bindings)
     for package in folder.glob("*"):
         run([SERVER_BINARY, "plugin", "check", package])
     for name in re.findall(r'^\[\[plugin\]\]\nname = "(.+)"', config.read_text(), re.M):

@@ -67,7 +67,8 @@ extension StateMachine {
     /// - Throws: `permissionDenied`.
     func checkLease(of put: PutRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
         if put.lease == 0 || !auth.isEnabled { return }
-        try checkLease(put.lease, requester)
+        // A plugin has chosen a shared lease, not the user.
+        if sharedLease(put.lease) == nil { try checkLease(put.lease, requester) }
         // The new key may be one that the other user may not write.
         if let lease = lessor.lease(put.lease), lease.writer?.user != requester?.name { lease.writer = nil }
     }

@@ -15,11 +15,11 @@ extension Command.Kind {
 }
 
 extension StateMachine {
-    /// Rejects a client's request that was evaluated by plugins other than the active ones.
+    /// Rejects a request of a client or a timer that was evaluated by plugins other than the active ones.
     ///
     /// - Throws: `pluginsChanged`.
     func checkActivation(_ command: Command.Parts) throws(ApplyError) {
-        if command.origin == .client, command.kind.isBoundToActivation { throw .pluginsChanged }
+        if command.origin != .core, command.kind.isBoundToActivation { throw .pluginsChanged }
     }
 
     func applyPlugins(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> ApplyResult {

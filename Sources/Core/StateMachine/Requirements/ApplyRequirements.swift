@@ -4,79 +4,92 @@ import MoonraftKVCodec
 import MoonraftMVCC
 
 extension StateMachine {
-    /// Evaluates requirements against the state before the command, and against its totals after it.
+    /// Carries out a command unless one of its requirements forbids it.
+    ///
+    /// - Parameter plan: nil if nothing has needed it yet.
+    func applyIfRequirementsHold(
+        _ command: Command.Parts, _ plan: WritePlan?, _ requester: AuthorizedUser?, _ now: LeaseTime
+    ) throws(ApplyError) -> ApplyResult {
+        if command.requirements.isEmpty { return try carryOut(command, requester, now) }
+        newestCommand = max(newestCommand, Command.Kind.requirements)
+        let (unmet, forbids) = try evaluate(command.requirements, command.kind, command.body, plan)
+        if hasReadDamage { throw .dataLoss }
+        if forbids { return ApplyResult(error: .requirementNotMet, unmet: unmet, revision: store.currentRevision) }
+        var result = try carryOut(command, requester, now)
+        result.unmet = unmet
+        return result
+    }
+
+    /// Evaluates the requirements of a command without applying it.
     ///
     /// - Returns: which requirements are not met, as in `ApplyResult.unmet`, and whether one of them forbids the
     ///   command.
     /// - Throws: `malformed`.
     package func evaluate(
-        _ requirements: UnsafeRawBufferPointer, of kind: Command.Kind, _ body: UnsafeRawBufferPointer
+        _ requirements: UnsafeRawBufferPointer, of kind: Command.Kind, _ body: UnsafeRawBufferPointer,
+        adding additions: Additions? = nil
     ) throws(ApplyError) -> (unmet: [Int], forbids: Bool) {
-        store.begin(reader: reader)
-        defer { _ = store.commit(reason: .client) }
-        var forecast: WriteForecast?
-        var unmet: [Int] = []
-        var forbids = false
-        var position = 0
-        try readFields(requirements) { (fields, tag) throws(DecodeError) in
-            guard tag.field == 1 else { return try fields.skip(tag) }
-            let bytes = try fields.slice(tag)
-            let result = Result { () throws(ApplyError) in try self.evaluate(bytes, kind, body, &forecast) }
-            guard case .success(let (isMet, isAdvisory)) = result, position < Requirement.maximumCount else {
-                throw .truncated
-            }
-            if !isMet {
-                unmet.append(position)
-                if !isAdvisory { forbids = true }
-            }
-            position += 1
-        }
-        return (unmet, forbids)
+        guard let additions else { return try evaluate(requirements, kind, body, nil) }
+        openAdditions = OpenAdditions(writes: [], leases: additions.leases, now: .never)
+        defer { openAdditions = nil }
+        return try evaluate(requirements, kind, body, try WritePlan(self, kind, body, additions))
     }
 
     private func evaluate(
-        _ requirement: UnsafeRawBufferPointer, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer,
-        _ forecast: inout WriteForecast?
-    ) throws(ApplyError) -> (isMet: Bool, isAdvisory: Bool) {
-        var isAdvisory = false
-        var alternatives: [ConditionView] = []
-        try readFields(requirement) { (fields, tag) throws(DecodeError) in
-            switch tag.field {
-            case 1: isAdvisory = try fields.bool(tag)
-            case 2:
-                let bytes = try fields.slice(tag)
-                guard let condition = try? ConditionView(bytes) else { throw .truncated }
-                alternatives.append(condition)
-            default: try fields.skip(tag)
+        _ encoded: UnsafeRawBufferPointer, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer, _ known: WritePlan?
+    ) throws(ApplyError) -> (unmet: [Int], forbids: Bool) {
+        let requirements = try RequirementView.all(in: encoded)
+        var plan = known
+        if plan == nil, requirements.contains(where: \.needsPlan) { plan = try WritePlan(self, kind, body) }
+        let forecast = requirements.contains(where: \.needsForecast) ? plan?.forecast() : nil
+        store.begin(reader: reader)
+        defer { store.commit(reason: .client) }
+        var unmet: [Int] = []
+        for (index, requirement) in requirements.enumerated() {
+            if let position = requirement.operation, plan?.runs(position) != true { continue }
+            var isMet = false
+            for condition in requirement.alternatives where !isMet {
+                if condition.kind.isAboutOutcome, let forecast {
+                    isMet = holds(condition, after: forecast)
+                } else {
+                    isMet = try holds(condition, before: requirement.operation, plan)
+                }
             }
+            if !isMet { unmet.append(index) }
         }
-        for condition in alternatives {
-            if try holds(condition, kind, body, &forecast) { return (true, isAdvisory) }
-        }
-        return (false, isAdvisory)
+        return (unmet, unmet.contains { !requirements[$0].isAdvisory })
     }
 
-    private func holds(
-        _ condition: ConditionView, _ kind: Command.Kind, _ body: UnsafeRawBufferPointer,
-        _ forecast: inout WriteForecast?
-    ) throws(ApplyError) -> Bool {
+    /// Evaluates a condition on the state before the command, or before one of its operations.
+    private func holds(_ condition: ConditionView, before position: OperationPosition?, _ plan: WritePlan?)
+        throws(ApplyError) -> Bool
+    {
+        func earlier(_ key: UnsafeRawBufferPointer, _ rangeEnd: UnsafeRawBufferPointer) -> WriteForecast? {
+            position.flatMap { plan?.forecast(before: $0, in: KeyInterval(key.array, rangeEnd.array)) }
+        }
         let (key, rangeEnd) = (condition.key, condition.rangeEnd)
         switch condition.kind {
-        case .compare: return holds(try decode(condition.operand, as: CompareView.init))
-        case .present: return store.total(inTransaction: key, rangeEnd: rangeEnd).keys > 0
-        case .absent: return store.total(inTransaction: key, rangeEnd: rangeEnd).keys == 0
+        case .compare:
+            let compare = try decode(condition.operand, as: CompareView.init)
+            return earlier(compare.key, compare.rangeEnd)?.holds(compare, on: self) ?? holds(compare)
         case .oldest: return isOldest(condition.operand, key, rangeEnd)
-        case .keysAtMost, .keysAtLeast, .bytesAtMost, .deletesAtMost, .leaseAtMost: break
+        default:
+            let total =
+                earlier(key, rangeEnd)?.totals(in: store, key, rangeEnd).after
+                ?? store.total(inTransaction: key, rangeEnd: rangeEnd)
+            return (total.keys > 0) == (condition.kind == .present)
         }
-        let writes: WriteForecast
-        if let forecast { writes = forecast } else { writes = try self.forecast(kind, body) }
-        forecast = writes
+    }
+
+    /// Evaluates a condition on what the whole command does.
+    private func holds(_ condition: ConditionView, after writes: WriteForecast) -> Bool {
+        let (key, rangeEnd) = (condition.key, condition.rangeEnd)
         if condition.kind == .deletesAtMost {
             return writes.deletions(in: store, key, rangeEnd).keys <= condition.limit
         }
         if condition.kind == .leaseAtMost {
             return writes.leases(in: store, key, rangeEnd).allSatisfy { id in
-                lessor.lease(id).map { $0.ttlSeconds <= condition.limit } ?? false
+                (sharedLease(id)?.lifetimeSeconds ?? lessor.lease(id)?.ttlSeconds).map { $0 <= condition.limit } ?? false
             }
         }
         let (before, after) = writes.totals(in: store, key, rangeEnd)
@@ -98,40 +111,5 @@ extension StateMachine {
             return isOldest
         }
         return isOldest
-    }
-
-    /// - Throws: `malformed`.
-    private func forecast(_ kind: Command.Kind, _ body: UnsafeRawBufferPointer) throws(ApplyError) -> WriteForecast {
-        var forecast = WriteForecast()
-        switch kind {
-        case .put: forecast.put(try decode(body, as: PutRequestView.init))
-        case .deleteRange:
-            let request = try decode(body, as: DeleteRangeRequestView.init)
-            forecast.delete([UInt8](request.key), [UInt8](request.rangeEnd))
-        case .txn:
-            let request = try decode(body) { (bytes) throws(DecodeError) in try TxnRequestView(bytes) }
-            var path: [Bool] = []
-            evaluate(request, &path)
-            var rest = path[...]
-            Self.add(request, &rest, to: &forecast)
-        case .leaseRevoke:
-            for key in lessor.lease(try NumberFields(body)[1])?.sortedKeys ?? [] { forecast.delete(key, []) }
-        default: break
-        }
-        forecast.settle()
-        return forecast
-    }
-
-    private static func add(
-        _ request: TxnRequestView, _ path: inout ArraySlice<Bool>, to forecast: inout WriteForecast
-    ) {
-        for operation in request.taken(&path) {
-            switch operation {
-            case .put(let put): forecast.put(put)
-            case .deleteRange(let delete): forecast.delete([UInt8](delete.key), [UInt8](delete.rangeEnd))
-            case .txn(let nested): add(nested, &path, to: &forecast)
-            case .range, .none: break
-            }
-        }
     }
 }

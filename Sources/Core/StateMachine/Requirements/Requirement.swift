@@ -4,7 +4,7 @@
 // An entry has its requirements between the caller and the body (Command.swift), as a message:
 //
 //   Requirements  1 requirements*
-//   Requirement   1 is_advisory, 2 alternatives*, of which one must hold
+//   Requirement   1 is_advisory, 2 alternatives*, of which one must hold, 3 path, 4 added_write (from 1)
 //   Condition     1 kind, 2 key, 3 range_end, 4 limit, 5 operand
 //
 // The messages for clients are not in the log. The result says which requirements failed, and the member that proposed
@@ -18,8 +18,12 @@ package struct Requirement: Equatable, Sendable {
     package var alternatives: [Condition]
     /// Whether the command is applied in any case, and a failure only reported.
     package var isAdvisory: Bool
+    /// If set, the requirement counts only if this operation runs, and it sees the writes before that operation. Such a
+    /// command must have ``Additions``, because older releases ignore this field.
+    package var operation: OperationPosition?
 
-    package init(_ alternatives: [Condition], isAdvisory: Bool = false) {
+    package init(_ alternatives: [Condition], isAdvisory: Bool = false, operation: OperationPosition? = nil) {
+        self.operation = operation
         self.alternatives = alternatives
         self.isAdvisory = isAdvisory
     }
@@ -36,10 +40,23 @@ package struct Requirement: Equatable, Sendable {
             writer.nested(1) { writer in
                 writer.bool(1, requirement.isAdvisory)
                 for condition in requirement.alternatives { writer.nested(2) { condition.encode(into: &$0) } }
+                switch requirement.operation {
+                case .own(let path)?: writer.message(3, Array(path.utf8))
+                case .added(let index)?: writer.int64(4, Int64(index) + 1)
+                case nil: break
+                }
             }
         }
         return writer.bytes
     }
+}
+
+/// One operation of a command.
+package enum OperationPosition: Equatable, Sendable {
+    /// An operation of the client, by its path in a transaction (`success.0`). The path is empty in other commands.
+    case own(path: String)
+    /// An index into ``Additions/writes``.
+    case added(Int)
 }
 
 /// A condition on the keys of a range. Ranges have the form of requests (`KeyRange`).
@@ -64,6 +81,9 @@ package struct Condition: Equatable, Sendable {
         case oldest = 8
         /// Each key of the range that the command puts has a lease, which was granted for at most this many seconds.
         case leaseAtMost = 9
+
+        /// Whether it is about what the command does, and not about what it finds.
+        var isAboutOutcome: Bool { self != .compare && self != .present && self != .absent && self != .oldest }
     }
 
     package var kind: Kind
@@ -89,6 +109,43 @@ package struct Condition: Equatable, Sendable {
         writer.data(3, rangeEnd)
         writer.int64(4, limit)
         writer.data(5, operand)
+    }
+}
+
+/// A requirement as encoded in an entry. Its slices point into the entry.
+struct RequirementView {
+    private(set) var isAdvisory = false
+    private(set) var alternatives: [ConditionView] = []
+    private(set) var operation: OperationPosition?
+
+    var needsForecast: Bool { alternatives.contains(where: \.kind.isAboutOutcome) }
+    var needsPlan: Bool { operation != nil || needsForecast }
+
+    /// - Throws: `malformed`.
+    static func all(in bytes: UnsafeRawBufferPointer) throws(ApplyError) -> [RequirementView] {
+        var all: [RequirementView] = []
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            guard tag.field == 1 else { return try reader.skip(tag) }
+            guard all.count < Requirement.maximumCount else { throw .truncated }
+            all.append(try RequirementView(try reader.slice(tag)))
+        }
+        return all
+    }
+
+    private init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
+        var reader = ProtoReader(bytes)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: isAdvisory = try reader.bool(tag)
+            case 2:
+                let encoded = try reader.slice(tag)
+                guard let condition = try? ConditionView(encoded) else { throw .truncated }
+                alternatives.append(condition)
+            case 3: operation = .own(path: try reader.text(tag))
+            case 4: operation = .added(Int(truncatingIfNeeded: try reader.int64(tag)) &- 1)
+            default: try reader.skip(tag)
+            }
+        }
     }
 }
 

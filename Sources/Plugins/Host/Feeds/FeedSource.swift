@@ -141,7 +141,8 @@ final class FeedSource {
         var hook = HookEvent(
             type: event.isDelete ? "delete" : "put", id: "\(changes.revision).\(sub)", revision: changes.revision,
             sub: Int64(sub), time: Double(wallClockNanoseconds()) / 1e9, source: source)
-        hook.reason = changes.reason.pluginName
+        hook.author = changes.author(of: sub)
+        hook.reason = (hook.author == nil ? changes.reason : .plugin).pluginName
         changes.with(event.record) { record in
             guard let view = try? KeyValueView(record) else { fatal("event \(hook.id) cannot be decoded") }
             hook.keyValue = PluginKeyValue(

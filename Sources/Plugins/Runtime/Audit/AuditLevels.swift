@@ -19,7 +19,7 @@ package struct AuditLevels: Sendable {
         package init(_ level: Level) { self.level = level }
 
         fileprivate func matches(_ record: AuditRecord) -> Bool {
-            guard rpcs.contains(record.request.rpc), isDenied != record.isAllowed else { return false }
+            guard !rpcs.isDisjoint(with: record.request.kinds), isDenied != record.isAllowed else { return false }
             let identity = record.identity
             guard users != nil || roles != nil else { return true }
             if let users, users.contains(identity.user) || (!identity.user.isEmpty && users.contains("*")) {

@@ -52,6 +52,7 @@ extension AuditRecordJSON {
         out.add("{\"kind\":")
         out.add(json: op.kind.name)
         text("path", op.path)
+        text("author", op.author?.id ?? "")
         count(",\"deleted\":", op.deleted)
         defer { out.add("}") }
         if level == .metadata { return true }
@@ -62,6 +63,7 @@ extension AuditRecordJSON {
             if level >= .keysAndHash, isCovered(op), !addValue(op, level, before: end) { return false }
         }
         lease(",\"lease\":", op.lease)
+        integer(",\"ttl\":", op.ttl)
         if level == .full { addOptions(op) }
         return true
     }

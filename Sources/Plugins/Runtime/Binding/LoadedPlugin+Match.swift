@@ -9,7 +9,7 @@ extension LoadedPlugin {
 
     func wantsAudit(_ stage: AuditRecord.Stage, _ request: PluginRequest, _ identity: PluginIdentity) -> Bool {
         if let stages = match.stages, !stages.contains(stage) { return false }
-        return auditRPCs.contains(request.rpc) && matches(request.ops, identity)
+        return !auditRPCs.isDisjoint(with: request.kinds) && matches(request.ops, identity)
     }
 
     /// Whether the binding applies to an audit record.
@@ -17,7 +17,7 @@ extension LoadedPlugin {
         // A summary replaces records that any binding may have wanted.
         if record.request.rpc == .summary { return true }
         guard match.stages?.contains(record.stage) ?? true || record.ignoresStages else { return false }
-        return auditRPCs.contains(record.request.rpc) && matches(record.request.ops, record.identity)
+        return !auditRPCs.isDisjoint(with: record.request.kinds) && matches(record.request.ops, record.identity)
     }
 
     /// Like ``wants(_:)``, but false as well if the plugin's rules give the record the level `none`.

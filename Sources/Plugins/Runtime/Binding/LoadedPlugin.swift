@@ -60,6 +60,14 @@ package final class LoadedPlugin: @unchecked Sendable {
     package var version: String { manifest.version }
     /// Whether its hooks may read the store.
     package let readsStore: Bool
+    /// Names it in the operations that it adds. A shadow has the name of its plugin, so equal writes compare as equal.
+    let author: PluginAuthor
+    /// The hooks that read at one revision and through pending writes, and whose reads are checked if they decide.
+    let trackedHooks: HookSet
+    /// The timers that run, by name.
+    package var timers: [String: TimerSchedule] {
+        hooks.contains(.timer) && mode != .shadow ? manifest.timers.merging(binding.timers) { $1 } : [:]
+    }
 
     /// Checks a binding against its package.
     ///
@@ -81,14 +89,16 @@ package final class LoadedPlugin: @unchecked Sendable {
         shadowOf = binding.shadowOf
         match = manifest.match.overridden(by: binding.match)
         readsStore = manifest.capabilities.contains(.kvRead)
+        author = PluginAuthor(id: binding.shadowOf ?? binding.id, prefixes: manifest.writes)
+        trackedHooks = mode != .enforce && mode != .shadow ? [] : manifest.tracksReads ? .tracking : .scripts
         prefixes = (match.prefixes ?? []).contains([]) ? [] : match.prefixes ?? []
-        authzRPCs = (match.rpcs ?? .all).withRevocations.intersection(.authorizable)
+        authzRPCs = (match.rpcs ?? .all).withRevocations.withScripts.intersection(.authorizable)
         admissionRPCs = (match.rpcs ?? .writes).withRevocations.intersection(.admissible)
-        auditRPCs = match.rpcs ?? .all
+        auditRPCs = (match.rpcs ?? .all).withScripts
         switch binding.mode {
         case .off: hooks = []
         // Its records and events would reach the same files a second time.
-        case .shadow: hooks = manifest.hooks.intersection([.request, .initialize, .shutdown])
+        case .shadow: hooks = manifest.hooks.intersection([.request, .scripts, .initialize, .shutdown])
         case .enforce, .warn, .audit: hooks = manifest.hooks
         }
         do {
@@ -188,6 +198,11 @@ package final class LoadedPlugin: @unchecked Sendable {
                 location: place("prefixes"),
                 message: "plugin.match.prefixes: more than \(limits.maximumPrefixes) prefixes")
         }
+        if let unknown = binding.timers.keys.sorted().first(where: { manifest.timers[$0] == nil }) {
+            throw ConfigurationError(
+                location: binding.table["timers"]?.location ?? binding.location,
+                message: "plugin.timers: \(manifest.name) has no timer \"\(unknown)\"")
+        }
         let admission: HookSet = [.admitMutate, .admitValidate]
         if let rpcs = match.rpcs, !manifest.hooks.isDisjoint(with: admission),
             manifest.hooks.isDisjoint(with: [.authz, .audit]),
@@ -260,6 +275,11 @@ package final class LoadedPlugin: @unchecked Sendable {
 
     func log(_ level: PluginLogEntry.Level, _ message: String, _ fields: [(name: String, value: String)] = []) {
         environment.log(PluginLogEntry(plugin: id, level: level, message: message, fields: fields))
+    }
+
+    /// Logs why a step of a timer has not taken effect.
+    package func logTimer(_ timer: String, _ reason: String) {
+        logBounded(.error, "timer failed", [("timer", timer), ("reason", reason)])
     }
 
     /// Logs something that clients can cause as often as they like.

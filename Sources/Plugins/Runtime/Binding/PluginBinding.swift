@@ -26,6 +26,8 @@ package struct PluginBinding: Sendable {
     package var failure: [PluginHook: FailurePolicy]
     /// The `config` table. It is checked against the manifest when the package is loaded.
     package private(set) var config: TOMLTable?
+    /// Schedules that replace those of the manifest.
+    let timers: [String: TimerSchedule]
     package let location: TOMLLocation
     /// Whether the binding belongs to the set that all members share, and not to this member's configuration file.
     var isShared = false
@@ -39,7 +41,7 @@ package struct PluginBinding: Sendable {
         let reader = TOMLReader(table, path: "plugin")
         try reader.allow([
             "id", "name", "path", "digest", "mode", "shadow_of", "order", "allow_relax", "match", "budget", "failure",
-            "config",
+            "config", "timers",
         ])
         self.table = table
         location = table.location
@@ -67,6 +69,7 @@ package struct PluginBinding: Sendable {
         budget = try PluginBudget.parse(try reader.table("budget"))
         failure = try PluginManifest.failure(try reader.table("failure"))
         config = try reader.table("config")?.table
+        timers = try TimerSchedule.all(in: try reader.table("timers"))
     }
 
     private static func mode(_ reader: TOMLReader, isShadow: Bool) throws(ConfigurationError) -> PluginMode {

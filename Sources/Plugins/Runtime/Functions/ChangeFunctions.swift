@@ -89,6 +89,10 @@ final class ChangeFunctions {
             text.add(",\"lease\":")
             text.add(json: LeaseText.encode(pair.lease))
         }
+        if let author = event.author {
+            text.add(",\"author\":")
+            text.add(json: author)
+        }
         if let reason = event.reason {
             text.add(",\"reason\":")
             text.add(json: reason)

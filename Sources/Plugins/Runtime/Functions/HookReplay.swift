@@ -43,6 +43,11 @@ package struct HookReplay {
         if !parts.isEmpty { parts.removeAll() }
     }
 
+    var hasEffects: Bool { !effects.isEmpty }
+
+    /// Begins a run in a new evaluation of the request.
+    mutating func repeatEffects(of earlier: HookReplay) { (effects, repeated) = (earlier.effects, 0) }
+
     /// Begins the next run.
     mutating func restart() {
         wantedLease = nil

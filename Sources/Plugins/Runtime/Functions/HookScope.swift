@@ -44,6 +44,20 @@ package final class HookScope {
     /// Number and bytes of the requirements of earlier hooks for the same request.
     var earlierRequirements = 0
     var earlierRequirementBytes = 0
+    /// The writes that the running hook has added, and the bytes of all added writes of the request.
+    var added: [PluginOp] = []
+    var addedBytes = 0
+    /// Why a function has failed the running hook, in words that the client may see.
+    private(set) var refusal: String?
+    /// Whether the reads of the running hook are tracked.
+    var tracksReads = false
+    /// The tracked reads of all hooks of the request.
+    var reads: ReadSet?
+    /// The writes of other requests that tracked reads see; nil if they see only applied ones.
+    var pending: PendingWrites?
+    /// The procedure or timer that runs, and the string that it has returned.
+    var script: ScriptCall?
+    var scriptResult: [UInt8]?
     /// Whether a setter has changed an operation.
     var isChanged = false
     /// Whether the values of the request are unknown, as in the audit records of most levels, and whether the hook has
@@ -125,6 +139,11 @@ package final class HookScope {
     private func show(_ op: UnsafePointer<PluginOp>) {
         requestBytes += op.pointee.key.count + op.pointee.value.count
         var header = Self.header(op)
+        defer {
+            if var author = op.pointee.author?.id {
+                author.withUTF8 { moonraft_view_set_author(view, $0.baseAddress, $0.count) }
+            }
+        }
         op.pointee.key.withUnsafeBufferPointer { key in
             op.pointee.rangeEnd.withUnsafeBufferPointer { end in
                 if op.pointee.path.isEmpty {
@@ -168,7 +187,7 @@ package final class HookScope {
         return moonraft_op(
             kind: kind.rawValue, target: target.rawValue, result: op.pointee.result.rawValue, flags: UInt8(flags),
             value_size: UInt64(op.pointee.value.count), lease: op.pointee.lease, limit: op.pointee.limit,
-            revision: op.pointee.revision, number: op.pointee.number)
+            revision: op.pointee.revision, number: kind == .put ? op.pointee.ttl : op.pointee.number)
     }
 
     func setText(_ field: Int, _ text: String) {
@@ -187,6 +206,24 @@ package final class HookScope {
         if !warnings.isEmpty { warnings.removeAll() }
         if !annotations.isEmpty { annotations.removeAll() }
         if !requirements.isEmpty { requirements.removeAll() }
+        if !added.isEmpty { added.removeAll() }
+        if refusal != nil { refusal = nil }
+    }
+
+    /// The error of a function for a limit that the script has reached.
+    ///
+    /// - Parameter detail: only for the script and the log.
+    func refuse(_ reason: String, detail: String? = nil) -> HostError {
+        refusal = reason
+        return HostError(detail.map { "\(reason): \($0)" } ?? reason)
+    }
+
+    /// The store as the running hook reads it.
+    func trackedStore(_ store: any PluginStoreView, for plugin: LoadedPlugin) -> TrackedStore {
+        if tracksReads && reads == nil { reads = ReadSet(revision: store.revision) }
+        return TrackedStore(
+            store: store, reads: tracksReads ? reads : nil, reader: plugin.mode == .enforce ? plugin.id : nil,
+            pending: tracksReads ? pending : nil, ops: request.ops, ownWrites: added)
     }
 
     /// Call this after other code has changed the view. The next request then copies its identity again.

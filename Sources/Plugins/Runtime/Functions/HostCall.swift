@@ -128,8 +128,10 @@ package struct HostCall {
         moonraft_vm_return_string(vm, bytes.baseAddress, bytes.count)
     }
 
-    package func push(_ value: LuaValue) {
-        LuaEncoder.encode(value).withUnsafeBufferPointer { moonraft_vm_return_encoded(vm, $0.baseAddress, $0.count) }
+    package func push(_ value: LuaValue) { push(encoded: LuaEncoder.encode(value)) }
+
+    func push(encoded: [UInt8]) {
+        encoded.withUnsafeBufferPointer { moonraft_vm_return_encoded(vm, $0.baseAddress, $0.count) }
     }
 
     /// Charges work to the script's budget, in instructions.

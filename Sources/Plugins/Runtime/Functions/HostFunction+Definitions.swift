@@ -1,4 +1,8 @@
 extension HostFunction {
+    private static let putParameters: [Parameter] = [
+        .init("key", "string"), .init("value", "string|integer"), .init("options?", "{lease?: integer, ttl?: integer}"),
+    ]
+
     package var definition: Definition {
         switch self {
         case .logDebug: Self.log("debug")
@@ -172,7 +176,7 @@ extension HostFunction {
                 "Seconds since a revision was written: at least the first number, at most the second one.")
         case .leaseGet:
             Definition(
-                "lease", "get", [.authz, .admitMutate, .admitValidate], [.init("id", "integer")],
+                "lease", "get", [.authz, .tracking], [.init("id", "integer")],
                 returns: ["moonraft.lease?"], needs: .kvRead,
                 "Granted and remaining time of a lease, and its keys; nil if it does not exist.")
         case .stateGet:
@@ -190,6 +194,14 @@ extension HostFunction {
         case .kvRevision:
             Definition(
                 "kv", "revision", .reading, [], returns: ["integer"], needs: .kvRead, "Revision of the store.")
+        case .kvPut:
+            Definition(
+                "kv", "put", .writing, Self.putParameters, needs: .kvWrite,
+                "Adds a put, which commits with the request or not at all.")
+        case .kvDelete:
+            Definition(
+                "kv", "delete", .writing, [.init("keys", "string|moonraft.range")], needs: .kvWrite,
+                "Adds a delete, which commits with the request or not at all.")
         case .jwtKeys:
             Definition(
                 "jwt", "keys", [.initialize, .test],
@@ -197,7 +209,7 @@ extension HostFunction {
                 returns: ["moonraft.keys"], needs: .jwt, "A key set from a JWKS or PEM file, or a secret.")
         case .jwtVerify:
             Definition(
-                "jwt", "verify", [.request, .test],
+                "jwt", "verify", [.request, .procedure, .test],
                 [
                     .init("token", "moonraft.secret|string"), .init("keys", "moonraft.keys"),
                     .init("options?", "moonraft.jwt_options"),
@@ -268,6 +280,19 @@ extension HostFunction {
             Definition(
                 ":req", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
                 "Sets a condition that is checked in the same step as the write; text and code are for the client.")
+        case .opRequire:
+            Definition(
+                ":op", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
+                "Sets a condition that counts only if this op runs, and that sees the writes before it.")
+        case .opPut:
+            Definition(
+                ":op", "put", [.admitMutate], Self.putParameters, needs: .kvWrite,
+                "Adds a put that runs only if this op runs.")
+        case .opDelete:
+            Definition(
+                ":op", "delete", [.admitMutate], [.init("keys", "string|moonraft.range")], needs: .kvWrite,
+                "Adds a delete that runs only if this op runs.")
+        case .opSetTTL: Self.setter("set_ttl", .init("seconds", "integer"), "Gives a put's key a lifetime.")
         case .opSetValue: Self.setter("set_value", .init("value", "string"), "Changes a put's value.")
         case .opSetLease: Self.setter("set_lease", .init("id", "integer"), "Changes a put's lease.")
         case .opSetKey: Self.setter("set_key", .init("key", "string"), "Changes the key.")

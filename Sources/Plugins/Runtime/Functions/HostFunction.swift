@@ -13,7 +13,7 @@ package enum HostFunction: Int32, CaseIterable {
     case storeGet, storeSet, storeDelete, storeIncrement
     case limitTake
     case metricIncrement, metricSet, metricObserve, metricFromRecords
-    case kvGet, kvRange, kvCount, kvStats, kvFirst, kvAge, kvRevision
+    case kvGet, kvRange, kvCount, kvStats, kvFirst, kvAge, kvRevision, kvPut, kvDelete
     case leaseGet
     case stateGet, stateSet, stateIncrement
     case jwtKeys, jwtVerify, bcryptVerify
@@ -21,7 +21,8 @@ package enum HostFunction: Int32, CaseIterable {
     case secretEquals, secretLength, secretVerifyBcrypt, secretVerifySHA256, secretSHA256
     case filePath, fileRead
     case requestWarn, requestAnnotate, requestRequire
-    case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit
+    case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit, opSetTTL
+    case opPut, opDelete, opRequire
     case credentialMetadata
     case recordDecisions, recordJSON, recordCount
     // Only in the driver VM of a test file.

@@ -121,8 +121,9 @@ final class HostFunctions {
         case .recordCount: try records.count(call)
         case .requestWarn: try RequestFunctions.warn(call, context)
         case .requestAnnotate: try RequestFunctions.annotate(call, context)
-        case .requestRequire: try RequirementFunctions.require(call, context)
-        case .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd, .opSetLimit:
+        case .requestRequire, .opRequire: try RequirementFunctions.require(function, call, context)
+        case .kvPut, .kvDelete, .opPut, .opDelete: try WriteFunctions.add(function, call, context)
+        case .opSetValue, .opSetLease, .opSetKey, .opSetRangeEnd, .opSetLimit, .opSetTTL:
             try RequestFunctions.set(function, call, context)
         case .credentialMetadata:
             let name = try call.string(1, "name")

@@ -71,7 +71,7 @@ struct RecordOptions {
                     guard let kind = RPCKind(name: name) else { throw HostError("rpcs: unknown call \"\(name)\"") }
                     rpcs.insert(RPCSet(kind))
                 }
-                rule.rpcs = rpcs
+                rule.rpcs = rpcs.withScripts
             case "prefixes": rule.prefixes = try prefixes(pair.value, "prefixes")
             case "users": rule.users = try texts(pair.value, "users")
             case "roles": rule.roles = try texts(pair.value, "roles")

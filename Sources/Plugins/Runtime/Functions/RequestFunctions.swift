@@ -20,12 +20,23 @@ enum RequestFunctions {
         context.scope.annotations.append((name, value))
     }
 
+    /// The index of the operation whose method is called. It must be one that can run.
+    static func position(_ call: HostCall, _ scope: HookScope) throws(HostError) -> Int {
+        let index = try call.handle(0, MOONRAFT_HANDLE_OP, "self")
+        guard scope.request.ops.indices.contains(index) else { throw HostError("this request has no such op") }
+        guard scope.request.ops[index].kind != .compare else { throw HostError("a compare has no such method") }
+        return index
+    }
+
     /// The setters of operations.
     static func set(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
         let index = try call.handle(0, MOONRAFT_HANDLE_OP, "self")
         guard scope.request.ops.indices.contains(index) else { throw HostError("this request has no such op") }
-        guard scope.request.rpc != .leaseRevoke else { throw HostError("the keys of a lease cannot be changed") }
+        let before = scope.request.ops[index]
+        guard scope.request.rpc != .leaseRevoke || before.author != nil else {
+            throw HostError("the keys of a lease cannot be changed")
+        }
         let kind = scope.request.ops[index].kind
         func only(_ kinds: PluginOp.Kind...) throws(HostError) {
             guard kinds.contains(kind) else { throw HostError("an op of this kind has no such setter") }
@@ -46,6 +57,12 @@ enum RequestFunctions {
             try only(.put)
             scope.request.ops[index].lease = try call.integer(1, "id")
             scope.request.ops[index].ignoreLease = false
+            scope.request.ops[index].ttl = 0
+        case .opSetTTL:
+            try only(.put)
+            scope.request.ops[index].ttl = try WriteFunctions.ttl(try? call.integer(1, "seconds"))
+            scope.request.ops[index].lease = 0
+            scope.request.ops[index].ignoreLease = false
         case .opSetKey:
             try only(.put, .range, .deleteRange)
             let key = try call.array(1, "key")
@@ -59,6 +76,12 @@ enum RequestFunctions {
             let limit = try call.integer(1, "n")
             guard limit >= 0 else { throw HostError("n must not be negative") }
             scope.request.ops[index].limit = limit
+        }
+        // No user's permissions cover an added write, so the manifests must.
+        let (key, end) = (scope.request.ops[index].key, scope.request.ops[index].rangeEnd)
+        if isKey, let author = before.author, !author.mayWrite(key, end), !context.plugin.author.mayWrite(key, end) {
+            scope.request.ops[index] = before
+            throw scope.refuse("it moves a write of \(author.id) outside its prefixes", detail: HookScope.shown(key))
         }
         scope.isChanged = true
         scope.updateOp(index)

@@ -8,12 +8,14 @@ struct HookRequirement: Equatable {
     /// The status that the client gets if the requirement is not met.
     var code = RPCCode.failedPrecondition
     var text = ""
+    /// Set by `op:require`.
+    var operation: OperationPosition?
 
     /// Approximate size in a log entry.
-    var bytes: Int { alternatives.reduce(8) { $0 + $1.key.count + $1.rangeEnd.count + $1.operand.count + 32 } }
+    var bytes: Int { alternatives.reduce(operation == nil ? 8 : 32) { $0 + $1.key.count + $1.rangeEnd.count + $1.operand.count + 32 } }
 }
 
-/// `req:require`. Reads the table of a requirement.
+/// `req:require` and `op:require`. Reads the table of a requirement.
 enum RequirementFunctions {
     static let maximumAlternatives = 16
     private static let longestText = 512
@@ -28,7 +30,7 @@ enum RequirementFunctions {
     static let noText = "the requirement needs text, which the client gets"
     static let notOneTest = "a condition has exactly one test, such as exists, value, mod_revision or max_keys"
 
-    static func require(_ call: HostCall, _ context: VMContext) throws(HostError) {
+    static func require(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
         guard let pairs = call.any(1).pairs else { throw HostError("the requirement must be a table") }
         switch scope.request.rpc {
@@ -37,6 +39,12 @@ enum RequirementFunctions {
         default: break
         }
         var requirement = HookRequirement()
+        if function == .opRequire {
+            let index = try RequestFunctions.position(call, scope)
+            let op = scope.request.ops[index]
+            requirement.operation =
+                op.author == nil ? .own(path: op.path) : .added(index - scope.request.added.startIndex)
+        }
         var own: [LuaValue.Pair] = []
         var alternatives: [LuaValue]?
         for pair in pairs {

@@ -1,9 +1,11 @@
+import CMoonraftLua
 import MoonraftKVCodec
+import MoonraftStateMachine
 
 /// `store.*`, the table that the VMs of a binding share, and `kv.*`, the node's keys.
 enum StoreFunctions {
-    static let maximumRangeKeys = 100
-    static let maximumRangeBytes = 1 << 20
+    static let maximumRangeKeys = TrackedStore.maximumRangeKeys
+    static let maximumRangeBytes = TrackedStore.maximumRangeBytes
     static let maximumCount = 100_000
 
     static func store(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
@@ -65,68 +67,101 @@ enum StoreFunctions {
     static func kv(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         guard let store = context.scope.storeView else { throw HostError("the store cannot be read here") }
         context.scope.hasRead = true
-        try read(store, function, call, context)
+        let read = try prepare(function, call, context)
+        do throws(TrackedStore.Failure) {
+            try read(context.scope.trackedStore(store, for: context.plugin))
+        } catch {
+            switch error {
+            case .needsAppliedState: moonraft_vm_stop(call.vm)
+            case .tooManyReads: throw context.scope.refuse("it reads more than \(Additions.maximumReads) keys and ranges")
+            case .rangeTooWide: throw HostError("the range has more than \(maximumCount) keys")
+            case .compareTooWide:
+                throw HostError("an added write depends on a compare of more than \(maximumRangeKeys) keys")
+            }
+        }
         // A hook must not take a damaged key for a missing one.
         if store.takeDamage() { throw HostError("a stored record is damaged") }
     }
 
-    private static func read(
-        _ store: any PluginStoreView, _ function: HostFunction, _ call: HostCall, _ context: VMContext
-    ) throws(HostError) {
+    /// Checks the arguments, and returns the read.
+    private static func prepare(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError)
+        -> (TrackedStore) throws(TrackedStore.Failure) -> Void
+    {
+        // Each read looks through the writes that the script has added.
+        if function != .kvRevision && function != .kvAge { call.charge(50 + context.scope.added.count / 8) }
         switch function {
-        case .kvRevision: call.push(store.revision)
+        case .kvRevision: return { call.push($0.revision) }
         case .kvGet:
-            call.charge(50)
-            guard let kv = store.get(try call.array(0, "key")), kv.value.count <= maximumRangeBytes else {
-                return call.pushNil()
+            let key = try call.array(0, "key")
+            return { store throws(TrackedStore.Failure) in
+                guard let kv = try store.get(key), kv.value.count <= maximumRangeBytes else { return call.pushNil() }
+                call.push(encoded: encode(kv, keysOnly: false, context))
             }
-            call.push(encode(kv, keysOnly: false, context))
         case .kvStats:
-            call.charge(50)
             let prefix = try call.array(0, "prefix")
-            let total = store.total(prefix.isEmpty ? [0] : prefix, KeyRange.prefixEnd(prefix))
-            call.push(.table([("keys", .integer(Int64(total.keys))), ("bytes", .integer(Int64(total.bytes)))]))
+            return { store throws(TrackedStore.Failure) in
+                let total = try store.total(prefix.isEmpty ? [0] : prefix, KeyRange.prefixEnd(prefix))
+                call.push(.table([("keys", .integer(Int64(total.keys))), ("bytes", .integer(Int64(total.bytes)))]))
+            }
         case .kvAge:
-            let (after, before) = store.written(try call.integer(0, "revision"))
-            let now = context.clock.now()
-            call.push(max(0, now - before))
-            if let after { call.push(max(0, now - after)) }
+            let revision = try call.integer(0, "revision")
+            return { store in
+                let (after, before) = store.store.written(revision)
+                let now = context.clock.now()
+                call.push(max(0, now - before))
+                if let after { call.push(max(0, now - after)) }
+            }
         case .kvFirst:
             let query = try query(call.any(0), defaultLimit: 1, maximum: 1)
-            let name = try call.string(1, "order")
-            guard let order = PluginOrder(rawValue: name) else {
+            guard let order = PluginOrder(rawValue: try call.string(1, "order")) else {
                 let known = PluginOrder.allCases.map { "\"\($0.rawValue)\"" }.joined(separator: ", ")
                 throw HostError("order must be one of \(known)")
             }
-            let count = store.count(query.key, query.end, limit: maximumCount + 1)
-            guard count <= maximumCount else { throw HostError("the range has more than \(maximumCount) keys") }
-            call.charge(50 + count)
-            let isDescending = call.any(2) == .boolean(true)
-            let found = store.first(query.key, query.end, by: order, descending: isDescending)
-            call.push(found.map { encode($0, keysOnly: true, context) } ?? .null)
+            return { store throws(TrackedStore.Failure) in
+                let count = try store.count(query.key, query.end, limit: maximumCount + 1)
+                guard count <= maximumCount else { throw .rangeTooWide }
+                call.charge(count)
+                let isDescending = call.any(2) == .boolean(true)
+                let found = try store.first(query.key, query.end, of: count, by: order, descending: isDescending)
+                if let found { call.push(encoded: encode(found, keysOnly: true, context)) } else { call.pushNil() }
+            }
         case .kvCount:
             let query = try query(call.any(0), defaultLimit: maximumCount, maximum: maximumCount)
-            let count = store.count(query.key, query.end, limit: query.limit)
-            call.charge(50 + max(0, count) / 8)
-            call.push(Int64(count))
+            return { store throws(TrackedStore.Failure) in
+                let count = try store.count(query.key, query.end, limit: query.limit)
+                call.charge(max(0, count) / 8)
+                call.push(Int64(count))
+            }
         default:
             let query = try query(call.any(0), defaultLimit: maximumRangeKeys, maximum: maximumRangeKeys)
-            let (keys, more) = store.range(
-                query.key, query.end, limit: query.limit, maximumBytes: maximumRangeBytes, keysOnly: query.keysOnly)
-            call.charge(50 + keys.count * 10)
-            call.push(.array(keys.prefix(query.limit).map { encode($0, keysOnly: query.keysOnly, context) }))
-            call.push(more)
+            return { store throws(TrackedStore.Failure) in
+                let (keys, more) = try store.range(query.key, query.end, limit: query.limit, keysOnly: query.keysOnly)
+                call.charge(keys.count * 10)
+                let items = keys.prefix(query.limit).flatMap { encode($0, keysOnly: query.keysOnly, context) }
+                call.push(encoded: [UInt8(MOONRAFT_ARRAY)] + items + [UInt8(MOONRAFT_END)])
+                call.push(more)
+            }
         }
     }
 
-    private static func encode(_ kv: PluginKeyValue, keysOnly: Bool, _ context: VMContext) -> LuaValue {
+    private static func encode(_ kv: PluginKeyValue, keysOnly: Bool, _ context: VMContext) -> [UInt8] {
         var pairs: [(String, LuaValue)] = [("key", .string(kv.key))]
         if !keysOnly && context.mayRead(kv) { pairs.append(("value", .string(kv.value))) }
+        if kv.isPending { return [UInt8(MOONRAFT_PENDING)] + LuaEncoder.encode(.table(pairs)) }
         pairs.append(("create_revision", .integer(kv.createRevision)))
         pairs.append(("mod_revision", .integer(kv.modRevision)))
         pairs.append(("version", .integer(kv.version)))
         pairs.append(("lease", .integer(kv.lease)))
-        return .table(pairs)
+        return LuaEncoder.encode(.table(pairs))
+    }
+
+    /// The keys that a table with `key` and `range_end`, or with `prefix`, selects.
+    static func range(_ value: LuaValue) throws(HostError) -> (key: [UInt8], end: [UInt8]) {
+        guard value.pairs != nil, value["limit"] == nil, value["keys_only"] == nil else {
+            throw HostError("expected a key, or a table with prefix, or with key and range_end")
+        }
+        let query = try query(value, defaultLimit: 1, maximum: 1)
+        return (query.key, query.end)
     }
 
     private static func query(

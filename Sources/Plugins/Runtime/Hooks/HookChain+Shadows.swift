@@ -11,15 +11,19 @@ extension HookChain {
         var kind = Kind.agrees
         /// The operations afterwards, if the request continues.
         var ops: [PluginOp]
+        /// What a procedure or timer has returned.
+        var result: [UInt8]?
         var reason = ""
 
         func differs(from other: VersionResult) -> Bool {
-            kind != other.kind || kind == .agrees && ops != other.ops
+            kind != other.kind || kind == .agrees && (ops != other.ops || result != other.result)
         }
 
         /// `rejects (the key is too long)`
         func described(besides other: VersionResult) -> String {
-            if kind == .agrees && other.kind == .agrees { return "makes other changes" }
+            if kind == .agrees && other.kind == .agrees {
+                return ops == other.ops ? "returns another result" : "makes other changes"
+            }
             return reason.isEmpty ? kind.rawValue : "\(kind.rawValue) (\(reason))"
         }
     }
@@ -111,7 +115,7 @@ extension HookChain {
         guard let record = records.last else { return nil }
         let reason = record.detail?.text ?? ""
         switch record.verdict {
-        case .allow, .changed: return VersionResult(ops: discardedOps ?? scope.request.ops)
+        case .allow, .changed: return VersionResult(ops: discardedOps ?? scope.request.ops, result: scope.scriptResult)
         case .deny, .wouldDeny: return VersionResult(kind: .rejects, ops: [], reason: reason)
         case .error: return VersionResult(kind: .fails, ops: [], reason: reason)
         case .skipped: return nil

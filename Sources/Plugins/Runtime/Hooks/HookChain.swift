@@ -32,6 +32,10 @@ package final class HookChain {
     private let vms: [PluginVM?]
     /// By request hook, in the order in which they run.
     let links: [[Link]]
+    /// The procedures and timers, by the id of their binding.
+    let scriptLinks: [String: [PluginHook: Link]]
+    /// The side effects of the hooks so far, including those of earlier evaluations of the same request.
+    package private(set) var sideEffects = SideEffects()
     package let clock: PluginClock
     /// Used by ``authenticate(_:)``.
     var tokens = TokenCache()
@@ -53,10 +57,20 @@ package final class HookChain {
         var warnings: [String] = []
     }
 
+    /// What hooks have done besides deciding. A request that is evaluated again does not repeat it.
+    package struct SideEffects {
+        fileprivate var byLink: [(link: Link, replay: HookReplay)] = []
+
+        package init() {}
+    }
+
     /// The state of a request while one of its hooks waits. Other requests use the chain in the meantime.
     package struct Suspension {
         fileprivate let position: Position
         fileprivate let requirements: [RequestRequirements.Item]
+        fileprivate let reads: ReadSet?
+        fileprivate let pending: PendingWrites?
+        package let sideEffects: SideEffects
         package let records: [DecisionRecord]
         /// The state that the suspended hook keeps for its next run.
         package var replay: HookReplay
@@ -94,7 +108,7 @@ package final class HookChain {
         let scope = HookScope(environment: set.environment, storeView: storeView)
         self.scope = scope
         clock = set.environment.clock
-        let hooks = role == .worker ? [.authn] : PluginHook.requestHooks
+        let hooks = role == .worker ? [.authn] : PluginHook.requestHooks + HookSet.scripts.hooks
         let asked = Set(hooks.flatMap(set.chain))
         let vms = set.plugins.enumerated().map { index, plugin -> PluginVM? in
             guard asked.contains(index) || plugin.shadowOf != nil && hooks.contains(where: plugin.hooks.contains) else {
@@ -109,7 +123,7 @@ package final class HookChain {
             return vm
         }
         self.vms = vms
-        links = PluginHook.requestHooks.map { hook in
+        func makeLinks(_ hook: PluginHook) -> [Link] {
             set.chain(hook).compactMap { index in
                 let plugin = set.plugins[index]
                 let shadows = zip(set.plugins, vms).filter { $0.0.shadowOf == plugin.id }.compactMap { shadow, vm in
@@ -118,7 +132,15 @@ package final class HookChain {
                 return vms[index].map { Link(plugin, $0, hook, shadows: shadows) }
             }
         }
-        for link in links.joined() where !link.shadows.isEmpty {
+        links = PluginHook.requestHooks.map(makeLinks)
+        var scriptLinks: [String: [PluginHook: Link]] = [:]
+        for hook in HookSet.scripts.hooks {
+            for link in makeLinks(hook) where link.plugin.hooks.contains(hook) {
+                scriptLinks[link.plugin.id, default: [:]][hook] = link
+            }
+        }
+        self.scriptLinks = scriptLinks
+        for link in links.joined() + scriptLinks.values.flatMap(\.values) where !link.shadows.isEmpty {
             let together = [link] + link.shadows
             let mayRunAgain = together.contains { $0.plugin.readsStore }
             for link in together { link.vm.mayRunAgain = mayRunAgain }
@@ -130,9 +152,13 @@ package final class HookChain {
 
     /// Starts a request.
     ///
-    /// - Parameter hasReadIndex: whether the store has every write that was acknowledged before the request arrived. If
-    ///   not, the hooks run up to the first one that reads the store.
-    package func beginRequest(hasReadIndex: Bool = true) {
+    /// - Parameters:
+    ///   - hasReadIndex: whether the store has every write that was acknowledged before the request arrived. If not, the
+    ///     hooks run up to the first one that reads the store.
+    ///   - pending: the writes that tracked reads see besides the applied ones.
+    ///   - earlier: from the previous evaluation of this request.
+    package func beginRequest(hasReadIndex: Bool = true, pending: PendingWrites? = nil, earlier: SideEffects? = nil) {
+        if set.tracksReads { (scope.reads, scope.pending, sideEffects) = (nil, pending, earlier ?? SideEffects()) }
         scope.hasReadIndex = hasReadIndex
         resumed = nil
         start = .first
@@ -145,14 +171,20 @@ package final class HookChain {
         requirements.isEmpty ? nil : RequestRequirements(requirements)
     }
 
+    /// The tracked reads of the request; nil if there are none.
+    package var reads: ReadSet? { scope.reads }
+
     /// Returns the state of the request after a chain has returned ``Decision/wait(for:)``.
     package func suspend() -> Suspension {
-        Suspension(position: stop, requirements: requirements, records: records, replay: scope.replay)
+        Suspension(
+            position: stop, requirements: requirements, reads: scope.reads, pending: scope.pending,
+            sideEffects: sideEffects, records: records, replay: scope.replay)
     }
 
     /// Resumes a request after its read index. The next run of the suspended chain begins with the suspended hook.
     package func resume(_ suspension: Suspension) {
-        beginRequest()
+        beginRequest(pending: suspension.pending, earlier: suspension.sideEffects)
+        scope.reads = suspension.reads
         start = suspension.position
         requirements = suspension.requirements
         records = suspension.records
@@ -172,7 +204,7 @@ package final class HookChain {
     package func mutate(
         _ request: inout PluginRequest, _ identity: PluginIdentity
     ) -> (decision: Decision, changed: Bool) {
-        guard set.selects(request.rpc).contains(.admitMutate) else { return (.allow, false) }
+        guard set.selects(request).contains(.admitMutate) else { return (.allow, false) }
         scope.isChanged = false
         defer { scope.request.ops = [] }
         let decision = run(.admitMutate, request, identity)
@@ -184,7 +216,7 @@ package final class HookChain {
 
     /// Runs the `admit_validate` hooks on the final ops.
     package func validate(_ request: PluginRequest, _ identity: PluginIdentity) -> Decision {
-        guard set.selects(request.rpc).contains(.admitValidate) else { return .allow }
+        guard set.selects(request).contains(.admitValidate) else { return .allow }
         return run(.admitValidate, request, identity)
     }
 
@@ -224,7 +256,8 @@ package final class HookChain {
     /// - Parameter isShown: whether the scope has the request. An earlier plugin may have changed the operations there,
     ///   and the changed ones count.
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
-        link.rpcs.contains(request.rpc)
+        if let script = scope.script { return link.plugin.hooks.contains(script.hook) && link.plugin.manifest.declares(script) }
+        return !link.rpcs.isDisjoint(with: isShown ? scope.request.kinds : request.kinds)
             && (!link.plugin.looksAtRequests
                 || link.plugin.matches(
                     isShown ? scope.request.ops : request.ops, identity, anyKey: request.touchesUnknownKeys))
@@ -248,7 +281,7 @@ package final class HookChain {
             scope.replay = replay
             resumed = nil
         }
-        let mayChange = hook == .admitMutate
+        let mayChange = HookSet.writing.contains(hook)
         let before = mayChange ? scope.request.ops : []
         let changedBefore = scope.isChanged
         scope.isChanged = false
@@ -264,15 +297,17 @@ package final class HookChain {
             }
         }
         do throws(PluginVM.Failure) {
-            let result = try vm.call(hook, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_ID)
+            let result = try call(hook, link)
             if case .stopped = result {
                 restores = true
                 stop = Position(hook: hook, index: position, warnings: warnings)
-                return .wait(for: scope.replay.wantedLease == nil ? .readIndex : .lease)
+                if scope.replay.wantedLease != nil { return .wait(for: .lease) }
+                return .wait(for: scope.hasReadIndex ? .appliedState : .readIndex)
             }
             if isOpen { link.breaker.succeeded() }
             guard case .rejected = result else {
                 restores = plugin.mode != .enforce
+                if !scope.added.isEmpty { keepAddedWrites(of: plugin, &warnings) }
                 if plugin.mode != .audit && plugin.mode != .shadow && !scope.warnings.isEmpty {
                     warnings.append(contentsOf: scope.warnings.map { "\(plugin.id): \($0)" })
                 }
@@ -285,15 +320,17 @@ package final class HookChain {
                 return nil
             }
             restores = true
+            if restsOnPendingWrites(plugin) { return .wait(for: .appliedState) }
             return try rejected(hook, plugin, vm, &warnings)
         } catch {
             restores = true
+            if restsOnPendingWrites(plugin) { return .wait(for: .appliedState) }
             // A malformed rejection still rejects. It neither allows the request nor opens the breaker.
             let isExcused = isOpen && !error.isRejection
             if isExcused { link.breaker.failed(now: clock.monotonic()) }
             let text = scope.withoutValues("\(error.kind.name): \(error.message)")
             note(plugin, hook, .error, vm: vm, text: text)
-            guard !isExcused, plugin.mode == .enforce else {
+            guard !isExcused, isBinding(hook, plugin) else {
                 if plugin.mode == .warn {
                     warn("policy could not be evaluated", hook, vm, &warnings)
                 }
@@ -302,8 +339,60 @@ package final class HookChain {
             vm.counters.denied(hook)
             plugin.logBounded(.warning, "request rejected", scope.described(hook, text))
             if hook == .authz { return .deny(.permissionDenied) }
-            return .deny(RPCStatus(.failedPrecondition, "plugin \(plugin.id): policy could not be evaluated"))
+            return .deny(RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(shown(error, hook, plugin))"))
         }
+    }
+
+    private func call(_ hook: PluginHook, _ link: Link) throws(PluginVM.Failure) -> PluginVM.Return {
+        guard set.tracksReads else { return try callScriptOrHook(hook, link.vm) }
+        let earlier = sideEffects.byLink.firstIndex { $0.link === link }
+        if let earlier, !scope.replay.hasEffects { scope.replay.repeatEffects(of: sideEffects.byLink[earlier].replay) }
+        scope.tracksReads = link.plugin.trackedHooks.contains(hook) && scope.request.writesKeys
+        defer {
+            scope.tracksReads = false
+            if let earlier {
+                sideEffects.byLink[earlier].replay = scope.replay
+            } else if scope.replay.hasEffects {
+                sideEffects.byLink.append((link, scope.replay))
+            }
+        }
+        return try callScriptOrHook(hook, link.vm)
+    }
+
+    private func callScriptOrHook(_ hook: PluginHook, _ vm: PluginVM) throws(PluginVM.Failure) -> PluginVM.Return {
+        guard let script = scope.script else { return try vm.call(hook, MOONRAFT_HANDLE_REQ, MOONRAFT_HANDLE_ID) }
+        scope.scriptResult = nil
+        let data = LuaEncoder.encode(.text(script.function)) + LuaEncoder.encode(script.argument)
+        let result = try vm.call(hook, hook == .procedure ? MOONRAFT_HANDLE_ID : 0, data: data)
+        if case .table(let value) = result { scope.scriptResult = value.bytes }
+        return result
+    }
+
+    /// Appends the writes that a hook has added. The hook itself never sees them as operations, so it cannot trigger
+    /// itself.
+    private func keepAddedWrites(of plugin: LoadedPlugin, _ warnings: inout [String]) {
+        if plugin.mode == .warn { warnings.append("\(plugin.id): would add \(scope.added.count) writes") }
+        scope.request.ops += scope.added
+        scope.isChanged = true
+        scope.showOps()
+    }
+
+    /// Whether a rejection or failure may be due to a write that never takes effect.
+    private func restsOnPendingWrites(_ plugin: LoadedPlugin) -> Bool {
+        plugin.mode == .enforce && scope.reads?.dependsOnPendingWrites == true
+    }
+
+    /// Whether a rejection or failure ends the request. A procedure or timer has no result otherwise, in any mode.
+    private func isBinding(_ hook: PluginHook, _ plugin: LoadedPlugin) -> Bool {
+        plugin.mode == .enforce || (HookSet.scripts.contains(hook) && plugin.mode != .shadow)
+    }
+
+    /// What the client learns about a failure. Messages of Lua can contain stored data, so only the log has them.
+    private func shown(_ failure: PluginVM.Failure, _ hook: PluginHook, _ plugin: LoadedPlugin) -> String {
+        let summary = scope.script.map { "\(hook.name) \($0.function) has failed" } ?? "policy could not be evaluated"
+        if let refusal = scope.refusal, failure.message.contains(refusal) { return "\(summary): \(refusal)" }
+        guard plugin.trackedHooks.contains(hook), failure.kind != .lua, failure.kind != .result else { return summary }
+        return "\(summary): its budget of \(failure.kind.name) is spent"
     }
 
     private func rejected(
@@ -319,7 +408,7 @@ package final class HookChain {
             }
             code = known
         }
-        switch plugin.mode {
+        switch isBinding(hook, plugin) ? .enforce : plugin.mode {
         case .enforce:
             vm.counters.denied(hook)
             plugin.logBounded(.warning, "request rejected", scope.described(hook, reason))

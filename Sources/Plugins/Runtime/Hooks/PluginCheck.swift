@@ -22,7 +22,7 @@ package enum PluginCheck {
         }
         guard plugin.mode != .off else { return }
         var roles: [VMRole] = []
-        if !plugin.hooks.isDisjoint(with: .request) { roles.append(.request) }
+        if !plugin.hooks.isDisjoint(with: [.request, .scripts]) { roles.append(.request) }
         if !plugin.hooks.isDisjoint(with: [.audit, .onEvent, .metricsCollect, .health]) || roles.isEmpty {
             roles.append(.events)
         }
@@ -49,17 +49,31 @@ package enum PluginCheck {
                 plugin.leaveRecords(to: plan)
             }
             try hooks(plugin, vm.hookNames)
+            try scripts(plugin, "procedures", declared: plugin.manifest.procedures, vm.scriptNames(.procedure))
+            try scripts(plugin, "timers", declared: Array(plugin.manifest.timers.keys), vm.scriptNames(.timer))
         }
+    }
+
+    private static func scripts(
+        _ plugin: LoadedPlugin, _ field: String, declared: [String], _ found: [String]
+    ) throws(PluginError) {
+        guard let name = Set(declared).symmetricDifference(found).min() else { return }
+        let entry = plugin.manifest.entry
+        throw PluginError(
+            file: "\(plugin.package.directory)/\(PluginManifest.fileName)",
+            message: found.contains(name)
+                ? "\(entry) has \(field).\(name), so the manifest needs the table [\(field).\(name)]"
+                : "the manifest has [\(field).\(name)], but \(entry) returns no function \(field).\(name)")
     }
 
     private static func hooks(_ plugin: LoadedPlugin, _ names: [String]) throws(PluginError) {
         let file = "\(plugin.package.directory)/\(PluginManifest.fileName)"
-        let declared = plugin.manifest.hooks.hooks.map(\.name)
+        let declared = plugin.manifest.hooks.subtracting(.scripts).hooks.map(\.name)
         for name in names.sorted() where !declared.contains(name) {
             let message =
                 PluginHook(name: name) == nil
                 ? "\(plugin.manifest.entry) returns a function \"\(name)\", which is not a hook"
-                    + suggestion(name, PluginHook.allCases.map(\.name)) { "\"\($0)\"" }
+                    + suggestion(name, PluginHook.ofEntryTable.map(\.name)) { "\"\($0)\"" }
                 : "\(plugin.manifest.entry) has the hook \"\(name)\", which hooks does not list"
             throw PluginError(file: file, message: message)
         }

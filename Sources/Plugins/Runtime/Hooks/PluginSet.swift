@@ -9,6 +9,8 @@ package final class PluginSet: Sendable {
     package let shared: SharedBindings?
     /// Whether a plugin checks credentials.
     package let hasAuthn: Bool
+    /// Whether a request may be evaluated again because of a conflict.
+    let tracksReads: Bool
     /// The plugins that this member binds in its own configuration.
     package var own: [LoadedPlugin] { plugins.filter { !$0.binding.isShared } }
 
@@ -104,6 +106,7 @@ package final class PluginSet: Sendable {
             }
         }
         hasAuthn = !chains[Int(PluginHook.authn.rawValue) - 1].isEmpty
+        tracksReads = plugins.contains { !$0.trackedHooks.isDisjoint(with: $0.hooks) }
         var hooksByRPC: [HookSet] = []
         var matchers: [Matcher] = []
         for rpc in RPCKind.allCases {
@@ -149,7 +152,7 @@ package final class PluginSet: Sendable {
     private static func checkShadows(_ plugins: [LoadedPlugin]) throws(PluginError) {
         for plugin in plugins {
             guard let id = plugin.shadowOf, let original = plugins.first(where: { $0.id == id }) else { continue }
-            guard !original.manifest.hooks.isDisjoint(with: .request) else {
+            guard !original.manifest.hooks.isDisjoint(with: [.request, .scripts]) else {
                 throw PluginError(
                     location: plugin.binding.location,
                     message: "plugin.shadow_of: \"\(id)\" decides about no requests, so there is nothing to compare")
@@ -162,6 +165,10 @@ package final class PluginSet: Sendable {
     // MARK: - Selection
 
     package var isEmpty: Bool { plugins.isEmpty }
+    /// Whether a binding has this procedure or timer.
+    package func has(_ script: ScriptCall) -> Bool {
+        plugins.contains { $0.id == script.plugin && $0.manifest.declares(script) }
+    }
     /// Whether a hook that checks credentials may read the store.
     package var authnReadsStore: Bool { chain(.authn).contains { plugins[$0].readsStore } }
 
@@ -171,6 +178,12 @@ package final class PluginSet: Sendable {
 
     /// The hooks that any plugin has for this call, for any key. This is a single array read.
     package func selects(_ rpc: RPCKind) -> HookSet { hooksByRPC[Int(rpc.rawValue)] }
+
+    /// The same for a request to which plugins may have added operations.
+    func selects(_ request: PluginRequest) -> HookSet {
+        guard request.ops.last?.author != nil else { return selects(request.rpc) }
+        return [selects(request.rpc), selects(.txn), selects(.put), selects(.deleteRange)]
+    }
 
     /// The hooks that may run for a call on one key or range. The caller can skip all others. For a transaction, take
     /// the union over its operations.
@@ -218,7 +231,7 @@ package final class PluginSet: Sendable {
     package func auditNeed(_ stage: AuditRecord.Stage, _ request: PluginRequest, _ identity: PluginIdentity)
         -> AuditNeed
     {
-        guard selects(request.rpc).contains(.audit) else { return .none }
+        guard selects(request).contains(.audit) else { return .none }
         var need = AuditNeed.none
         for index in chain(.audit) {
             let plugin = plugins[index]

@@ -187,6 +187,14 @@ final class PluginVM {
         return names
     }
 
+    /// The names of the functions in the entry table's `procedures` or `timers`.
+    func scriptNames(_ hook: PluginHook) -> [String] {
+        guard let handle, moonraft_vm_script_names(handle, hook.rawValue) == MOONRAFT_OK.int32 else { return [] }
+        let outcome = moonraft_vm_outcome(handle).pointee
+        let names = LuaDecoder.decode(UnsafeRawBufferPointer(start: outcome.data, count: outcome.data_count))
+        return names.items?.compactMap(\.string) ?? []
+    }
+
     // MARK: - Calls
 
     /// Runs a hook. After a rejection, ``rejectionMessage`` and ``rejectionCode`` have its message and code.
@@ -206,11 +214,11 @@ final class PluginVM {
         guard let handle else { throw Failure(kind: .lua, message: "no VM") }
         if LoadedPlugin.cacheable.contains(hook), lookUpCache(hook) { return .accepted }
         functions.tokens.beginCall()
-        let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC
+        let isAboutRequest = object1 == MOONRAFT_HANDLE_REQ || object1 == MOONRAFT_HANDLE_REC || hook == .procedure
         let requestBytes = isAboutRequest ? scope.requestBytes : 0
         let budget = plugin.budget(hook, requestBytes: requestBytes)
         let status: Int32
-        functions.mayStop = !scope.hasReadIndex && mayRunAgain && HookSet.request.contains(hook)
+        functions.mayStop = !scope.hasReadIndex && mayRunAgain && HookSet([.request, .scripts]).contains(hook)
         defer { functions.mayStop = false }
         if let data {
             status = data.withUnsafeBufferPointer {

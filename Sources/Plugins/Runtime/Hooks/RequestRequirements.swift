@@ -19,8 +19,15 @@ package final class RequestRequirements {
     package init(_ items: [Item]) {
         self.items = items
         encoded = Requirement.encode(
-            items.map { Requirement($0.requirement.alternatives, isAdvisory: $0.plugin.mode != .enforce) })
+            items.map {
+                Requirement(
+                    $0.requirement.alternatives, isAdvisory: $0.plugin.mode != .enforce,
+                    operation: $0.requirement.operation)
+            })
     }
+
+    /// Whether one of them belongs to a single operation. The entry then needs additions.
+    package var namesOperations: Bool { items.contains { $0.requirement.operation != nil } }
 
     /// Like ``encoded``, but no lease is short enough. A trial uses it to check whether the TTL of a lease matters.
     var encodedAgainstLeases: [UInt8] {
@@ -28,7 +35,7 @@ package final class RequestRequirements {
             items.map { item in
                 var alternatives = item.requirement.alternatives
                 for i in alternatives.indices where alternatives[i].kind == .leaseAtMost { alternatives[i].limit = 0 }
-                return Requirement(alternatives)
+                return Requirement(alternatives, operation: item.requirement.operation)
             })
     }
 

@@ -14,7 +14,7 @@ struct LuaVocabulary {
     init(_ manifest: PluginManifest, _ package: PluginPackage) {
         capabilities = manifest.capabilities
         metrics = manifest.metrics
-        hooks = manifest.hooks
+        hooks = manifest.hooks.subtracting(.scripts)
         packageName = package.name
         modules = package.modules.map(\.module)
         config = .fields(manifest.config.map { ($0.name, LuaShape($0.schema)) })
@@ -57,7 +57,8 @@ struct LuaVocabulary {
     private static let event: LuaShape = .fields(
         pair + [
             ("type", .choice("event.type", eventTypes)), ("id", .string), ("source", .string), ("revision", .unknown),
-            ("sub", .unknown), ("time", .unknown), ("reason", .string), ("fields", .unknown),
+            ("sub", .unknown), ("time", .unknown), ("reason", .string), ("author", .string),
+            ("fields", .unknown),
         ])
 
     private static let choices: [String: [String]] = [
@@ -103,6 +104,8 @@ struct LuaVocabulary {
         case .authz, .admitMutate, .admitValidate: [.object("req"), .object("id")]
         case .audit: [.object("rec")]
         case .onEvent: [.list(Self.event)]
+        case .procedure: [.unknown, .object("id")]
+        case .timer: [.fields([("time", .unknown), ("step", .unknown), ("cursor", .string)])]
         case .shutdown, .metricsCollect, .health: []
         }
     }
@@ -131,7 +134,8 @@ struct LuaVocabulary {
     }
 
     private static func needs(_ capability: PluginCapability, _ name: String) -> String {
-        "\(name) needs the capability \"\(capability.rawValue)\"; add it to capabilities in plugin.toml"
+        if capability == .kvWrite { return "\(name) needs writes in plugin.toml: the prefixes that the plugin may write" }
+        return "\(name) needs the capability \"\(capability.rawValue)\"; add it to capabilities in plugin.toml"
     }
 
     /// `owner.name`
@@ -248,7 +252,7 @@ struct LuaVocabulary {
         var found: [(line: Int, problem: String)] = []
         for function in functions {
             guard let hook = PluginHook(name: function.name) else {
-                let near = suggestion(function.name, PluginHook.allCases.map(\.name))
+                let near = suggestion(function.name, PluginHook.ofEntryTable.map(\.name))
                 found.append((function.line, "\"\(function.name)\" is not a hook" + near))
                 continue
             }

@@ -23,6 +23,11 @@ package enum Decision: Sendable, Equatable {
         case lease
         /// The required audit plugins have written the record of the decision.
         case auditRecord
+        /// A new evaluation that reads only applied writes. A script has read a write that may still fail, and its
+        /// result must not depend on that.
+        case appliedState
+        /// A new evaluation, once no earlier request is going to change what the scripts read or write.
+        case turn
     }
 
     package static let allow = Decision.allow(warnings: [])

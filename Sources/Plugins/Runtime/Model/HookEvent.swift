@@ -13,6 +13,8 @@ package struct HookEvent: Sendable {
     /// Put and delete: the key; put: the value and its metadata.
     package var keyValue: PluginKeyValue?
     package var reason: String?
+    /// The plugin that has added this write, if that is known.
+    package var author: String?
     /// Other events.
     package var fields: [(String, LuaValue)] = []
 
@@ -42,6 +44,7 @@ package struct HookEvent: Sendable {
             }
         }
         if let reason { pairs.append(("reason", .text(reason))) }
+        if let author { pairs.append(("author", .text(author))) }
         if !fields.isEmpty { pairs.append(("fields", .table(fields))) }
         return .table(pairs)
     }

@@ -12,6 +12,9 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     case onEvent = 8
     case metricsCollect = 9
     case health = 10
+    /// The functions in the entry table's `procedures` and `timers`. The manifest lists them by name.
+    case procedure = 11
+    case timer = 12
 
     /// The name of the Lua function, also used in manifests, metrics and audit records.
     package var name: String {
@@ -26,14 +29,18 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
         case .onEvent: "on_event"
         case .metricsCollect: "metrics_collect"
         case .health: "health"
+        case .procedure: "procedure"
+        case .timer: "timer"
         }
     }
 
     package init?(name: String) {
-        guard let hook = Self.allCases.first(where: { $0.name == name }) else { return nil }
+        guard let hook = Self.ofEntryTable.first(where: { $0.name == name }) else { return nil }
         self = hook
     }
 
+    /// The hooks that are functions of the entry table.
+    package static let ofEntryTable = allCases.filter { !HookSet.scripts.contains($0) }
     /// Hooks that run on an event loop while a request waits.
     package static let requestHooks: [PluginHook] = [.authn, .authz, .admitMutate, .admitValidate]
     /// Hooks whose failure policy may be `open`.
@@ -55,6 +62,8 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     package static let onEvent = PluginHook.onEvent.set
     package static let metricsCollect = PluginHook.metricsCollect.set
     package static let health = PluginHook.health.set
+    package static let procedure = PluginHook.procedure.set
+    package static let timer = PluginHook.timer.set
 
     static let load = HookSet(rawValue: 1 << UInt32(MOONRAFT_PHASE_LOAD))
     static let initialize = PluginHook.initialize.set
@@ -62,9 +71,13 @@ package enum PluginHook: Int32, CaseIterable, Sendable {
     static let test = HookSet(rawValue: 1 << UInt32(MOONRAFT_PHASE_TEST))
 
     package static let request: HookSet = [.authn, .authz, .admitMutate, .admitValidate]
+    package static let scripts: HookSet = [.procedure, .timer]
+    /// The hooks that can add writes, and those whose reads can be tracked.
+    static let writing: HookSet = [.admitMutate, scripts]
+    static let tracking: HookSet = [writing, .admitValidate]
     package static let everything = HookSet(rawValue: (1 << UInt32(MOONRAFT_PHASES)) - 1)
     static let running = everything.subtracting(.load)
-    static let reading: HookSet = [request, .audit, .onEvent, .metricsCollect, .health, .test]
+    static let reading: HookSet = [request, scripts, .audit, .onEvent, .metricsCollect, .health, .test]
 
     package func contains(_ hook: PluginHook) -> Bool { rawValue & hook.set.rawValue != 0 }
 

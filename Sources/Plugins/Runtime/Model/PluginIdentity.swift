@@ -9,6 +9,8 @@ package final class PluginIdentity: Sendable {
         case plugin
         /// The users of the cluster (`etcdctl user`).
         case core
+        /// No client: a timer of a plugin.
+        case timer
     }
 
     /// Empty when anonymous.

@@ -75,6 +75,11 @@ package struct PluginOp: Sendable, Equatable {
     package var isSkipped = false
     /// In the record of a completed transaction: how many keys this delete removed.
     package var deleted: Int64?
+    /// Put: the lifetime in seconds that a plugin has set, or 0. After the last hook, the member chooses its lease.
+    package var ttl: Int64 = 0
+    /// The plugin that has added this operation; nil for those of the client. Added operations come last. Their `path`
+    /// is that of the operation with which they run, or empty.
+    package var author: PluginAuthor?
 
     package init(kind: Kind, key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8] = []) {
         self.kind = kind
@@ -85,6 +90,25 @@ package struct PluginOp: Sendable, Equatable {
 
     package var isWrite: Bool { kind == .put || kind == .deleteRange || kind == .leaseKey }
     package var hasValue: Bool { kind.hasValue(target) }
+}
+
+/// A plugin that adds operations to requests.
+package final class PluginAuthor: Sendable, Equatable {
+    /// The id of its binding.
+    package let id: String
+    /// The prefixes that it may write.
+    let prefixes: [[UInt8]]
+
+    package init(id: String, prefixes: [[UInt8]] = []) {
+        self.id = id
+        self.prefixes = prefixes
+    }
+
+    func mayWrite(_ key: [UInt8], _ rangeEnd: [UInt8]) -> Bool {
+        prefixes.contains { KeyMatch.within(key, rangeEnd, $0) }
+    }
+
+    package static func == (left: PluginAuthor, right: PluginAuthor) -> Bool { left.id == right.id }
 }
 
 /// A request as hooks see it.
@@ -102,7 +126,8 @@ package struct PluginRequest: Sendable, Equatable {
     /// Compact: the revision.
     package var revision: Int64 = 0
     /// authenticate: the user; member_add, member_update: the peer URLs; member_remove, member_promote, move_leader:
-    /// the member's id in hexadecimal; user and role calls: the user or role, and what it is granted or loses.
+    /// the member's id in hexadecimal; user and role calls: the user or role, and what it is granted or loses; call,
+    /// timer: `BINDING/NAME`.
     package var name = ""
 
     package init(rpc: RPCKind, ops: [PluginOp] = []) {
@@ -152,8 +177,26 @@ package struct PluginRequest: Sendable, Equatable {
     package mutating func detachLeaseKeys() {
         guard leaseKeys != nil else { return }
         leaseKeys = nil
-        if rpc == .leaseRevoke { ops = [] } else { dropLeaseKeys() }
+        if rpc == .leaseRevoke { ops.removeAll { $0.author == nil } } else { dropLeaseKeys() }
     }
 
     package var isWrite: Bool { rpc.changesState || (rpc == .txn && ops.contains { $0.isWrite }) }
+
+    /// Whether its command writes keys, so plugins can add writes to it and have their reads checked.
+    var writesKeys: Bool {
+        switch rpc {
+        case .put, .deleteRange, .leaseRevoke, .call, .timer: true
+        default: rpc == .txn && isWrite
+        }
+    }
+
+    /// The operations that plugins have added.
+    package var added: ArraySlice<PluginOp> { ops[((ops.lastIndex { $0.author == nil } ?? -1) + 1)...] }
+
+    /// The calls whose bindings apply. Added operations count as a transaction, and as calls of their own kind, so no
+    /// policy misses them.
+    var kinds: RPCSet {
+        guard ops.last?.author != nil else { return RPCSet(rpc) }
+        return added.reduce(RPCSet([rpc, .txn])) { $0.union(RPCSet($1.kind == .put ? .put : .deleteRange)) }
+    }
 }

@@ -8,6 +8,8 @@ package struct PluginKeyValue: Sendable, Equatable {
     package var modRevision: Int64
     package var version: Int64
     package var lease: Int64
+    /// Whether it comes from another request's write that is not applied yet. Only key and value are then known.
+    var isPending = false
 
     package init(
         key: [UInt8], value: [UInt8], createRevision: Int64, modRevision: Int64, version: Int64, lease: Int64 = 0
@@ -25,6 +27,10 @@ package struct PluginKeyValue: Sendable, Equatable {
 /// revision. Ends of ranges are like etcd's: empty for one key, a zero byte for all keys from `key` on.
 package protocol PluginStoreView: AnyObject {
     var revision: Int64 { get }
+    /// If not 0, `get`, `range`, `count` and `first` read at this revision instead.
+    var pinnedRevision: Int64 { get set }
+    /// Reads below this revision find nothing.
+    var compactRevision: Int64 { get }
     func get(_ key: [UInt8]) -> PluginKeyValue?
     /// At most `limit` keys in order, with at most `maximumBytes` of keys and values. `more` is true if there are more.
     func range(

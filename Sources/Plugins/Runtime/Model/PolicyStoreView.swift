@@ -20,6 +20,8 @@ package class PolicyStoreView: PluginStoreView {
     }
 
     package var revision: Int64 { store.currentRevision }
+    package var compactRevision: Int64 { store.compactRevision }
+    package var pinnedRevision: Int64 = 0
 
     package func takeDamage() -> Bool {
         defer { hasReadDamage = false }
@@ -111,6 +113,7 @@ package class PolicyStoreView: PluginStoreView {
         key.withUnsafeBytes { key in
             rangeEnd.withUnsafeBytes { rangeEnd in
                 var query = RangeQuery(key: key, rangeEnd: rangeEnd)
+                query.revision = pinnedRevision
                 adjust(&query)
                 do throws(MVCCError) {
                     return try store.range(query, reader: reader, into: &writer)

@@ -8,7 +8,11 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
     case authEnable, authDisable
     case userAdd, userGet, userList, userDelete, userChangePassword, userGrantRole, userRevokeRole
     case roleAdd, roleGet, roleList, roleDelete, roleGrantPermission, roleRevokePermission
+    /// A call of a procedure. Admission hooks see its writes as a transaction.
+    case call
     // Only `audit` sees the others.
+    /// One step of a timer. Admission hooks see its writes as a transaction.
+    case timer
     case importData
     case pluginUpload, pluginPush, pluginActivate, pluginRollback, pluginDeactivate, pluginList, pluginDownload
     /// Not calls: the node creates these records itself.
@@ -57,6 +61,8 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .roleDelete: "role_delete"
         case .roleGrantPermission: "role_grant_permission"
         case .roleRevokePermission: "role_revoke_permission"
+        case .call: "call"
+        case .timer: "timer"
         case .importData: "import"
         case .pluginUpload: "plugin_upload"
         case .pluginPush: "plugin_push"
@@ -82,7 +88,7 @@ package enum RPCKind: UInt8, CaseIterable, Sendable {
         case .put, .deleteRange, .compact, .leaseGrant, .leaseRevoke, .alarm, .moveLeader, .memberAdd,
             .memberRemove, .memberUpdate, .memberPromote, .defragment, .authEnable, .authDisable, .userAdd, .userDelete,
             .userChangePassword, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission,
-            .roleRevokePermission, .importData:
+            .roleRevokePermission, .importData, .call, .timer:
             true
         default: RPCSet.policyChanges.contains(self)
         }
@@ -104,7 +110,7 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
     ])
     /// The calls that `authz` can be bound to.
     package static let authorizable = all.subtracting(policyChanges).subtracting(
-        RPCSet([.authenticate, .importData, .pluginList, .pluginDownload, .summary]))
+        RPCSet([.authenticate, .timer, .importData, .pluginList, .pluginDownload, .summary]))
     /// The calls that admission hooks can be bound to.
     static let admissible = RPCSet([
         .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,
@@ -113,6 +119,9 @@ package struct RPCSet: OptionSet, Sendable, Hashable {
 
     /// Adds revocations of leases if the set has deletes, because they delete keys.
     var withRevocations: RPCSet { contains(.deleteRange) ? union(RPCSet(.leaseRevoke)) : self }
+
+    /// Adds calls of procedures and steps of timers if the set has writes, because these write keys too.
+    var withScripts: RPCSet { isDisjoint(with: .writes) ? self : union(RPCSet([.call, .timer])) }
 
     package func contains(_ kind: RPCKind) -> Bool { rawValue & (1 << UInt64(kind.rawValue)) != 0 }
 }

@@ -3,6 +3,8 @@ import MoonraftSettings
 /// A group of host functions that a plugin only gets if its manifest lists it.
 package enum PluginCapability: String, CaseIterable, Sendable {
     case kvRead = "kv.read"
+    /// Follows from `writes`.
+    case kvWrite = "kv.write"
     case metrics
     case fileAppend = "file.append"
     case network
@@ -40,7 +42,15 @@ package struct PluginManifest: Sendable {
     package let failure: [PluginHook: FailurePolicy]
     package let config: [(name: String, schema: ConfigSchema)]
     package let metrics: [MetricDeclaration]
+    /// The prefixes below which the plugin may add writes.
+    package let writes: [[UInt8]]
+    /// Whether the reads of its admission hooks must still hold at apply. Those of procedures and timers always must.
+    package let tracksReads: Bool
+    package let procedures: [String]
+    package let timers: [String: TimerSchedule]
 
+    /// The maximum number of procedures, and of timers.
+    static let maximumScripts = 64
     package static let fileName = "plugin.toml"
     static let defaultPriority = 1000
 
@@ -64,8 +74,7 @@ package struct PluginManifest: Sendable {
         let reader = TOMLReader(table, path: "")
         try reader.allow([
             "name", "version", "api", "summary", "entry", "hooks", "capabilities", "priority", "critical", "match",
-            "budget",
-            "failure", "config", "metrics",
+            "budget", "failure", "config", "metrics", "writes", "reads", "procedures", "timers",
         ])
         name = try reader.requiredString("name")
         guard name == package.name else {
@@ -80,8 +89,23 @@ package struct PluginManifest: Sendable {
         summary = try reader.string("summary") ?? ""
         entry = try reader.string("entry") ?? "init.lua"
         guard package.file(entry) != nil else { throw reader.error("entry", "the package has no file \(entry)") }
-        hooks = try Self.hooks(reader)
-        capabilities = try Self.capabilities(reader)
+        procedures = try Self.scriptNames(reader, "procedures")
+        for name in procedures { try reader.table("procedures")?.table(name)?.allow(["help"]) }
+        _ = try Self.scriptNames(reader, "timers")
+        timers = try TimerSchedule.all(in: try reader.table("timers"))
+        hooks = try Self.hooks(reader, besides: [procedures.isEmpty ? [] : .procedure, timers.isEmpty ? [] : .timer])
+        writes = try reader.strings("writes")?.map { Array($0.text.utf8) } ?? []
+        let listed = try Self.capabilities(reader)
+        if writes.isEmpty && listed.contains(.kvWrite) {
+            throw reader.error("capabilities", "\"kv.write\" needs writes, the prefixes that the plugin may write")
+        }
+        capabilities = writes.isEmpty ? listed : listed.union([.kvWrite])
+        switch try reader.string("reads") {
+        case nil: tracksReads = !writes.isEmpty
+        case "tracked"?: tracksReads = true
+        case "untracked"?: tracksReads = false
+        case let other?: throw reader.error("reads", "expected \"tracked\" or \"untracked\", found \"\(other)\"")
+        }
         priority = try reader.integer("priority") ?? Self.defaultPriority
         isCritical = try reader.boolean("critical") ?? false
         match = try PluginMatch.parse(try reader.table("match"))
@@ -106,14 +130,27 @@ package struct PluginManifest: Sendable {
         self.metrics = metrics
     }
 
-    private static func hooks(_ reader: TOMLReader) throws(ConfigurationError) -> HookSet {
-        guard let names = try reader.strings("hooks") else {
+    /// The names of the tables `[procedures.NAME]` or `[timers.NAME]`.
+    private static func scriptNames(_ reader: TOMLReader, _ key: String) throws(ConfigurationError) -> [String] {
+        guard let table = try reader.table(key) else { return [] }
+        for name in table.table.keys where !PluginName.isValid(name) { throw table.error(name, PluginName.rule) }
+        guard table.table.keys.count <= maximumScripts else { throw reader.error(key, "more than \(maximumScripts)") }
+        return Array(table.table.keys)
+    }
+
+    /// Whether it has the procedure or timer.
+    func declares(_ script: ScriptCall) -> Bool {
+        script.hook == .timer ? timers[script.function] != nil : procedures.contains(script.function)
+    }
+
+    private static func hooks(_ reader: TOMLReader, besides scripts: HookSet) throws(ConfigurationError) -> HookSet {
+        guard let names = try reader.strings("hooks") ?? (scripts.isEmpty ? nil : []) else {
             throw ConfigurationError(location: reader.table.location, message: "hooks is missing")
         }
-        var hooks = HookSet()
+        var hooks = scripts
         for (name, location) in names {
             guard let hook = PluginHook(name: name) else {
-                let hint = suggestion(name, PluginHook.allCases.map(\.name)) { "\"\($0)\"" }
+                let hint = suggestion(name, PluginHook.ofEntryTable.map(\.name)) { "\"\($0)\"" }
                 throw ConfigurationError(
                     location: location, message: "hooks: \"\(name)\" is not a hook\(hint)")
             }

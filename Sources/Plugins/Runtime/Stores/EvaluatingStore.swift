@@ -1,4 +1,3 @@
-import MoonraftKVCodec
 import MoonraftMVCC
 import MoonraftStateMachine
 
@@ -6,6 +5,8 @@ import MoonraftStateMachine
 package class EvaluatingStore: PolicyStoreView {
     let machine: StateMachine
     let reader: any RecordReader
+    /// Far from the ids that tests choose.
+    private var lastSharedLease: Int64 = 1 << 48
 
     package override init(
         store: MVCCStore, reader: any RecordReader, written: @escaping (Int64) -> (after: Double?, before: Double)
@@ -22,13 +23,13 @@ package class EvaluatingStore: PolicyStoreView {
 
     /// The requirements that the request would not meet now, as in `ApplyResult.unmet`.
     package func unmet(_ requirements: RequestRequirements, by request: PluginRequest) -> [Int] {
-        unmet(encoded: requirements.encoded, by: request)
+        unmet(encoded: requirements.encoded, of: requirements, by: request)
     }
 
     /// Whether requirements that the request meets with short leases could fail with the leases that it really had.
     package func dependsOnUnknownLease(_ requirements: RequestRequirements, _ request: PluginRequest) -> Bool {
         withKeptLeases(request).ops.contains { $0.kind == .put && $0.lease != 0 && lease($0.lease) == .unknown }
-            && !unmet(encoded: requirements.encodedAgainstLeases, by: request).isEmpty
+            && !unmet(encoded: requirements.encodedAgainstLeases, of: requirements, by: request).isEmpty
     }
 
     /// A placeholder for the lease of a key that this store lacks.
@@ -44,20 +45,31 @@ package class EvaluatingStore: PolicyStoreView {
         return request
     }
 
-    private func unmet(encoded requirements: [UInt8], by original: PluginRequest) -> [Int] {
+    private func unmet(encoded: [UInt8], of requirements: RequestRequirements, by request: PluginRequest) -> [Int] {
+        withCommand(for: request, requirements) { command in
+            encoded.withUnsafeBytes { encoded in
+                command.body.withUnsafeBytes { body in
+                    guard let verdict = try? machine.evaluate(encoded, of: command.kind, body, adding: command.additions)
+                    else { preconditionFailure("requirements that a hook made are malformed") }
+                    return verdict.unmet
+                }
+            }
+        }
+    }
+
+    /// Runs `body` inside a batch of the store, in which the leases of the request exist.
+    func withCommand<Result>(
+        for original: PluginRequest, _ requirements: RequestRequirements?, _ body: (RequestCommand) -> Result
+    ) -> Result {
         let request = withKeptLeases(original)
-        let txn = Self.txn(request)
+        let command = RequestCommand(request, requirements) { seconds in
+            lastSharedLease += 1
+            return SharedLease(id: lastSharedLease, ttlSeconds: seconds, lifetimeSeconds: seconds)
+        }
         machine.store.beginBatch()
         defer { machine.store.endBatch() }
         for op in request.ops where op.kind == .put && op.lease != 0 { grant(op.lease) }
-        return requirements.withUnsafeBytes { requirements in
-            txn.withUnsafeBytes { txn in
-                guard let verdict = try? machine.evaluate(requirements, of: .txn, txn) else {
-                    preconditionFailure("requirements that a hook made are malformed")
-                }
-                return verdict.unmet
-            }
-        }
+        return body(command)
     }
 
     /// Makes a lease known to the state machine. History does not record the TTLs of leases, so they count as short
@@ -69,48 +81,15 @@ package class EvaluatingStore: PolicyStoreView {
         case .unknown: seconds = 1
         case .absent: return
         }
-        _ = machine.apply(
-            index: machine.appliedIndex + 1, term: max(machine.appliedTerm, 1),
-            data: Command.leaseGrant(id: id, ttlSeconds: seconds), now: LeaseTime(milliseconds: 0))
+        apply(Command.leaseGrant(id: id, ttlSeconds: seconds))
     }
 
-    /// All writes of a request as one transaction. The compares of a test's transaction count, nested ones do not.
-    private static func txn(_ request: PluginRequest) -> [UInt8] {
-        var txn = ByteWriter()
-        for op in request.ops {
-            switch op.kind {
-            case .put:
-                txn.nested(op.path.hasPrefix("failure") ? 3 : 2) { operation in
-                    operation.nested(2) { put in
-                        put.data(1, op.key)
-                        put.data(2, op.value)
-                        put.int64(3, op.lease)
-                        put.bool(5, op.ignoreValue)
-                    }
-                }
-            case .deleteRange:
-                txn.nested(op.path.hasPrefix("failure") ? 3 : 2) { operation in
-                    operation.nested(3) { delete in
-                        delete.data(1, op.key)
-                        delete.data(2, op.rangeEnd)
-                    }
-                }
-            case .compare:
-                txn.nested(1) { compare in
-                    compare.int64(1, Int64(op.result.rawValue))
-                    compare.int64(2, Int64(op.target.rawValue))
-                    compare.data(3, op.key)
-                    if op.target == .value {
-                        compare.message(7, op.value)
-                    } else {
-                        compare.int64(op.target == .lease ? 8 : 4 + UInt32(op.target.rawValue), op.number)
-                    }
-                    compare.data(64, op.rangeEnd)
-                }
-            case .range, .watch, .leaseKey: break
-            }
-        }
-        return txn.bytes
+    /// Call it inside a batch of the store.
+    @discardableResult
+    func apply(_ entry: [UInt8]) -> ApplyResult {
+        machine.apply(
+            index: machine.appliedIndex + 1, term: max(machine.appliedTerm, 1), data: entry,
+            now: LeaseTime(milliseconds: 0))
     }
 }
 

@@ -1,9 +1,12 @@
 import MoonraftMVCC
+import MoonraftStateMachine
 
 /// A small store in memory that tests of plugins read through `kv`.
 package final class FakeStore: EvaluatingStore {
     private let times: Times
     package var leases: [Int64: PluginLease] = [:]
+    /// When the leases of keys with a lifetime end.
+    private var lifetimes: [(lease: Int64, end: Double)] = []
 
     /// When each revision was written.
     private final class Times {
@@ -38,6 +41,25 @@ package final class FakeStore: EvaluatingStore {
                 store.deleteRange(key: $0, rangeEnd: UnsafeRawBufferPointer(start: nil, count: 0))
             }
         }
+    }
+
+    /// Applies a request after its hooks, as a member does.
+    package func apply(_ request: PluginRequest, _ requirements: RequestRequirements?) -> ApplyResult {
+        let result = withCommand(for: request, requirements) { command in
+            lifetimes += (command.additions?.leases ?? []).map { ($0.id, times.clock() + Double($0.lifetimeSeconds)) }
+            return apply(command.entry(requiring: requirements?.encoded))
+        }
+        if result.events != nil { times.byRevision[revision] = times.clock() }
+        return result
+    }
+
+    /// Deletes the keys whose lifetime has ended.
+    package func expire() {
+        let now = times.clock()
+        machine.store.beginBatch()
+        for (lease, end) in lifetimes where end <= now { apply(Command.leaseRevoke(id: lease, origin: .core)) }
+        machine.store.endBatch()
+        lifetimes.removeAll { $0.end <= now }
     }
 
     private func write(_ body: (MVCCStore) -> Void) {

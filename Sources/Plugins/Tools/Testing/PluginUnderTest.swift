@@ -1,6 +1,7 @@
 import MoonraftLogging
 import MoonraftPluginRuntime
 import MoonraftPluginSinks
+import MoonraftRPC
 import MoonraftSettings
 import Synchronization
 
@@ -154,7 +155,7 @@ final class PluginUnderTest {
     // MARK: - Hooks
 
     func decide(_ hook: PluginHook, _ request: LuaValue, _ identity: LuaValue) throws(HostError) -> LuaValue {
-        var request = try TestValues.request(request)
+        var request = try TestValues.request(request).withPaths
         let identity = try TestValues.identity(identity)
         if hook != .authz { request.dropLeaseKeys() }
         loop.beginRequest()
@@ -175,7 +176,59 @@ final class PluginUnderTest {
                 ?? .allow(warnings: warnings + outcome.warnings)
             record = outcome.decisions.first ?? record
         }
+        var pairs = Self.fields(of: decision, record, request)
+        pairs.append(("annotations", .table(notes.map { ($0.name, .text($0.value)) })))
+        pairs.append(("changed", .boolean(changed)))
+        if hook == .admitMutate { pairs.append(("request", TestValues.table(request))) }
+        return .table(pairs)
+    }
+
+    /// Takes a write, a call or a step of a timer through all its hooks, and applies it to the store.
+    ///
+    /// - Returns: the fields of the decision, and what the script has returned.
+    func execute(_ original: PluginRequest, _ identity: PluginIdentity, _ script: ScriptCall? = nil)
+        -> (fields: [(String, LuaValue)], result: [UInt8]?)
+    {
+        var request = original.withPaths
+        var (decision, result) = loop.evaluate(&request, identity, script: script)
+        var record = loop.records.last
+        if let record { note(record.hook, loop.lastStatistics(0)) }
+        if case .allow(let warnings) = decision, request.isWrite {
+            let requirements = loop.requestRequirements
+            let applied = store.apply(request, requirements)
+            let outcome = requirements?.failed(applied.unmet, request, identity)
+            let failure = outcome?.denial ?? applied.error.map { RPCStatus(.failedPrecondition, $0.message) }
+            decision = failure.map(Decision.deny) ?? .allow(warnings: warnings + (outcome?.warnings ?? []))
+            record = outcome?.decisions.first ?? record
+        }
+        return (Self.fields(of: decision, record, request), decision.isAllowed ? result : nil)
+    }
+
+    func call(_ name: String, _ arguments: [UInt8], _ identity: LuaValue) throws(HostError) -> LuaValue {
+        let script = ScriptCall(procedure: "\(set.plugins[0].id)/\(name)", arguments: arguments)
+        guard set.has(script) else { throw HostError("the manifest declares no procedure \(name)") }
+        let (fields, result) = execute(script.request, try TestValues.identity(identity), script)
+        return .table(fields + (result.map { [("result", .string($0))] } ?? []))
+    }
+
+    /// Runs all steps of one run of a timer. The decision is that of the last step.
+    func runTimer(_ name: String) throws(HostError) -> LuaValue {
+        var cursor: [UInt8]?
+        for step in 1...Int64(ScriptCall.maximumSteps) {
+            let script = ScriptCall(timer: name, of: set.plugins[0].id, startedAt: clock.now, step: step, cursor: cursor)
+            guard set.has(script) else { throw HostError("the manifest declares no timer \(name)") }
+            let (fields, result) = execute(script.request, script.timerIdentity, script)
+            guard let result else { return .table(fields + [("steps", .integer(step))]) }
+            cursor = result
+        }
+        throw HostError("the run has more than \(ScriptCall.maximumSteps) steps")
+    }
+
+    private static func fields(of decision: Decision, _ record: DecisionRecord?, _ request: PluginRequest)
+        -> [(String, LuaValue)]
+    {
         var pairs: [(String, LuaValue)] = [("ran", .boolean(record != nil && record?.verdict != .skipped))]
+        pairs.append(("added", TestValues.table(decision.isAllowed ? Array(request.added) : [])))
         switch decision {
         case .allow(let warnings):
             pairs.append(("verdict", .text("allow")))
@@ -194,10 +247,7 @@ final class PluginUnderTest {
             case .allow, .changed, .skipped: break
             }
         }
-        pairs.append(("annotations", .table(notes.map { ($0.name, .text($0.value)) })))
-        pairs.append(("changed", .boolean(changed)))
-        if hook == .admitMutate { pairs.append(("request", TestValues.table(request))) }
-        return .table(pairs)
+        return pairs
     }
 
     func authenticate(_ credential: LuaValue, _ peer: LuaValue) throws(HostError) -> LuaValue {

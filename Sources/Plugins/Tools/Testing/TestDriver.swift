@@ -146,6 +146,13 @@ final class TestDriver {
         case "authz": return [try plugin(a).decide(.authz, a.any(2), a.any(3))]
         case "admit_mutate": return [try plugin(a).decide(.admitMutate, a.any(2), a.any(3))]
         case "admit_validate": return [try plugin(a).decide(.admitValidate, a.any(2), a.any(3))]
+        case "write":
+            let (request, identity) = (try TestValues.request(a.any(2)), try TestValues.identity(a.any(3)))
+            guard RPCSet.writes.contains(request.rpc) else { throw HostError("write takes a put, delete_range or txn") }
+            return [.table(try plugin(a).execute(request, identity).fields)]
+        case "call": return [try plugin(a).call(try a.string(2, "name"), try a.array(3, "arguments"), a.any(4))]
+        case "timer": return [try plugin(a).runTimer(try a.string(2, "name"))]
+        case "kv_get": return [try plugin(a).store.get(try a.array(2, "key")).map { .string($0.value) } ?? .null]
         case "authn": return [try plugin(a).authenticate(a.any(2), a.any(3))]
         case "audit": return [try plugin(a).audit(a.any(2))]
         case "on_event": return [try plugin(a).deliver(a.any(2))]
@@ -170,6 +177,7 @@ final class TestDriver {
             return []
         case "advance":
             try plugin(a).clock.advance(try a.number(2, "seconds"))
+            try plugin(a).store.expire()
             return []
         case "keyset": return [.text(try keyset(a.any(1)))]
         case "jwt": return [.text(try token(a.any(1)))]

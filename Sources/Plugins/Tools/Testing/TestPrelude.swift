@@ -12,8 +12,16 @@ enum TestPrelude {
         end
 
         for _, name in ipairs{ "authn", "authz", "admit_mutate", "admit_validate", "audit", "on_event", "metrics_collect",
-            "health", "shutdown", "metric", "sink", "fail_sink", "logs", "kv_put", "kv_delete", "advance" } do
+            "health", "shutdown", "metric", "sink", "fail_sink", "logs", "kv_get", "kv_put", "kv_delete", "advance",
+            "write", "timer" } do
           P[name] = function(self, ...) return checked(call(name, self.h, ...)) end
+        end
+
+        function P:call(name, args, id)
+          local ok, d = call("call", self.h, name, args == nil and "" or json.encode(args), id)
+          if not ok then error(d, 2) end
+          if d.result then d.result = json.decode(d.result) end
+          return d
         end
 
         function t.plugin(options)

@@ -14,7 +14,7 @@ enum TestValues {
     private static let opFields = [
         "kind", "path", "key", "range_end", "value", "lease", "limit", "revision", "prev_kv", "ignore_value",
         "ignore_lease",
-        "keys_only", "count_only", "serializable", "target", "result", "number", "skipped",
+        "keys_only", "count_only", "serializable", "target", "result", "number", "skipped", "author", "ttl",
     ]
     private static let requestFields = ["rpc", "ops", "ttl", "lease", "lease_keys", "revision", "name"]
 
@@ -65,6 +65,8 @@ enum TestValues {
             kind: kind, key: value["key"]?.bytes ?? [], rangeEnd: value["range_end"]?.bytes ?? [],
             value: value["value"]?.bytes ?? [])
         op.path = value["path"]?.string ?? ""
+        op.author = value["author"]?.string.map { PluginAuthor(id: $0) }
+        if kind == .put { op.ttl = value["ttl"]?.integer ?? 0 }
         op.lease = value["lease"]?.integer ?? 0
         op.limit = value["limit"]?.integer ?? 0
         op.revision = value["revision"]?.integer ?? 0
@@ -89,17 +91,11 @@ enum TestValues {
     static func table(_ request: PluginRequest) -> LuaValue {
         var pairs: [(String, LuaValue)] = [("rpc", .text("\(request.rpc.name)"))]
         if request.rpc != .txn, let op = request.ops.first { pairs.append(contentsOf: fields(op)) }
-        pairs.append(
-            (
-                "ops",
-                .array(
-                    request.ops.map {
-                        .table(
-                            [("kind", .text("\($0.kind.name)")), ("path", .text($0.path))]
-                                + fields($0))
-                    })
-            ))
-        return .table(pairs)
+        return .table(pairs + [("ops", table(request.ops))])
+    }
+
+    static func table(_ ops: [PluginOp]) -> LuaValue {
+        .array(ops.map { .table([("kind", .text("\($0.kind.name)")), ("path", .text($0.path))] + fields($0)) })
     }
 
     private static func fields(_ op: PluginOp) -> [(String, LuaValue)] {
@@ -107,6 +103,8 @@ enum TestValues {
         if !op.rangeEnd.isEmpty { pairs.append(("range_end", .string(op.rangeEnd))) }
         if op.hasValue { pairs.append(("value", .string(op.value))) }
         if op.kind == .put { pairs.append(("lease", .integer(op.lease))) }
+        if op.ttl != 0 { pairs.append(("ttl", .integer(op.ttl))) }
+        if let author = op.author { pairs.append(("author", .text(author.id))) }
         if op.kind == .range { pairs.append(("limit", .integer(op.limit))) }
         return pairs
     }
@@ -189,7 +187,7 @@ enum TestValues {
             [
                 "type", "id", "revision", "sub", "time", "source", "key", "value", "create_revision", "mod_revision",
                 "version", "lease",
-                "reason", "fields",
+                "reason", "author", "fields",
             ])
         guard let type = value["type"]?.string else { throw HostError("an event needs its type") }
         let revision = value["revision"]?.integer ?? Int64(number + 2)
@@ -203,9 +201,23 @@ enum TestValues {
                 createRevision: value["create_revision"]?.integer ?? revision,
                 modRevision: value["mod_revision"]?.integer ?? revision, version: value["version"]?.integer ?? 1,
                 lease: value["lease"]?.integer ?? 0)
+            event.author = value["author"]?.string
             event.reason = value["reason"]?.string ?? "client"
         }
         event.fields = (value["fields"]?.pairs ?? []).map { ($0.key.described, $0.value) }
         return event
+    }
+}
+
+extension PluginRequest {
+    /// A transaction whose test names no paths has its operations in the branch `success`.
+    var withPaths: PluginRequest {
+        guard rpc == .txn, ops.allSatisfy(\.path.isEmpty) else { return self }
+        var (request, compares, others) = (self, 0, 0)
+        for (i, op) in ops.enumerated() where op.author == nil && op.kind != .leaseKey {
+            request.ops[i].path = op.kind == .compare ? "compare.\(compares)" : "success.\(others)"
+            if op.kind == .compare { compares += 1 } else { others += 1 }
+        }
+        return request
     }
 }

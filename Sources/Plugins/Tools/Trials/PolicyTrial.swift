@@ -49,7 +49,7 @@ package final class PolicyTrial {
     ) throws(PluginError) {
         let package = try PluginPackage(directory: path)
         let manifest = try PluginManifest(package)
-        guard !manifest.hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate]) else {
+        guard !manifest.hooks.isDisjoint(with: [.authz, .admitMutate, .admitValidate, .scripts]) else {
             throw PluginError(file: path, message: "the plugin decides about no requests")
         }
         let clock = Clock()
@@ -104,6 +104,16 @@ package final class PolicyTrial {
     /// Whether the policy may read the store, or has set a condition so far.
     package var usesStore: Bool { hasSetConditions || self.set.plugins.contains(where: \.readsStore) }
 
+    /// The first step of each timer, as if it ran now.
+    package var timerSteps: [RecordedRequest] {
+        self.set.plugins.flatMap { plugin in
+            plugin.timers.keys.sorted().map { name in
+                let step = ScriptCall(timer: name, of: plugin.id, startedAt: clock.now, step: 1, cursor: nil)
+                return RecordedRequest(step.request, identity: step.timerIdentity, place: "now")
+            }
+        }
+    }
+
     /// Runs the request hooks in their order. Returns nil if the request would pass unchanged.
     package func ask(_ recorded: RecordedRequest) -> Finding? {
         if let time = recorded.time { clock.set(time) }
@@ -115,7 +125,7 @@ package final class PolicyTrial {
         chain.scope.hidesValues = recorded.hidesValues
         chain.scope.hasReadHiddenValue = false
         waitsForLease = false
-        let finding = evaluate(recorded.request, recorded.identity)
+        let finding = evaluate(recorded)
         if chain.scope.hasReadHiddenValue || waitsForLease {
             totals.unknown += 1
             return nil
@@ -126,21 +136,31 @@ package final class PolicyTrial {
         return finding
     }
 
-    private func evaluate(_ original: PluginRequest, _ identity: PluginIdentity) -> Finding? {
-        chain.beginRequest()
-        var request = original
-        var decision = asksAuthz ? chain.authorize(request, identity) : .allow
-        request.dropLeaseKeys()
-        let before = request.ops
-        var warnings = Self.warnings(decision)
-        if decision.isAllowed {
-            decision = chain.mutate(&request, identity).decision
-            warnings += Self.warnings(decision)
+    /// The procedure or timer of this policy that a request has run. Records do not have the cursor of a timer.
+    private func script(of request: PluginRequest) -> ScriptCall? {
+        guard request.rpc == .call || request.rpc == .timer else { return nil }
+        let call = ScriptCall(procedure: request.name, arguments: request.ops.first?.value ?? [])
+        let script =
+            request.rpc == .call
+            ? call : ScriptCall(timer: call.function, of: call.plugin, startedAt: clock.now, step: 1, cursor: nil)
+        return set.has(script) ? script : nil
+    }
+
+    private func evaluate(_ recorded: RecordedRequest) -> Finding? {
+        var (request, identity) = (recorded.request, recorded.identity)
+        let script = script(of: request)
+        if script != nil {
+            request.ops.removeAll { $0.author != nil }
+            if recorded.hidesValues && request.rpc == .call { chain.scope.hasReadHiddenValue = true }
+        } else {
+            // The admission hooks see the script of another plugin as a transaction of its writes.
+            if request.rpc == .call || request.rpc == .timer { (request.rpc, request.ops) = (.txn, Array(request.added)) }
+            // This policy adds its own writes again.
+            request.ops.removeAll { $0.author.map { ids.contains($0.id) } ?? false }
         }
-        if decision.isAllowed {
-            decision = chain.validate(request, identity)
-            warnings += Self.warnings(decision)
-        }
+        let before = script == nil ? request.ops.filter { $0.kind != .leaseKey } : []
+        let asksAuthz = asksAuthz && (script != nil || request.rpc == recorded.request.rpc)
+        let decision = chain.evaluate(&request, identity, script: script, asksAuthz: asksAuthz).decision
         if case .wait = decision {
             waitsForLease = true
             return nil
@@ -163,18 +183,13 @@ package final class PolicyTrial {
         if request.ops != before {
             let change = chain.records.last { $0.verdict == .changed }
             return Finding(
-                verdict: .changed, plugin: change?.plugin.id ?? "", hook: PluginHook.admitMutate.name,
+                verdict: .changed, plugin: change?.plugin.id ?? "", hook: (change?.hook ?? .admitMutate).name,
                 text: TrialText.changes(from: before, to: request.ops))
         }
-        guard let first = warnings.first else { return nil }
+        guard case .allow(let warnings) = decision, let first = warnings.first else { return nil }
         let parts = first.split(separator: ":", maxSplits: 1).map(String.init)
         return Finding(
             verdict: .warned, plugin: parts[0], text: parts.count > 1 ? String(parts[1].drop { $0 == " " }) : "")
-    }
-
-    private static func warnings(_ decision: Decision) -> [String] {
-        if case .allow(let warnings) = decision { return warnings }
-        return []
     }
 }
 

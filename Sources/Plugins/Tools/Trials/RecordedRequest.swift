@@ -29,7 +29,8 @@ package struct RecordedRequest: Sendable {
 extension RecordedRequest {
     /// Reads a line of an audit file. Returns nil for records that no policy evaluates.
     init?(audit record: JSONValue, place: String) {
-        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), RPCSet.authorizable.contains(rpc)
+        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), 
+            RPCSet.authorizable.contains(rpc) || rpc == .timer
         else { return nil }
         var request = PluginRequest(rpc: rpc)
         request.name = record["name"]?.string ?? ""
@@ -49,10 +50,11 @@ extension RecordedRequest {
         let ops = (record["ops"]?.items ?? []) + (record["skipped"]?.items ?? [])
         hidesKeys = ops.isEmpty && [.put, .range, .deleteRange, .txn, .watch].contains(rpc)
         if record["ops_omitted"] != nil { hidesKeys = true }
-        for op in ops { add(op) }
+        for op in ops where op["author"] == nil { add(op) }
         if record["skipped"] != nil || record["truncated"] != nil {
             self.request.ops.sort { Self.position($0.path).lexicographicallyPrecedes(Self.position($1.path)) }
         }
+        for op in ops where op["author"] != nil { add(op) }
     }
 
     /// The position of an operation in its transaction, as numbers that sort in the order of the request.
@@ -83,6 +85,9 @@ extension RecordedRequest {
         if record["range_end_hash"] != nil { hidesKeys = true }
         op.path = record["path"]?.string ?? ""
         op.lease = record["lease"]?.lease ?? 0
+        op.author = record["author"]?.string.map { PluginAuthor(id: $0) }
+        // The member has chosen the lease of a key with a lifetime.
+        if let ttl = record["ttl"]?.integer { (op.ttl, op.lease) = (op.author == nil ? 0 : ttl, 0) }
         op.limit = record["limit"]?.integer ?? 0
         op.revision = record["revision"]?.integer ?? 0
         op.number = record["number"]?.integer ?? 0

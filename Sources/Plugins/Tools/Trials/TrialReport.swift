@@ -81,12 +81,15 @@ package enum TrialText {
     }
 
     private static func described(_ request: PluginRequest) -> String {
+        if request.rpc == .call || request.rpc == .timer { return "\(request.rpc.name) \(request.name.quotedForJSON)" }
         guard let first = request.ops.first else { return "\(request.rpc.name)" }
         let more = request.ops.count > 1 ? " and \(request.ops.count - 1) more" : ""
         return "\(request.rpc.name) \(quoted(first.key))\(more)"
     }
 
     private static func quoted(_ key: [UInt8]) -> String { HookScope.shown(key).quotedForJSON }
+
+    private static let shownWrites = 5
 
     /// The changes that a plugin makes. Values are omitted, because the report may be pasted into a ticket.
     static func changes(from old: [PluginOp], to new: [PluginOp]) -> String {
@@ -99,9 +102,16 @@ package enum TrialText {
             if old.value != new.value {
                 texts.append("value of \(quoted(new.key)), \(old.value.count) to \(new.value.count) bytes")
             }
-            if old.lease != new.lease { texts.append("lease of \(quoted(new.key))") }
+            if old.ttl != new.ttl && new.ttl != 0 {
+                texts.append("\(quoted(new.key)) lives \(new.ttl) s")
+            } else if old.lease != new.lease {
+                texts.append("lease of \(quoted(new.key))")
+            }
             if old.limit != new.limit { texts.append("limit \(old.limit) becomes \(new.limit)") }
         }
+        let added = new.dropFirst(old.count)
+        texts += added.prefix(shownWrites).map { "adds \($0.kind.name) \(quoted($0.key))" }
+        if added.count > shownWrites { texts.append("and \(added.count - shownWrites) more") }
         return texts.joined(separator: ", ")
     }
 }

@@ -56,6 +56,7 @@ struct Method: Sendable {
     static let roleGrantPermission = Method("Auth/RoleGrantPermission")
     /// Only Moonraft has it. It is idempotent (StateMachine/Import/ImportStep.swift).
     static let importData = Method("Migration/Import", in: "moonraftpb", repeatable: true)
+    static let call = Method("Procedures/Call", in: "moonraftpb")
     static let lock = Method("Lock/Lock", in: "v3lockpb")
     static let campaign = Method("Election/Campaign", in: "v3electionpb")
     static let observe = Method("Election/Observe", in: "v3electionpb")

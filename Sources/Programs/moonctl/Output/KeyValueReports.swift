@@ -42,6 +42,21 @@ extension Etcdserverpb_PutResponse: Report {
     }
 }
 
+extension Moonraftpb_CallResponse: Report {
+    func simple(_ output: inout Output, _ style: OutputStyle) { output.line(result) }
+
+    func fields(_ output: inout Output) {
+        output.fields(header)
+        output.line("\"Result\" : \(result)")
+    }
+
+    func json(_ style: OutputStyle) -> JSONValue {
+        var object = JSONObject(header: hasHeader ? header : nil)
+        object.set("result", .string(result))
+        return .object(object)
+    }
+}
+
 extension Etcdserverpb_DeleteRangeResponse: Report {
     func simple(_ output: inout Output, _ style: OutputStyle) {
         output.line("\(deleted)")

@@ -2,6 +2,7 @@
 // `UserPermissions` defines the permissions for commands, because the state machine checks them again.
 
 import MoonraftKVCodec
+import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 import MoonraftWire
@@ -19,13 +20,13 @@ extension Method {
     var usesKeys: Bool {
         switch self {
         case .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign:
+            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call:
             true
         default: false
         }
     }
 
-    var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn }
+    var writesKeys: Bool { self == .put || self == .deleteRange || self == .txn || self == .call }
 
     /// Whether the method is useful on a member that has no leader. Such a member authorizes with the users and roles
     /// that it knows.
@@ -95,6 +96,11 @@ extension SignedInUser {
             if let range = try? RangeRequestView(message) { try permissions.check(range) }
         case .txn:
             if let txn = try? TxnRequestView(message) { try permissions.check(txn) }
+        case .call:
+            let mayCall = (try? ScriptCall(message))?.key.withUnsafeBytes {
+                permissions.allows(.read, key: $0) && permissions.allows(.write, key: $0)
+            }
+            if mayCall == false { throw .permissionDenied }
         case .watch: try checkWatch(message)
         // Every user may call these. Access to a lease depends on write permission for its keys.
         case .leaseTimeToLive, .leaseLeases, .leaseKeepAlive, .status, .memberList, .consoleFigures: return

@@ -15,6 +15,9 @@ extension Admission {
         case .identity: beginEvaluation(message)
         case .leaseKeys: attachLeaseKeys()
         case .authz: evaluation?.authorize() ?? .allow
+        case .script: script.flatMap { evaluation?.run($0) } ?? .allow
+        case .conflicts: evaluation?.hasAdditions == true ? checkConflicts(message) : .allow
+        case .retry: .wait(for: .turn)
         case .admitMutate: evaluation?.mutate(message) ?? .allow
         case .admitValidate: evaluation?.validate(message) ?? .allow
         case .audit: recordDecision()
@@ -97,7 +100,7 @@ extension Admission {
 
     private func beginEvaluation(_ message: UnsafeRawBufferPointer) -> Decision {
         evaluation = nil
-        guard let gate = path.gate, gate.selects(method), let kind = method.pluginKind else { return .allow }
+        guard let gate = path.gate, script != nil || gate.selects(method), let kind = method.pluginKind else { return .allow }
         let claimed =
             identity ?? request.user.map { .known(gate.identity(of: $0, call)) } ?? client?.identity
             ?? gate.identity(call)
@@ -110,8 +113,9 @@ extension Admission {
         }
         if call.isFromUnauthenticatedClient, !caller.user.isEmpty { call.trustConnection() }
         do {
-            let decoded = try RequestOps.request(method, kind, message)
+            let decoded = if let script { script.call.request } else { try RequestOps.request(method, kind, message) }
             evaluation = HookEvaluation(gate, method, decoded, caller, isImport: Method(call) == .importData)
+            if script != nil { evaluation?.begin(nil, hasReadIndex: isCurrent, attempts) }
             return .allow
         } catch {
             return .deny(.undecodable(error))
@@ -124,8 +128,14 @@ extension Admission {
             // Renewals are frequent, and slightly outdated keys do no harm to them.
             return .wait(for: isCurrent || method == .leaseKeepAlive ? .leaseKeys : .readIndex)
         }
-        evaluation.begin(leases, hasReadIndex: isCurrent)
+        evaluation.begin(leases, hasReadIndex: isCurrent, attempts)
         return .allow
+    }
+
+    private func checkConflicts(_ message: UnsafeRawBufferPointer) -> Decision {
+        guard let evaluation else { return .allow }
+        if evaluation.hasReads, attempts == nil { attempts = Attempts(call) }
+        return evaluation.checkConflicts(attempts, messageBytes: script == nil ? message.count : 0)
     }
 
     private func recordDecision() -> Decision {

@@ -3,6 +3,7 @@
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftStateMachine
 import NIOCore
 
@@ -22,6 +23,19 @@ extension Admission {
         case .lease:
             if isCurrent { return findLease(resume) }
             wait(for: .readIndex) { [self] failure in failure == nil ? findLease(resume) : resume(failure) }
+        case .appliedState:
+            let attempts = attempts ?? Attempts(call)
+            self.attempts = attempts
+            attempts.needsAppliedState = true
+            evaluation?.keepSideEffects(in: attempts)
+            resume(nil)
+        case .turn:
+            guard let attempts, let seniority = attempts.seniority, let queue = path.gate?.conflicts else {
+                preconditionFailure("a request to \(method) waits for its turn, but has not been evaluated")
+            }
+            queue.wait(attempts.footprint, seniority: seniority, until: attempts.deadline) { [context] isInTime in
+                resume(isInTime ? nil : context.isStopping ? RPCStatus(NodeError.stopped) : attempts.timeout)
+            }
         case .auditRecord:
             guard let record = evaluation?.requiredRecord, let gate = path.gate else {
                 preconditionFailure("a request to \(method) waits for an audit record, but has none")

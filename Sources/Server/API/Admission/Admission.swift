@@ -23,6 +23,10 @@ final class Admission {
     var leases: RequestLeases?
     /// Nil if no plugin is bound to the method, and before the `identity` check.
     var evaluation: HookEvaluation?
+    /// The procedure or timer that the request runs. The message is then not decoded.
+    var script: ScriptRequest?
+    /// Nil until a script's tracked reads matter.
+    var attempts: Attempts?
 
     var path: RequestPath { request.path }
     var context: LoopContext { path.context }
@@ -72,8 +76,11 @@ final class Admission {
         }
     }
 
-    private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: Completion) {
+    private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion) {
         request.hasReadIndex = state.readIndex == .applied
+        if let attempts, let additions = evaluation?.additions {
+            additions.retry = (attempts, retry(message.array, completion))
+        }
         if let rejection {
             let status = recordRejection(rejection, message)
             return completion(request, status, message)
@@ -81,5 +88,14 @@ final class Admission {
         guard let changed = evaluation?.changedMessage else { return completion(request, nil, message) }
         request.original = message.array
         changed.withUnsafeBytes { completion(request, nil, $0) }
+    }
+
+    /// Returns what runs this admission again after a conflict. The completion is then called once more.
+    private func retry(_ message: [UInt8], _ completion: @escaping Completion) -> () -> Void {
+        var request = request
+        request.trail = nil
+        let next = Admission(request, method, [.retry] + state.checks.drop { $0 == .retry }, for: client)
+        (next.identity, next.script, next.attempts) = (identity, script, attempts)
+        return { message.withUnsafeBytes { next.run($0, then: completion) } }
     }
 }

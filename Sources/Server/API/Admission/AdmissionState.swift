@@ -17,16 +17,30 @@ enum AdmissionCheck {
     case identity
     /// Adds the keys of the request's leases for the hooks.
     case leaseKeys
-    case authz, admitMutate, admitValidate
+    case authz
+    /// Runs the procedure or timer.
+    case script
+    case admitMutate, admitValidate
+    /// No other request is about to change what the scripts have read, and none has an older claim to what they write.
+    case conflicts
+    /// Begins the admission of a request whose entry has had a conflict.
+    case retry
     /// Writes the audit record of the hooks' decision.
     case audit
     /// The user has the permissions for the request as it is now.
     case permissions
 
     /// The checks of the plugins, in the order of docs/plugins/guide.md#order-of-a-request.
-    static let hooks: [Self] = [.identity, .leaseKeys, .authz, .admitMutate, .admitValidate, .audit]
+    static let hooks: [Self] = [.identity, .leaseKeys, .authz, .admitMutate, .admitValidate, .conflicts, .audit]
+    /// The same for a call of a procedure.
+    static let callHooks: [Self] = [.identity, .authz, .script, .admitMutate, .admitValidate, .conflicts, .audit]
 
-    var runsHooks: Bool { self == .authz || self == .admitMutate || self == .admitValidate }
+    var runsHooks: Bool {
+        switch self {
+        case .authz, .script, .admitMutate, .admitValidate, .conflicts: true
+        default: false
+        }
+    }
 }
 
 /// Decides the course of one request through a list of checks.
@@ -63,7 +77,7 @@ struct AdmissionState: Equatable {
         case finished
     }
 
-    private let checks: [AdmissionCheck]
+    let checks: [AdmissionCheck]
     private var position = 0
     private var phase = Phase.idle
     private(set) var readIndex: ReadIndex
@@ -123,12 +137,13 @@ struct AdmissionState: Equatable {
         switch dependency {
         case .readIndex, .lease: readIndex = .applied
         case .readIndexIfPossible: readIndex = failure == nil ? .applied : .unavailable
-        case .plugins, .leaseKeys: break
+        case .plugins, .leaseKeys, .appliedState, .turn: break
         // The decision is final once it is recorded.
         case .auditRecord: return advance()
         }
-        // One set of plugins must evaluate the whole request.
-        guard pluginsWereReplaced, let first = checks.firstIndex(of: .identity) else { return run(at: position) }
+        // One set of plugins must evaluate the whole request, on one state of the store.
+        let startsOver = pluginsWereReplaced || dependency == .appliedState || dependency == .turn
+        guard startsOver, let first = checks.firstIndex(of: .identity) else { return run(at: position) }
         warnings = []
         return run(at: first)
     }

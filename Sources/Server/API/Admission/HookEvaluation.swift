@@ -2,6 +2,7 @@ import MoonraftKVCodec
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftStateMachine
 
 /// One request in the hooks of one set of plugins, from the first hook to the audit record of their decision.
 final class HookEvaluation {
@@ -18,9 +19,15 @@ final class HookEvaluation {
     /// In monotonic nanoseconds; nil if no script has run.
     private var startedAt: UInt64?
     private var hasChangedOperations = false
+    /// The procedure or timer whose writes `request` holds, once it has run.
+    private var script: ScriptRequest?
+    /// What the entry needs besides the message, after the last hook.
+    private var draft: Additions?
 
     /// The message that replaces the client's; nil if that is unchanged.
     private(set) var changedMessage: [UInt8]?
+    /// Set once nothing holds the request back.
+    private(set) var additions: ProposedAdditions?
     private(set) var isRecorded = false
     /// The record that must be written before the request continues.
     private(set) var requiredRecord: AuditRecord?
@@ -54,17 +61,35 @@ final class HookEvaluation {
     // MARK: Hooks
 
     /// Prepares the chain. No other request may use it before the next hook has run.
-    func begin(_ leases: RequestLeases?, hasReadIndex: Bool) {
+    ///
+    /// - Parameter attempts: nil for the first evaluation of the request.
+    func begin(_ leases: RequestLeases?, hasReadIndex: Bool, _ attempts: Attempts?) {
         self.leases = leases
         leases?.attach(to: &request)
-        chain.beginRequest(hasReadIndex: hasReadIndex)
-        if leases != nil || chain.skipCachedHooks(request, identity) { startedAt = monotonicNanoseconds() }
+        chain.beginRequest(
+            hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
+            earlier: attempts?.sideEffects)
+        if leases != nil || method == .call || chain.skipCachedHooks(request, identity) { startedAt = monotonicNanoseconds() }
     }
 
     func authorize() -> Decision { run { chain.authorize(request, identity) } }
 
+    /// Runs a procedure or a timer. The following hooks see its writes as a transaction.
+    func run(_ script: ScriptRequest) -> Decision {
+        run {
+            let (decision, result) = chain.run(script.call, &request, identity)
+            guard decision.isAllowed else { return decision }
+            (self.script, script.result, script.revision) = (script, result, chain.reads?.revision)
+            return decision
+        }
+    }
+
+    /// Whether a procedure or timer has made no write, so the admission hooks have nothing to decide.
+    private var isEmptyScript: Bool { script != nil && request.ops.isEmpty }
+
     /// Runs the `admit_mutate` hooks, then applies the server's own checks to what they have changed.
     func mutate(_ message: UnsafeRawBufferPointer) -> Decision {
+        if isEmptyScript { return .allow }
         request.dropLeaseKeys()
         let decision = run {
             let (decision, isChanged) = chain.mutate(&request, identity)
@@ -72,20 +97,27 @@ final class HookEvaluation {
             return decision
         }
         guard decision.isAllowed, hasChangedOperations else { return decision }
+        return rewrite(message).map(Decision.deny) ?? decision
+    }
+
+    /// Writes the client's operations as they are now into ``changedMessage``, and checks that again.
+    private func rewrite(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        if script != nil { return nil }
         do {
             let changed = try RequestOps.message(method, request, original: message.array)
-            if changed.count > gate.context.options.maxRequestBytes { return .deny(.requestTooLarge) }
+            if changed.count > gate.context.options.maxRequestBytes { return .requestTooLarge }
             changedMessage = changed
-            return changed.withUnsafeBytes { gate.context.validationError(method, $0) }.map(Decision.deny) ?? decision
+            return changed.withUnsafeBytes { gate.context.validationError(method, $0) }
         } catch {
-            return .deny(.undecodable(error))
+            return .undecodable(error)
         }
     }
 
     /// Runs the `admit_validate` hooks, then the checks that hold even if all hooks allow the request.
     func validate(_ message: UnsafeRawBufferPointer) -> Decision {
-        let decision = run { chain.validate(request, identity) }
+        let decision = isEmptyScript ? .allow : run { chain.validate(request, identity) }
         guard decision.isAllowed else { return decision }
+        if let rejection = draftAdditions(message) { return .deny(rejection) }
         do {
             if let replaced = try leases?.replacingUnknownLeases(request, message) { changedMessage = replaced }
         } catch {
@@ -102,6 +134,66 @@ final class HookEvaluation {
         return decision
     }
 
+    // MARK: Additions
+
+    var hasAdditions: Bool { draft != nil }
+    var hasReads: Bool { draft?.reads.isEmpty == false }
+
+    private func draftAdditions(_ message: UnsafeRawBufferPointer) -> RPCStatus? {
+        // Without a change, a read or a requirement there is nothing to add. That is the usual case.
+        guard hasChangedOperations || script != nil || chain.reads != nil || chain.requestRequirements != nil else {
+            return nil
+        }
+        let now = Double(monotonicNanoseconds()) / 1e9
+        draft = request.additions(reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements) {
+            gate.leasePool.lease(for: $0, now: now) { Int64.random(in: 1 ... .max) }
+        }
+        if let step = script?.timerStep {
+            draft = draft ?? Additions()
+            draft?.timer = step
+        }
+        return draft?.leases.isEmpty == false ? rewrite(message) : nil
+    }
+
+    /// Holds the request back if its entry would have a conflict, or if another member has claimed its keys. Otherwise
+    /// later requests of this loop see its writes from now on.
+    ///
+    /// - Parameter attempts: nil if the scripts have read nothing.
+    func checkConflicts(_ attempts: Attempts?, messageBytes: Int) -> Decision {
+        guard var draft else { return .allow }
+        let (queue, reads) = (gate.conflicts, draft.reads.isEmpty ? nil : chain.reads)
+        if let attempts, let reads {
+            let next = gate.context.status.appliedIndex.load(ordering: .relaxed) &+ 1
+            attempts.footprint = ConflictQueue.Footprint(
+                settled: attempts.needsAppliedState ? draft.reads.map(\.interval) : [],
+                writes: request.ops.filter(\.isWrite).map { KeyInterval($0.key, $0.rangeEnd) })
+            attempts.sideEffects = chain.sideEffects
+            if queue.blocks(attempts.footprint, seniority: attempts.seniority ?? .max) {
+                attempts.seniority = attempts.seniority ?? next
+                attempts.reader = reads.plugins[0]
+                return run { .wait(for: .turn) }
+            }
+            (draft.claimMilliseconds, draft.isRetry) = (attempts.claimMilliseconds, attempts.losses > 0)
+        }
+        draft.proposer = queue.proposer
+        let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last
+        let plugin = draft.writes.last?.author ?? reads?.plugins.last ?? changer?.plugin.id ?? ""
+        let proposed = ProposedAdditions(draft, plugin: plugin, readers: reads?.plugins ?? [])
+        let (size, limit) = (proposed.encoded.count + (changedMessage?.count ?? messageBytes), gate.context.options.maxRequestBytes)
+        guard size <= limit else {
+            let text = "with what it has read and added, the request has more than \(limit) bytes"
+            return .deny(RPCStatus(.invalidArgument, "plugin \(plugin): \(text)"))
+        }
+        if let reads { proposed.publish(request.ops, after: reads, in: queue) }
+        additions = proposed
+        return .allow
+    }
+
+    /// Call it while a hook waits for a new evaluation.
+    func keepSideEffects(in attempts: Attempts) {
+        if let suspension { attempts.sideEffects = suspension.sideEffects }
+    }
+
     // MARK: Audit
 
     /// Creates the audit record of the decision. If the request must wait for it, it becomes ``requiredRecord``.
@@ -112,7 +204,7 @@ final class HookEvaluation {
         let decided = PolicyGate.Decided(
             request: audited, identity: identity, records: suspension?.records ?? chain.records,
             rejection: rejection, requirements: rejection == nil ? chain.requestRequirements : nil,
-            startedAt: startedAt)
+            additions: additions, startedAt: startedAt)
         let (required, trail) = gate.record(decided)
         requiredRecord = required
         return trail
@@ -123,6 +215,7 @@ final class HookEvaluation {
     private var audited: PluginRequest {
         var audited = request
         audited.detachLeaseKeys()
+        if let call = script?.call.request { (audited.rpc, audited.ops) = (call.rpc, call.ops + audited.ops) }
         if isImport { audited.rpc = .importData }
         return audited
     }

@@ -1,3 +1,4 @@
+import MoonraftPluginRuntime
 import MoonraftRPC
 import MoonraftStateMachine
 
@@ -14,5 +15,11 @@ final class OriginalClient {
         self.call = call
         path.gate?.refreshIfReloaded()
         identity = path.access.isAuthEnabled ? nil : path.gate?.identity(call)
+    }
+
+    /// For a timer, which has no client.
+    init(_ call: ServerCall, as identity: PluginIdentity) {
+        self.call = call
+        self.identity = .known(identity)
     }
 }

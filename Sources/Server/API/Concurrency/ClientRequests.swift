@@ -60,10 +60,10 @@ extension RequestPath {
         return keys(left) == keys(right)
     }
 
-    private func propose(
+    /// Proposes an admitted request. After a conflict `then` is not called, because the admission completes again.
+    func propose(
         _ kind: Command.Kind, _ message: [UInt8], for client: OriginalClient, _ user: SignedInUser?,
-        _ trail: AuditTrail?,
-        _ activation: UInt64,
+        _ trail: AuditTrail?, _ activation: UInt64, origin: Command.Origin = .client,
         _ then: @escaping (Result<ApplyResult, RPCStatus>) -> Void
     ) {
         func reject(_ status: RPCStatus) {
@@ -73,6 +73,7 @@ extension RequestPath {
         let waiter = PendingQuery(loopIndex: context.loop.index) { response in
             switch response {
             case .applied(let result, let index, let term):
+                if trail?.retriesConflict(result, index: index, term: term, client.call) == true { return }
                 trail?.applied(result)
                 let denial = result.unmet.isEmpty ? nil : trail?.failed(result.unmet, client.call)
                 let status = denial ?? result.error.map { Self.asClientsSee($0) }
@@ -83,15 +84,15 @@ extension RequestPath {
             }
         }
         let command = message.withUnsafeBytes {
-            Command.encode(kind: kind, body: $0, caller: user?.caller, activation: activation)
+            Command.encode(kind: kind, origin: origin, body: $0, caller: user?.caller, activation: activation)
         }
         func offer() {
-            if let error = context.offer(trail?.withRequirements(command) ?? command, waiter) {
+            if let error = context.offer(trail?.entry(for: command) ?? command, waiter) {
                 reject(RPCStatus(error))
             }
         }
         // Commands without a cost, such as an unlock, are allowed even if there is no space.
-        let cost = cost(kind, message)
+        let cost = cost(kind, message) &+ (trail?.additions?.cost ?? 0)
         if cost == 0 || context.hasSpace(cost: cost) { return offer() }
         context.waitForSpace(cost: cost, holding: command.count) { error in
             guard let error else { return offer() }

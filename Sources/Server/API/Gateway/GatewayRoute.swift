@@ -103,6 +103,7 @@ struct GatewayRoute {
         "election/leader": Self(.leader, V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self),
         "election/observe": Self(.observe, V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self),
         "election/resign": Self(.resign, V3electionpb_ResignRequest.self, V3electionpb_ResignResponse.self),
+        "procedure/call": Self(.call, Moonraftpb_CallRequest.self, Moonraftpb_CallResponse.self),
         "console/figures": Self(
             .consoleFigures, Moonraftpb_ConsoleFiguresRequest.self, Moonraftpb_ConsoleFiguresResponse.self),
         "console/activity": Self(

@@ -25,6 +25,7 @@ enum Method: Int, CaseIterable {
     case pluginPutPiece, pluginPutSet, pluginActivate, pluginList, pluginGetPiece, pluginStatus, pluginReload
     case importData
     case consoleFigures, consoleActivity
+    case call
 
     var id: MethodID { MethodID(rawValue: rawValue) }
 
@@ -49,6 +50,7 @@ enum Method: Int, CaseIterable {
             "moonraftpb.Plugins"
         case .importData: "moonraftpb.Migration"
         case .consoleFigures, .consoleActivity: "moonraftpb.Console"
+        case .call: "moonraftpb.Procedures"
         default: "etcdserverpb.Auth"
         }
     }
@@ -116,6 +118,7 @@ enum Method: Int, CaseIterable {
         case .importData: "Import"
         case .consoleFigures: "Figures"
         case .consoleActivity: "Activity"
+        case .call: "Call"
         }
     }
 

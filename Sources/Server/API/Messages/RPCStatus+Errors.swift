@@ -20,7 +20,8 @@ extension RPCStatus {
             code = .invalidArgument
         case .compacted, .futureRevision, .leaseTTLTooLarge: code = .outOfRange
         case .leaseNotFound, .memberNotFound: code = .notFound
-        case .requirementNotMet: code = .failedPrecondition
+        case .requirementNotMet, .leaseIsShared: code = .failedPrecondition
+        case .conflict, .timerStepTaken: code = .aborted
         case .permissionDenied: code = .permissionDenied
         case .sessionEnded: code = .unauthenticated
         case .leaseExists, .memberExists, .peerURLExists, .notLearner, .userNotFound, .userExists, .roleNotFound,

@@ -92,8 +92,9 @@ struct TxnEffects {
         if !deleted.isEmpty { record.deleted = deleted.values.reduce(0, +) }
         for i in record.request.ops.indices {
             let path = record.request.ops[i].path
-            record.request.ops[i].isSkipped = !ran(path)
-            record.request.ops[i].deleted = deleted[path]
+            // An added write has the path of the operation with which it runs, or none.
+            record.request.ops[i].isSkipped = !path.isEmpty && !ran(path)
+            if record.request.ops[i].author == nil { record.request.ops[i].deleted = deleted[path] }
         }
     }
 

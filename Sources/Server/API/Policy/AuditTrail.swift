@@ -1,4 +1,4 @@
-// Follows a request from the plugins' decision to its result: its requirements and its audit record.
+// Follows a request from the plugins' decision to its result: its requirements, its additions and its audit record.
 
 import MoonraftNode
 import MoonraftPluginRuntime
@@ -21,6 +21,10 @@ final class AuditTrail {
     private let admittedAt: UInt64
     /// What plugins require for the write; nil if they require nothing.
     private let requirements: RequestRequirements?
+    /// What plugins add to the write; nil if they add nothing.
+    let additions: ProposedAdditions?
+    /// The fields of the response after its header, if they do not come from the command. A procedure has these.
+    var response: [UInt8]?
     /// Whether a plugin wants the completed record.
     private let isWanted: Bool
     /// Whether a plugin gets any record of the request.
@@ -30,20 +34,33 @@ final class AuditTrail {
     /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
     init(
         _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
-        isWanted: Bool = true, isRecorded: Bool = true, fate: Disposition = .written
+        _ additions: ProposedAdditions? = nil, isWanted: Bool = true, isRecorded: Bool = true, fate: Disposition = .written
     ) {
         self.outbox = outbox
         self.record = record
         self.admittedAt = admittedAt
         self.requirements = requirements
+        self.additions = additions
         self.isWanted = isWanted
         self.isRecorded = isRecorded && fate != .summed
         self.fate = fate
     }
 
-    /// The log entry with the requirements, if there are any.
-    func withRequirements(_ command: [UInt8]) -> [UInt8] {
-        requirements.map { Command.requiring($0.encoded, for: command) } ?? command
+    /// The log entry with the requirements and additions, if there are any.
+    func entry(for command: [UInt8]) -> [UInt8] {
+        let entry = requirements.map { Command.requiring($0.encoded, for: command) } ?? command
+        return additions.map { Command.adding($0.encoded, to: entry) } ?? entry
+    }
+
+    /// Evaluates the request again if its entry has had a conflict. That ends this trail.
+    ///
+    /// - Returns: whether it has had one.
+    func retriesConflict(_ result: ApplyResult, index: UInt64, term: UInt64, _ call: ServerCall) -> Bool {
+        guard result.error == .conflict, let (status, again) = additions?.lost(result, at: index) else { return false }
+        completed(status, revision: result.revision, index: index, term: term)
+        call.dropTrailers()
+        again()
+        return true
     }
 
     /// Records the requirements that were not met, and warns the client of those that are only advisory. Must be called
@@ -64,6 +81,10 @@ final class AuditTrail {
     /// Records that the write has no result, and returns the client's error.
     func failed(with error: NodeError) -> RPCStatus {
         record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
+        if error == .notCapable, let plugin = additions?.plugin {
+            let text = "a member has not said yet that it can apply the writes of plugins; start and upgrade all members"
+            return RPCStatus(.failedPrecondition, "plugin \(plugin): \(text)")
+        }
         guard error == .notCapable, let requirements else { return RPCStatus(error) }
         return RPCStatus(.failedPrecondition, requirements.unknownToMembers)
     }
@@ -81,6 +102,7 @@ final class AuditTrail {
 
     /// Records the result of the request after its response was sent. Must be called once.
     func completed(_ status: RPCStatus, revision: Int64 = 0, index: UInt64 = 0, term: UInt64 = 0) {
+        additions?.finish(isApplied: status.code == .ok)
         if !isWanted && fate != .summed { return }
         let now = monotonicNanoseconds()
         record.stage = .completed

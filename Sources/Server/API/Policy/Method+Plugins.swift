@@ -46,6 +46,7 @@ extension Method {
         case .roleDelete: .roleDelete
         case .roleGrantPermission: .roleGrantPermission
         case .roleRevokePermission: .roleRevokePermission
+        case .call: .call
         case .healthCheck, .healthWatch, .downgrade, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
             .pluginPutPiece, .pluginPutSet, .pluginActivate, .pluginList, .pluginGetPiece, .pluginStatus, .pluginReload,
             .importData:

@@ -12,6 +12,7 @@ extension PolicyGate {
         let records: [DecisionRecord]
         let rejection: RPCStatus?
         let requirements: RequestRequirements?
+        let additions: ProposedAdditions?
         /// When the hooks started, in monotonic nanoseconds; nil if no script ran.
         let startedAt: UInt64?
     }
@@ -19,13 +20,14 @@ extension PolicyGate {
     /// Creates the audit records of a decision.
     ///
     /// - Returns: the record that must be written before the request continues, and the trail for its result. Each is
-    ///   nil if no plugin wants it. A request with requirements always has a trail.
+    ///   nil if no plugin wants it. A request with requirements or additions always has a trail.
     func record(_ decided: Decided) -> (required: AuditRecord?, trail: AuditTrail?) {
         let (request, identity, rejection) = (decided.request, decided.identity, decided.rejection)
         engine.decisions.note(decided.records, request, identity)
         let needs = plugins.set.auditNeeds(request, identity)
         let isRecorded = needs != (.none, .none)
-        guard isRecorded || decided.requirements != nil else { return (nil, nil) }
+        let changesEntry = decided.requirements != nil || decided.additions != nil
+        guard isRecorded || changesEntry else { return (nil, nil) }
 
         let now = monotonicNanoseconds()
         var record = newRecord(request, identity)
@@ -46,10 +48,10 @@ extension PolicyGate {
         }
         var trail: AuditTrail?
         // A rejection shows its id even if no plugin wants the result.
-        if needs.completed != .none || decided.requirements != nil || rejection != nil {
+        if needs.completed != .none || changesEntry || rejection != nil {
             trail = AuditTrail(
-                outbox, record, admittedAt: now, decided.requirements, isWanted: needs.completed != .none,
-                isRecorded: isRecorded)
+                outbox, record, admittedAt: now, decided.requirements, decided.additions,
+                isWanted: needs.completed != .none, isRecorded: isRecorded)
         }
         if needs.decided == .none { return (nil, trail) }
         record.microseconds = Int64(clamping: wallClockNanoseconds() / 1000)

@@ -7,6 +7,9 @@ final class PolicyGate {
     let engine: PolicyEngine
     let context: LoopContext
     let outbox: AuditOutbox
+    let conflicts: ConflictQueue
+    /// The leases for keys to which plugins give a lifetime.
+    var leasePool = LeasePool()
     private let view: PolicyStoreView
     private(set) var plugins: HookChain
     private(set) var generation: UInt64
@@ -16,6 +19,7 @@ final class PolicyGate {
     init(_ engine: PolicyEngine, _ context: LoopContext) throws {
         self.engine = engine
         self.context = context
+        conflicts = ConflictQueue(context)
         view = PolicyStoreView(
             store: context.node.store, reader: try context.node.makeReader(), written: engine.times.written)
         // Create this after everything that can fail, because the loop keeps a reference to it.

@@ -19,6 +19,7 @@ enum RequestOps {
         case .range, .rangeStream: request.ops = [op(try RangeRequestView(message))]
         case .deleteRange: request.ops = [op(try DeleteRangeRequestView(message))]
         case .txn: try flatten(message, path: "", into: &request.ops)
+        case .call: request = try ScriptCall(message).request
         case .compact: request.revision = try CompactionRequestView(message).revision
         case .watch: request.ops = [op(try WatchCreateRequest(message))]
         case .leaseGrant: (request.ttl, request.lease) = try LeaseNumbers.decode(message)

@@ -37,6 +37,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
         switch response {
         case .applied(let result, let index, let term):
             let position = Request.LogPosition(revision: result.revision, index: index, term: term)
+            if request.trail?.retriesConflict(result, index: index, term: term, request.call) == true { return }
             request.trail?.applied(result)
             let denial = result.unmet.isEmpty ? nil : request.trail?.failed(result.unmet, request.call)
             if result.error == .pluginsChanged {
@@ -48,8 +49,8 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
                 request.reject(denial ?? RPCStatus(error), at: position, about: description())
             } else {
                 request.respond(
-                    revision: showsRevision ? result.revision : 0, term: term, body: result.body, at: position,
-                    about: description(result.events))
+                    revision: showsRevision ? result.revision : 0, term: term, body: request.trail?.response ?? result.body,
+                    at: position, about: description(result.events))
             }
         case .rejected(let error):
             request.reject(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())

@@ -120,6 +120,7 @@ struct Request {
     }
 
     private func propose(evaluated command: [UInt8], cost: Int64, showsRevision: Bool, requester: String?) {
+        let cost = cost &+ (trail?.additions?.cost ?? 0)
         if cost == 0 || context.hasSpace(cost: cost) { return offer(command, showsRevision, requester) }
         context.waitForSpace(cost: cost, holding: command.count) { error in
             if let error { return reject(error) }
@@ -129,7 +130,7 @@ struct Request {
     }
 
     private func offer(_ command: [UInt8], _ showsRevision: Bool, _ requester: String?) {
-        let entry = trail?.withRequirements(command) ?? command
+        let entry = trail?.entry(for: command) ?? command
         // A single write may exceed the limit. Otherwise a long one could never run.
         let context = context
         let waiting = context.waitingWriteBytes

@@ -28,6 +28,7 @@ final class KVService {
     func put(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let put = try PutRequestView(message)
         try RequestCheck.put(put)
+        if ScriptCall.isCall(put.key) { return try ProcedureService.call(request, put, message) }
         guard gate?.selects(put) == true else {
             return request.propose(.put, message, cost: QuotaCost.put(put))
         }
@@ -57,6 +58,7 @@ final class KVService {
     func txn(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let txn = try TxnRequestView(message)
         try RequestCheck.txn(txn, maxOps: context.options.maxTxnOps)
+        try ProcedureService.rejectCalls(in: txn)
         guard gate?.selects(.txn) == true else { return run(request, txn, message) }
         request.admit(.txn, message) { [self] request, message in
             run(request, try TxnRequestView(message), message)

@@ -42,6 +42,9 @@ enum {
     MOONRAFT_PHASE_ON_EVENT,
     MOONRAFT_PHASE_METRICS_COLLECT,
     MOONRAFT_PHASE_HEALTH,
+    // A function of the entry table's `procedures`, or of its `timers`.
+    MOONRAFT_PHASE_PROCEDURE,
+    MOONRAFT_PHASE_TIMER,
     // The driver VM of a test file.
     MOONRAFT_PHASE_TEST,
     MOONRAFT_PHASES,
@@ -65,6 +68,9 @@ enum {
     MOONRAFT_HANDLE = 9,
     // JSON null.
     MOONRAFT_NULL = 10,
+    // Followed by a map with some fields of a pair whose write is not applied yet. If the script needs another field,
+    // its call ends with MOONRAFT_STOPPED. Only from Swift to Lua.
+    MOONRAFT_PENDING = 11,
 };
 
 // Kinds of handles: opaque objects that a script can hold and only the host can read.
@@ -191,9 +197,14 @@ int32_t moonraft_vm_hook_name(const moonraft_vm *vm, int32_t index, const char *
 // After a load: 1 if a hook is a function of the host itself (hook.records, hook.changes), so that no script need run.
 int32_t moonraft_vm_leaves(const moonraft_vm *vm, int32_t phase);
 
+// After a load: sets the outcome's `data` to an array with the names of the procedures, or of the timers.
+int32_t moonraft_vm_script_names(moonraft_vm *vm, int32_t phase);
+
 // Runs a hook. `object1` and `object2` are the kinds of handles (REQ, ID, REC, CRED, PEER) that the hook receives; they
 // read from `view`. If data_count > 0, `data` is an encoded value that is passed first. If the hook does not exist,
 // the result is MOONRAFT_OK with verdict 0.
+//
+// For a procedure or a timer, `data` is its name and then its argument. A procedure's argument and result are JSON text.
 int32_t moonraft_vm_call(
     moonraft_vm *vm, int32_t phase, moonraft_view *view, int32_t object1, int32_t object2,
     const uint8_t *data, size_t data_count, moonraft_budget budget);
@@ -301,6 +312,7 @@ typedef struct {
     int64_t lease;
     int64_t limit;
     int64_t revision;
+    // Of a compare: its operand. Of a put: the lifetime in seconds, or 0.
     int64_t number;
 } moonraft_op;
 
@@ -322,6 +334,8 @@ void moonraft_view_clear_ops(moonraft_view *view);
 void moonraft_view_add_op(
     moonraft_view *view, const moonraft_op *op, const uint8_t *path, size_t path_count,
     const uint8_t *key, size_t key_count, const uint8_t *range_end, size_t range_end_count);
+// Marks the last op as added by a plugin.
+void moonraft_view_set_author(moonraft_view *view, const uint8_t *bytes, size_t count);
 // Replaces an op that a mutating hook has changed; `index` counts from 0.
 void moonraft_view_update_op(
     moonraft_view *view, int32_t index, const moonraft_op *op, const uint8_t *key, size_t key_count,

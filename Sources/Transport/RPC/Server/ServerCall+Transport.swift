@@ -28,6 +28,14 @@ extension ServerCall: FlushedConnection {
         return call
     }
 
+    /// A call without a client, for a request that the server makes by itself. No metric counts it.
+    package static func withoutClient(_ method: MethodID, on loop: ServerLoop) -> ServerCall {
+        let call = ServerCall(loop: loop)
+        call.method = method
+        call.arrivedAt = loop.now
+        return call
+    }
+
     /// Takes the next message of the request.
     ///
     /// - Parameters:

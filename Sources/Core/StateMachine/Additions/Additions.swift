@@ -1,0 +1,179 @@
+// What plugins add to a command: writes, and the reads on which their decision rests. All of it is literal data. Each
+// member checks the reads when it applies the command, and then runs the writes in the command's revision.
+//
+// An entry has its additions between the requirements and the body (Command.swift), as a message:
+//
+//   Additions    1 proposer, 2 reads*, 3 writes*, 4 leases*, 5 timer, 6 claim_milliseconds, 7 is_retry
+//   TrackedRead  1 kind, 2 key, 3 range_end, 4 keys, 5 number, 6 value
+//   AddedWrite   1 author, 2 path, 3 etcdserverpb.PutRequest, 4 etcdserverpb.DeleteRangeRequest
+//   SharedLease  1 ID, 2 TTL, 3 lifetime
+//   TimerStep    1 timer, 2 TimerState
+
+import MoonraftKVCodec
+
+/// The additions of one command.
+package struct Additions: Equatable, Sendable {
+    /// The maximum number of added writes, and of tracked reads, of one command.
+    package static let maximumWrites = 1_000
+    package static let maximumReads = 2_000
+
+    /// The event loop that evaluated the request; never 0. It only matters for ``Contention``.
+    package var proposer: UInt64 = 1
+    /// If one of them no longer holds, the command changes nothing and fails with `conflict`.
+    package var reads: [TrackedRead] = []
+    /// They run after the operations of the command, in this order.
+    package var writes: [AddedWrite] = []
+    package var leases: [SharedLease] = []
+    package var timer: TimerStep?
+    /// How long other proposers should leave the keys of `reads` alone after a conflict.
+    package var claimMilliseconds: UInt64 = 0
+    /// Whether an earlier entry of the same request has had a conflict.
+    package var isRetry = false
+
+    package init() {}
+
+    package var encoded: [UInt8] {
+        ByteWriter.encode { writer in
+            writer.uint64(1, proposer)
+            for read in reads { writer.nested(2, read.encode) }
+            for write in writes { writer.nested(3, write.encode) }
+            for lease in leases {
+                writer.nested(4) {
+                    $0.int64(1, lease.id)
+                    $0.int64(2, lease.ttlSeconds)
+                    $0.int64(3, lease.lifetimeSeconds)
+                }
+            }
+            if let timer { writer.nested(5, timer.encode) }
+            writer.uint64(6, claimMilliseconds)
+            writer.bool(7, isRetry)
+        }
+    }
+
+    /// - Throws: `malformed`.
+    package init(_ bytes: UnsafeRawBufferPointer) throws(ApplyError) {
+        try readFields(bytes) { (reader, tag) throws(DecodeError) in
+            switch tag.field {
+            case 1: proposer = try reader.uint64(tag)
+            case 2: reads.append(try TrackedRead(try reader.slice(tag)))
+            case 3: writes.append(try AddedWrite(try reader.slice(tag)))
+            case 4:
+                guard let fields = try? NumberFields(try reader.slice(tag)), fields[1] != 0 else { throw .truncated }
+                leases.append(SharedLease(id: fields[1], ttlSeconds: fields[2], lifetimeSeconds: fields[3]))
+            case 5: timer = try TimerStep(try reader.slice(tag))
+            case 6: claimMilliseconds = try reader.uint64(tag)
+            case 7: isRetry = try reader.bool(tag)
+            default: try reader.skip(tag)
+            }
+        }
+        guard writes.count <= Self.maximumWrites, reads.count <= Self.maximumReads else { throw .malformed }
+    }
+}
+
+/// A put or a delete that a plugin adds to a command.
+package struct AddedWrite: Equatable, Sendable {
+    /// The id of the plugin's binding.
+    package var author: String
+    /// The write runs only if the operation with this path runs (`success.0.failure.1`). Empty: always.
+    package var path: String
+    package var key: [UInt8]
+    /// Only for a delete.
+    package var rangeEnd: [UInt8]
+    /// Nil for a delete.
+    package var value: [UInt8]?
+    package var lease: Int64
+
+    package init(
+        author: String, path: String = "", key: [UInt8], rangeEnd: [UInt8] = [], value: [UInt8]?, lease: Int64 = 0
+    ) {
+        self.author = author
+        self.path = path
+        self.key = key
+        self.rangeEnd = rangeEnd
+        self.value = value
+        self.lease = lease
+    }
+
+    fileprivate init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
+        self.init(author: "", key: [], value: nil)
+        var reader = ProtoReader(bytes)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: author = try reader.text(tag)
+            case 2: path = try reader.text(tag)
+            case 3:
+                let put = try PutRequestView(try reader.slice(tag))
+                (key, rangeEnd, value, lease) = (put.key.array, [], put.value.array, put.lease)
+            case 4:
+                let delete = try DeleteRangeRequestView(try reader.slice(tag))
+                (key, rangeEnd, value, lease) = (delete.key.array, delete.rangeEnd.array, nil, 0)
+            default: try reader.skip(tag)
+            }
+        }
+        if key.isEmpty { throw .truncated }
+    }
+
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.string(1, author)
+        writer.string(2, path)
+        writer.nested(value == nil ? 4 : 3) {
+            $0.data(1, key)
+            $0.data(2, value ?? rangeEnd)
+            $0.int64(3, lease)
+        }
+    }
+
+    /// What it counts towards the quota, in bytes.
+    var cost: Int64 { value.map { QuotaCost.keyOverhead &+ Int64(key.count &+ $0.count) } ?? 0 }
+}
+
+extension [AddedWrite] {
+    /// Leaves out each write of a single key that a later write undoes, so watchers get one event for such a key.
+    var withoutOverwritten: Self {
+        guard count > 1 else { return self }
+        var later: Set<[UInt8]> = []
+        var laterRanges: [KeyInterval] = []
+        return reversed().filter { write in
+            guard write.rangeEnd.isEmpty else {
+                laterRanges.append(KeyInterval(write.key, write.rangeEnd))
+                return true
+            }
+            return later.insert(write.key).inserted && !laterRanges.contains { $0.contains(write.key) }
+        }.reversed()
+    }
+}
+
+/// A lease for keys that a plugin gives about the same end of life. The first put that uses it grants it. Clients can
+/// neither renew nor revoke it.
+package struct SharedLease: Equatable, Sendable {
+    package var id: Int64
+    /// The TTL of the lease if this command grants it.
+    package var ttlSeconds: Int64
+    /// The lifetime that the plugin has asked for. It is a little shorter.
+    package var lifetimeSeconds: Int64
+
+    package init(id: Int64, ttlSeconds: Int64, lifetimeSeconds: Int64) {
+        self.id = id
+        self.ttlSeconds = ttlSeconds
+        self.lifetimeSeconds = lifetimeSeconds
+    }
+}
+
+/// An entry has lost a conflict, or its retry has succeeded. Members use this to take turns at keys that many scripts
+/// write. It never influences what an entry does.
+package struct Contention: Equatable, Sendable {
+    static let maximumRanges = 16
+
+    package var proposer: UInt64
+    package var isLost: Bool
+    /// Ranges that the entry has read. The one that had changed is the first.
+    package var ranges: [KeyInterval]
+    package var claimMilliseconds: UInt64
+
+    package init(proposer: UInt64, isLost: Bool, ranges: [KeyInterval], claimMilliseconds: UInt64) {
+        self.proposer = proposer
+        self.isLost = isLost
+        self.ranges = ranges
+        self.claimMilliseconds = claimMilliseconds
+    }
+}

@@ -1,0 +1,70 @@
+import MoonraftKVCodec
+
+/// What a script has read from a key or a range. It must still be true when the script's command is applied.
+package struct TrackedRead: Hashable, Sendable {
+    package enum Expectation: Hashable, Sendable {
+        /// The range has this many keys, and none was written after the revision. So it is what it was then.
+        case unchanged(keys: Int, since: Int64)
+        case keys(Int)
+        case keysAtLeast(Int)
+        /// The range has this many keys, and this many bytes of keys and values.
+        case size(keys: Int, bytes: Int)
+        /// The key has this value. The script has read it from a write that was not applied yet.
+        case value([UInt8])
+    }
+
+    package var key: [UInt8]
+    /// As in requests (`KeyRange`).
+    package var rangeEnd: [UInt8]
+    package var expectation: Expectation
+
+    package init(_ key: [UInt8], _ rangeEnd: [UInt8] = [], _ expectation: Expectation) {
+        self.key = key
+        self.rangeEnd = rangeEnd
+        self.expectation = expectation
+    }
+
+    package var interval: KeyInterval { KeyInterval(key, rangeEnd) }
+
+    init(_ bytes: UnsafeRawBufferPointer) throws(DecodeError) {
+        var (kind, keys, number, value) = (Int64(0), 0, Int64(0), [UInt8]())
+        (key, rangeEnd) = ([], [])
+        var reader = ProtoReader(bytes)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: kind = try reader.int64(tag)
+            case 2: key = try reader.slice(tag).array
+            case 3: rangeEnd = try reader.slice(tag).array
+            case 4: keys = Int(truncatingIfNeeded: try reader.int64(tag))
+            case 5: number = try reader.int64(tag)
+            case 6: value = try reader.slice(tag).array
+            default: try reader.skip(tag)
+            }
+        }
+        switch kind {
+        case 1: expectation = .unchanged(keys: keys, since: number)
+        case 2: expectation = .keys(keys)
+        case 3: expectation = .keysAtLeast(keys)
+        case 4: expectation = .size(keys: keys, bytes: Int(truncatingIfNeeded: number))
+        case 5: expectation = .value(value)
+        default: throw .truncated
+        }
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        let (kind, keys, number): (Int64, Int, Int64) =
+            switch expectation {
+            case .unchanged(let keys, let revision): (1, keys, revision)
+            case .keys(let keys): (2, keys, 0)
+            case .keysAtLeast(let keys): (3, keys, 0)
+            case .size(let keys, let bytes): (4, keys, Int64(bytes))
+            case .value: (5, 0, 0)
+            }
+        writer.int64(1, kind)
+        writer.data(2, key)
+        writer.data(3, rangeEnd)
+        writer.int64(4, Int64(keys))
+        writer.int64(5, number)
+        if case .value(let value) = expectation { writer.data(6, value) }
+    }
+}

@@ -1,0 +1,85 @@
+import CMoonraftLua
+import MoonraftStateMachine
+
+/// `kv.put`, `kv.delete`, `op:put` and `op:delete`. They collect writes, which join the request when the script has
+/// returned without an error.
+enum WriteFunctions {
+    /// The keys and values that plugins add to one request, in bytes.
+    static let maximumBytes = 1 << 20
+    /// The longest lifetime of a key, a hundred years.
+    static let maximumTTLSeconds: Int64 = 100 * 365 * 86_400
+
+    static func add(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
+        let scope = context.scope
+        guard scope.request.writesKeys else { throw HostError("writes can only be added to a request that writes keys") }
+        let isTied = function == .opPut || function == .opDelete
+        let first = isTied ? 1 : 0
+        let isPut = function == .kvPut || function == .opPut
+        var op = PluginOp(kind: isPut ? .put : .deleteRange, key: [])
+        if isTied { op.path = scope.request.ops[try RequestFunctions.position(call, scope)].path }
+        if isPut {
+            op.key = try call.array(first, "key")
+            op.value = try value(call, first + 1)
+            try readOptions(call.any(first + 2), into: &op)
+        } else if call.isString(first) {
+            op.key = try call.array(first, "key")
+        } else {
+            (op.key, op.rangeEnd) = try StoreFunctions.range(call.any(first))
+        }
+        guard !op.key.isEmpty else { throw HostError("key must not be empty") }
+        let author = context.plugin.author
+        guard author.mayWrite(op.key, op.rangeEnd), !op.key.starts(with: ScriptCall.keyPrefix) else {
+            throw scope.refuse("it writes outside the prefixes in its manifest", detail: HookScope.shown(op.key))
+        }
+        op.author = author
+        try append(op, to: scope)
+        call.charge(20 + (op.key.count + op.value.count) / 64)
+    }
+
+    private static func append(_ op: PluginOp, to scope: HookScope) throws(HostError) {
+        let earlier = scope.request.added
+        guard earlier.count + scope.added.count < Additions.maximumWrites else {
+            throw scope.refuse("it adds more than \(Additions.maximumWrites) writes to one request")
+        }
+        if scope.added.isEmpty { scope.addedBytes = earlier.reduce(0) { $0 + $1.bytes } }
+        guard scope.addedBytes + op.bytes <= maximumBytes else {
+            throw scope.refuse("it adds more than \(maximumBytes >> 20) MiB to one request")
+        }
+        scope.addedBytes += op.bytes
+        scope.added.append(op)
+    }
+
+    private static func value(_ call: HostCall, _ index: Int) throws(HostError) -> [UInt8] {
+        if call.isString(index) { return try call.array(index, "value") }
+        guard let number = try? call.integer(index, "value") else {
+            throw HostError("value must be a string or an integer")
+        }
+        return Array(String(number).utf8)
+    }
+
+    private static func readOptions(_ options: LuaValue, into op: inout PluginOp) throws(HostError) {
+        if options == .null { return }
+        guard let pairs = options.pairs else { throw HostError("options must be a table") }
+        for pair in pairs {
+            switch pair.key.string {
+            case "ttl": op.ttl = try ttl(pair.value.integer)
+            case "lease":
+                guard let lease = pair.value.integer else { throw HostError("lease must be an integer") }
+                op.lease = lease
+            default: throw HostError("unknown option \(pair.key.described); there are lease and ttl")
+            }
+        }
+        guard op.ttl == 0 || op.lease == 0 else { throw HostError("a put has a lease or a ttl, not both") }
+    }
+
+    static func ttl(_ seconds: Int64?) throws(HostError) -> Int64 {
+        guard let seconds, (1...maximumTTLSeconds).contains(seconds) else {
+            throw HostError("a ttl is a whole number of seconds from 1 to \(maximumTTLSeconds)")
+        }
+        return seconds
+    }
+}
+
+extension PluginOp {
+    fileprivate var bytes: Int { key.count + rangeEnd.count + value.count }
+}

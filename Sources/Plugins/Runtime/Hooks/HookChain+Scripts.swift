@@ -1,0 +1,84 @@
+// Procedures and timers. They run like `admit_mutate` hooks on a request that has no writes yet.
+
+import MoonraftRPC
+import MoonraftStateMachine
+
+extension HookChain {
+    /// Runs a procedure, or one step of a timer.
+    ///
+    /// - Parameter request: `script.request`. If the script succeeds, it becomes a transaction of the script's writes,
+    ///   for the admission hooks.
+    /// - Returns: the decision, and the result of a procedure as JSON or the cursor of a timer.
+    package func run(
+        _ script: ScriptCall, _ request: inout PluginRequest, _ identity: PluginIdentity
+    ) -> (decision: Decision, result: [UInt8]?) {
+        guard let link = scriptLinks[script.plugin]?[script.hook], link.plugin.manifest.declares(script) else {
+            let name = HookScope.shown(Array(script.name.utf8))
+            return (.deny(RPCStatus(.notFound, "moonraft: there is no \(script.hook.name) \"\(name)\"")), nil)
+        }
+        start = .first
+        (scope.request, scope.script, scope.scriptResult, scope.isChanged) = (request, script, nil, false)
+        defer { (scope.request.ops, scope.script, scope.scriptResult) = ([], nil, nil) }
+        scope.show(identity)
+        var warnings: [String] = []
+        discardedOps = nil
+        let decision =
+            link.shadows.isEmpty
+            ? runOne(script.hook, link, 0, &warnings)
+            : runWithShadows(script.hook, link, 0, &warnings, request, identity, runs: true)
+        if let decision { return (decision, nil) }
+        if let status = rejection(of: script, by: link.plugin, warnings) { return (.deny(status), nil) }
+        request.rpc = .txn
+        request.ops = Array(scope.request.added)
+        // Without a write, no entry would check what the script has read.
+        if request.ops.isEmpty && reads?.dependsOnPendingWrites == true { return (.wait(for: .appliedState), nil) }
+        return (.allow(warnings: warnings), scope.scriptResult)
+    }
+
+    /// Runs all hooks of a request at once, for a store that is never behind. It stops at the first one that does not
+    /// allow the request.
+    ///
+    /// - Parameter script: the procedure or timer that the request runs.
+    package func evaluate(
+        _ request: inout PluginRequest, _ identity: PluginIdentity, script: ScriptCall? = nil, asksAuthz: Bool = true
+    ) -> (decision: Decision, result: [UInt8]?) {
+        beginRequest()
+        var (decision, warnings, result) = (Decision.allow, [String](), [UInt8]?.none)
+        func continues(_ next: Decision) -> Bool {
+            decision = next
+            guard case .allow(let more) = next else { return false }
+            warnings += more
+            return true
+        }
+        guard !asksAuthz || continues(authorize(request, identity)) else { return (decision, nil) }
+        request.dropLeaseKeys()
+        if let script {
+            (decision, result) = run(script, &request, identity)
+            guard continues(decision), !request.ops.isEmpty else { return (decision, result) }
+        }
+        guard continues(mutate(&request, identity).decision), continues(validate(request, identity)) else {
+            return (decision, nil)
+        }
+        return (.allow(warnings: warnings), result)
+    }
+
+    /// Why a script that has returned has no valid result.
+    private func rejection(of script: ScriptCall, by plugin: LoadedPlugin, _ warnings: [String]) -> RPCStatus? {
+        if script.hook == .timer, scope.scriptResult?.count ?? 0 > TimerState.maximumCursorBytes {
+            let limit = TimerState.maximumCursorBytes
+            return RPCStatus(.failedPrecondition, "plugin \(plugin.id): a cursor has at most \(limit) bytes")
+        }
+        guard let discarded = discardedOps?.count(where: { $0.author != nil }), plugin.mode != .enforce else {
+            return nil
+        }
+        let text = "\(script.function) would make \(discarded) writes, but the plugin is in mode \(plugin.mode.rawValue)"
+        if script.hook == .procedure {
+            // A client that does not read warnings would believe that the call had taken effect.
+            return RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(text)")
+        }
+        plugin.logBounded(.info, "would write", [("hook", script.hook.name), ("reason", text)])
+        // The next step would find the same keys.
+        scope.scriptResult = nil
+        return nil
+    }
+}

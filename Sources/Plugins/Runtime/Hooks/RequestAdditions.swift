@@ -1,0 +1,63 @@
+import MoonraftStateMachine
+
+extension PluginRequest {
+    /// The additions for the request's entry, after the last hook; nil if it needs none. Puts with a lifetime get their
+    /// lease.
+    ///
+    /// - Parameter lease: chooses the lease for a lifetime in seconds.
+    package mutating func additions(
+        reads: ReadSet?, requirements: RequestRequirements?, lease: (Int64) -> SharedLease
+    ) -> Additions? {
+        let reads = reads?.reads ?? []
+        let isExtended = ops.contains { $0.author != nil || $0.ttl != 0 }
+        guard isExtended || !reads.isEmpty || requirements?.namesOperations == true else { return nil }
+        var additions = Additions()
+        additions.reads = reads
+        for i in ops.indices where ops[i].ttl != 0 {
+            let shared = lease(ops[i].ttl)
+            ops[i].lease = shared.id
+            if let known = additions.leases.firstIndex(where: { $0.id == shared.id }) {
+                additions.leases[known].lifetimeSeconds = max(additions.leases[known].lifetimeSeconds, ops[i].ttl)
+            } else {
+                additions.leases.append(shared)
+            }
+        }
+        additions.writes = added.map { op in
+            AddedWrite(
+                author: op.author?.id ?? "", path: op.path, key: op.key, rangeEnd: op.rangeEnd,
+                value: op.kind == .put ? op.value : nil, lease: op.lease)
+        }
+        return additions
+    }
+}
+
+/// Chooses leases for keys with a lifetime. Keys whose lives end at about the same time share one.
+///
+/// A key lives at least as long as the plugin has asked, counted from the hook. It lives at most two seconds and one
+/// percent longer.
+package struct LeasePool {
+    /// A lease deletes all its keys in one revision, which must stay small for the members and for watchers.
+    static let maximumKeys = 1_000
+    /// Beyond this number, the pool starts again. Its leases then get no further keys.
+    static let maximumLeases = 4_096
+
+    /// By the second in which they end.
+    private var open: [Int64: (id: Int64, keys: Int)] = [:]
+
+    package init() {}
+
+    /// - Parameters:
+    ///   - seconds: the lifetime, from 1.
+    ///   - now: seconds on a monotonic clock.
+    ///   - newID: returns an id that no lease has.
+    package mutating func lease(for seconds: Int64, now: Double, newID: () -> Int64) -> SharedLease {
+        // A power of two, so lifetimes of about the same length share their ends too.
+        let step = Int64(1) << (Int64.bitWidth - 1 - max(1, seconds / 100).leadingZeroBitCount)
+        let end = (Int64(now.rounded(.up)) + seconds + step - 1) / step * step
+        if open.count >= Self.maximumLeases { open.removeAll() }
+        var lease = open[end].flatMap { $0.keys < Self.maximumKeys ? $0 : nil } ?? (id: newID(), keys: 0)
+        lease.keys += 1
+        open[end] = lease
+        return SharedLease(id: lease.id, ttlSeconds: end - Int64(now.rounded(.down)), lifetimeSeconds: seconds)
+    }
+}

@@ -1,0 +1,202 @@
+import MoonraftKVCodec
+import MoonraftMVCC
+import MoonraftStateMachine
+
+/// The store as one script reads it: at the revision of its request, below the pending writes of other requests and the
+/// script's own writes. It records what the script has seen.
+struct TrackedStore {
+    enum Failure: Error {
+        /// The script must run again, on applied writes only and at a new revision.
+        case needsAppliedState
+        case tooManyReads
+        case rangeTooWide
+        case compareTooWide
+    }
+
+    static let maximumRangeKeys = 100
+    static let maximumRangeBytes = 1 << 20
+
+    let store: any PluginStoreView
+    /// Nil if the script reads the newest revision, and nothing is recorded.
+    let reads: ReadSet?
+    /// The id of the plugin; nil if its decisions have no effect, so its reads must not cause conflicts.
+    let reader: String?
+    let pending: PendingWrites?
+    /// The operations of the request, and those that the running script has added.
+    let ops: [PluginOp]
+    let ownWrites: [PluginOp]
+
+    var revision: Int64 { reads?.revision ?? store.revision }
+
+    // MARK: Pairs
+
+    func get(_ key: [UInt8]) throws(Failure) -> PluginKeyValue? {
+        if reads == nil && ownWrites.isEmpty { return store.get(key) }
+        return try range(key, [], limit: 1, keysOnly: false, maximumBytes: .max).keys.first
+    }
+
+    func range(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maximumBytes: Int = maximumRangeBytes)
+        throws(Failure) -> Overlay.Page
+    {
+        let interval = KeyInterval(key, end)
+        var own = Overlay()
+        for op in ownWrites where interval.overlaps(KeyInterval(op.key, op.rangeEnd)) {
+            guard try runs(op.path) else { continue }
+            if op.kind == .put {
+                own.put(
+                    PluginKeyValue(
+                        key: op.key, value: op.value, createRevision: 0, modRevision: 0, version: 0, lease: op.lease))
+            } else {
+                own.delete(op.key, op.rangeEnd)
+            }
+        }
+        return try own.read(from: key, limit: limit, maximumBytes: maximumBytes) { from, limit throws(Failure) in
+            guard interval.contains(from) else { return ([], false) }
+            return try before(from, end, limit: limit, keysOnly: keysOnly, maximumBytes: maximumBytes)
+        }
+    }
+
+    /// A range as it is before the request.
+    private func before(_ key: [UInt8], _ end: [UInt8], limit: Int, keysOnly: Bool, maximumBytes: Int)
+        throws(Failure) -> Overlay.Page
+    {
+        let changes = try pendingChanges(key, end)
+        var overlay = Overlay()
+        for (key, change, _) in changes {
+            guard case .put(let value) = change else {
+                overlay.delete(key)
+                continue
+            }
+            var pair = PluginKeyValue(key: key, value: value, createRevision: 0, modRevision: 0, version: 0)
+            pair.isPending = true
+            overlay.put(pair)
+        }
+        let page = try overlay.read(from: key, limit: limit, maximumBytes: maximumBytes) { from, limit throws(Failure) in
+            try pinned { store.range(from, end, limit: limit, maximumBytes: maximumBytes, keysOnly: keysOnly) }
+        }
+        // Keys behind the last one that the script has got may change.
+        guard let seenEnd = page.more ? page.keys.last.map({ $0.key + [0] }) : end else { return page }
+        let seen = KeyInterval(key, seenEnd)
+        let relevant = changes.filter { seen.contains($0.key) }
+        for (_, change, ticket) in relevant {
+            if case .unknown = change { throw .needsAppliedState }
+            if reader != nil { reads?.dependencies.insert(ticket) }
+        }
+        if relevant.isEmpty {
+            try track(key, seenEnd, .unchanged(keys: page.keys.count, since: revision))
+            return page
+        }
+        if !end.isEmpty || page.keys.isEmpty { try track(key, seenEnd, .keys(page.keys.count)) }
+        for pair in page.keys {
+            try track(pair.key, [], pair.isPending ? .value(pair.value) : .unchanged(keys: 1, since: revision))
+        }
+        return page
+    }
+
+    // MARK: Whole ranges. These describe the store before the request.
+
+    func count(_ key: [UInt8], _ end: [UInt8], limit: Int) throws(Failure) -> Int {
+        let count = try settled(key, end) { store.count(key, end, limit: limit) }
+        try track(key, end, count < limit ? .keys(count) : .keysAtLeast(count))
+        return count
+    }
+
+    func total(_ key: [UInt8], _ end: [UInt8]) throws(Failure) -> LiveTotal {
+        let total = try settled(key, end) { store.total(key, end) }
+        try track(key, end, .size(keys: total.keys, bytes: total.bytes))
+        return total
+    }
+
+    /// - Parameter keys: the result of ``count(_:_:limit:)``.
+    func first(_ key: [UInt8], _ end: [UInt8], of keys: Int, by order: PluginOrder, descending: Bool)
+        throws(Failure) -> PluginKeyValue?
+    {
+        try track(key, end, .unchanged(keys: keys, since: revision))
+        return try settled(key, end) { store.first(key, end, by: order, descending: descending) }
+    }
+
+    // MARK: Branches
+
+    /// Whether the operation with this path runs. The compares on its way become reads of the script.
+    private func runs(_ path: String) throws(Failure) -> Bool {
+        var start = ""
+        for part in path.split(separator: ".") {
+            if part == "success" || part == "failure" {
+                var succeeds = true
+                for op in ops where succeeds && op.kind == .compare && op.path.hasPrefix(start + "compare.") {
+                    succeeds = try holds(op)
+                }
+                if succeeds != (part == "success") { return false }
+            }
+            start += part + "."
+        }
+        return true
+    }
+
+    private func holds(_ compare: PluginOp) throws(Failure) -> Bool {
+        let (pairs, more) = try before(
+            compare.key, compare.rangeEnd, limit: Self.maximumRangeKeys, keysOnly: compare.target != .value,
+            maximumBytes: .max)
+        if more { throw .compareTooWide }
+        if compare.target != .value && pairs.contains(where: \.isPending) { throw .needsAppliedState }
+        if pairs.isEmpty && compare.target == .value { return false }
+        let missing = PluginKeyValue(key: [], value: [], createRevision: 0, modRevision: 0, version: 0)
+        return (pairs.isEmpty ? [missing] : pairs).allSatisfy(compare.holds)
+    }
+
+    // MARK: Tracking
+
+    private func pendingChanges(_ key: [UInt8], _ end: [UInt8]) throws(Failure)
+        -> [(key: [UInt8], change: PendingWrites.Change, ticket: UInt64)]
+    {
+        guard let pending else { return [] }
+        guard let changes = pending.changes(in: KeyInterval(key, end)) else { throw .needsAppliedState }
+        return changes
+    }
+
+    /// Reads a range that no pending write changes.
+    private func settled<Result>(_ key: [UInt8], _ end: [UInt8], _ read: () -> Result) throws(Failure) -> Result {
+        guard try pendingChanges(key, end).isEmpty else { throw .needsAppliedState }
+        return try pinned(read)
+    }
+
+    private func pinned<Result>(_ read: () -> Result) throws(Failure) -> Result {
+        guard let reads else { return read() }
+        store.pinnedRevision = reads.revision
+        defer { store.pinnedRevision = 0 }
+        let result = read()
+        if store.compactRevision > reads.revision { throw .needsAppliedState }
+        return result
+    }
+
+    private func track(_ key: [UInt8], _ end: [UInt8], _ expectation: TrackedRead.Expectation) throws(Failure) {
+        guard let reads, let reader else { return }
+        guard reads.add(TrackedRead(key, end, expectation), by: reader) else { throw .tooManyReads }
+    }
+}
+
+extension PluginOp {
+    /// Whether a pair passes this compare.
+    fileprivate func holds(for pair: PluginKeyValue) -> Bool {
+        let found: Int64
+        switch target {
+        case .value: return result.holds(isEqual: pair.value == value, isLess: pair.value.lexicographicallyPrecedes(value))
+        case .version: found = pair.version
+        case .create: found = pair.createRevision
+        case .mod: found = pair.modRevision
+        case .lease: found = pair.lease
+        }
+        return result.holds(isEqual: found == number, isLess: found < number)
+    }
+}
+
+extension PluginOp.Result {
+    fileprivate func holds(isEqual: Bool, isLess: Bool) -> Bool {
+        switch self {
+        case .equal: isEqual
+        case .notEqual: !isEqual
+        case .less: isLess
+        case .greater: !isEqual && !isLess
+        }
+    }
+}

@@ -1,0 +1,110 @@
+// Orders the requests of one event loop whose scripts read what other requests write.
+//
+// Most of them need not wait: they read through the pending writes of this loop. A request waits here if proposing it
+// would be useless or unfair: it has just lost a conflict, it needs keys that are still being written, or another
+// member has claimed its keys (Node/KeyClaims.swift). It is then evaluated again.
+
+import MoonraftKVCodec
+import MoonraftNode
+import MoonraftPluginRuntime
+import MoonraftRPC
+import NIOCore
+
+/// The pending writes and the waiting requests of one event loop. Confined to that loop.
+final class ConflictQueue {
+    /// The keys of a request, as its last evaluation has found them.
+    struct Footprint {
+        /// Ranges that must have no pending write. Empty if the request can read through pending writes.
+        var settled: [KeyInterval] = []
+        var writes: [KeyInterval] = []
+    }
+
+    private struct Waiter {
+        let footprint: Footprint
+        let seniority: UInt64
+        let deadline: NIODeadline
+        let resume: (_ isInTime: Bool) -> Void
+    }
+
+    let pending = PendingWrites()
+    /// Names this loop in entries.
+    let proposer = UInt64.random(in: 1 ... .max)
+    private let context: LoopContext
+    /// Oldest first. Each holds its message, so `LoopContext.maximumHeldBytes` limits them.
+    private var waiters: [Waiter] = []
+    /// The ranges for which waiters wait. Younger writes to them wait too, or the ranges might never settle.
+    private var barriers: Set<KeyInterval> = []
+    private var alarm: (time: NIODeadline, task: Scheduled<Void>)?
+    /// When the last check found the end of the claims that block a request.
+    private var claimsEnd: NIODeadline?
+    private lazy var wakeUp: @Sendable () -> Void = {
+        let check = LoopContinuation { [weak self] (_: Void) in self?.checkSoon() }
+        return { [eventLoop = context.loop.eventLoop] in eventLoop.execute { check.body(()) } }
+    }()
+
+    init(_ context: LoopContext) { self.context = context }
+
+    /// Whether a request must not be proposed yet.
+    ///
+    /// - Parameter seniority: only claims of entries before this index hold it back.
+    func blocks(_ footprint: Footprint, seniority: UInt64) -> Bool {
+        claimsEnd = nil
+        if footprint.settled.contains(where: pending.touches) { return true }
+        if barriers.contains(where: { footprint.writes.contains(where: $0.overlaps) }) { return true }
+        claimsEnd = context.status.claims
+            .blockedUntil(footprint.writes, by: proposer, seniority: seniority, wakeUp: wakeUp)
+            .map(NIODeadline.uptimeNanoseconds)
+        return claimsEnd != nil
+    }
+
+    /// Calls `resume` once, when nothing blocks the request, or at its deadline. It waits at least until the loop has
+    /// handled the responses that have arrived, because these may end more pending writes.
+    func wait(
+        _ footprint: Footprint, seniority: UInt64, until deadline: NIODeadline,
+        then resume: @escaping (_ isInTime: Bool) -> Void
+    ) {
+        let waiter = Waiter(footprint: footprint, seniority: seniority, deadline: deadline, resume: resume)
+        let isBlocked = blocks(footprint, seniority: seniority)
+        keep(waiter)
+        if !isBlocked { checkSoon() }
+    }
+
+    /// Ends the pending writes of a request.
+    func finish(_ ticket: PendingWrites.Ticket, isApplied: Bool) {
+        pending.remove(ticket, isApplied: isApplied)
+        checkSoon()
+    }
+
+    /// Call it directly after `blocks`.
+    private func keep(_ waiter: Waiter) {
+        waiters.append(waiter)
+        barriers.formUnion(waiter.footprint.settled)
+        check(at: min(waiter.deadline, claimsEnd ?? .distantFuture))
+    }
+
+    private func checkSoon() { if !waiters.isEmpty { check(at: .uptimeNanoseconds(0)) } }
+
+    private func check(at time: NIODeadline) {
+        if let alarm, alarm.time <= time { return }
+        alarm?.task.cancel()
+        let loop = context.loop
+        let task = loop.eventLoop.assumeIsolated().scheduleTask(deadline: time) { [self] in loop.batch(check) }
+        alarm = (time, task)
+    }
+
+    /// Resumes the waiters that are no longer blocked, oldest first. Their writes may block the others again.
+    func check() {
+        alarm?.task.cancel()
+        let (due, now) = (waiters, NIODeadline.now())
+        (waiters, barriers, alarm) = ([], [], nil)
+        for waiter in due {
+            if now >= waiter.deadline || context.isStopping {
+                waiter.resume(false)
+            } else if blocks(waiter.footprint, seniority: waiter.seniority) {
+                keep(waiter)
+            } else {
+                waiter.resume(true)
+            }
+        }
+    }
+}

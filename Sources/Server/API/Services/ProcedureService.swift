@@ -1,0 +1,99 @@
+// moonraftpb.Procedures, and the same calls from etcd clients: a put of the key `moonraft:call/NAME`, whose value is the
+// arguments. The result takes the place of the previous value. Clients do not repeat a put, so that suits a call that
+// must take effect at most once.
+
+import MoonraftKVCodec
+import MoonraftPluginRuntime
+import MoonraftRPC
+import MoonraftStateMachine
+
+/// Calls of procedures.
+enum ProcedureService {
+    private static let checks: [AdmissionCheck] = [.permissions] + AdmissionCheck.callHooks + [.permissions]
+
+    static func call(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
+        try run(request, message, original: message) { result in
+            // CallResponse {2 result}
+            ByteWriter.encode { $0.data(2, result) }
+        }
+    }
+
+    /// - Parameter put: its key must be that of a call.
+    static func call(_ request: Request, _ put: PutRequestView, _ message: UnsafeRawBufferPointer) throws {
+        guard put.lease == 0, !put.ignoreLease, !put.ignoreValue else {
+            throw RPCStatus(.invalidArgument, "moonraft: a call of a procedure has no lease and ignores nothing")
+        }
+        let (key, wantsResult) = (put.key.array, put.prevKV)
+        let call = ByteWriter.encode {
+            $0.data(1, Array(key[ScriptCall.keyPrefix.count...]))
+            $0.data(2, put.value)
+        }
+        try call.withUnsafeBytes {
+            try run(request, $0, original: message) { result in
+                guard wantsResult else { return [] }
+                // PutResponse {2 prev_kv {1 key, 5 value}}
+                return ByteWriter.encode { response in
+                    response.nested(2) {
+                        $0.data(1, key)
+                        $0.data(5, result)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Rejects a transaction that puts the key of a call. It would be stored, and the client would believe that the
+    /// procedure had run.
+    static func rejectCalls(in txn: TxnRequestView) throws(RPCStatus) {
+        func check(_ operations: [RequestOpView]) throws(RPCStatus) {
+            for operation in operations {
+                if case .txn(let nested) = operation { try rejectCalls(in: nested) }
+                if case .put(let put) = operation, ScriptCall.isCall(put.key) {
+                    throw RPCStatus(.invalidArgument, "moonraft: a procedure is called with a put, not in a transaction")
+                }
+            }
+        }
+        try check(txn.success)
+        try check(txn.failure)
+    }
+
+    /// - Parameters:
+    ///   - message: a CallRequest.
+    ///   - original: what the client has sent.
+    ///   - response: returns the fields after the header for a result.
+    private static func run(
+        _ request: Request, _ message: UnsafeRawBufferPointer, original: UnsafeRawBufferPointer,
+        response: @escaping ([UInt8]) -> [UInt8]
+    ) throws {
+        let script = ScriptRequest(try ScriptCall(message))
+        guard request.path.gate != nil else { throw RPCStatus(.notFound, "moonraft: this member runs no plugins") }
+        var request = request
+        request.original = original.array
+        let admission = Admission(request, .call, checks)
+        admission.script = script
+        admission.run(message) { request, rejection, message in
+            if let rejection { return request.reject(rejection) }
+            let body = response(script.result ?? [])
+            guard let trail = request.trail, trail.additions != nil else {
+                if request.isEvaluatedByOldPlugins { return request.evaluateAgain(message) }
+                let revision = script.revision ?? request.context.node.store.currentRevision
+                return request.respond(revision: revision, term: request.context.term, body: body)
+            }
+            trail.response = body
+            command(script.call).withUnsafeBytes { request.propose(.txn, $0) }
+        }
+    }
+
+    /// A transaction that does nothing itself. Its other branch needs the permissions of the call, so apply checks these
+    /// again if roles have changed.
+    private static func command(_ call: ScriptCall) -> [UInt8] {
+        ByteWriter.encode { txn in
+            txn.nested(3) { operation in
+                operation.nested(3) { delete in
+                    delete.data(1, call.key)
+                    delete.bool(3, true)
+                }
+            }
+        }
+    }
+}

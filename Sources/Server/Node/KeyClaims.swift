@@ -1,0 +1,99 @@
+// Lets the members take turns at keys that their scripts read and write all the time.
+//
+// The leader learns of each commit first, so its scripts would win every conflict, and the clients of a follower would
+// wait until their deadline. Therefore an entry that loses a conflict claims the keys that it has read. All members see
+// the same losses in the same order. Each holds back its younger writes to these keys until the loser's retry has been
+// applied, or until the claim expires.
+//
+// Claims are advice. They are not replicated, and a write that ignores them is still correct.
+
+import MoonraftKVCodec
+import MoonraftStateMachine
+import Synchronization
+
+/// The claims as a value. Times are monotonic nanoseconds.
+package struct ClaimTable: Sendable {
+    /// Further claims are ignored.
+    static let maximumClaims = 256
+    /// No claim lasts longer, including its wait for earlier claims.
+    static let maximumMilliseconds: UInt64 = 2_000
+
+    private struct Claim {
+        let proposer: UInt64
+        let keys: KeyInterval
+        /// The index of the entry that lost first.
+        let index: UInt64
+        var expiry: UInt64
+    }
+
+    /// Oldest first.
+    private var claims: [Claim] = []
+
+    package init() {}
+
+    /// - Returns: whether a claim has been released.
+    package mutating func note(_ contention: Contention, index: UInt64, now: UInt64) -> Bool {
+        claims.removeAll { $0.expiry <= now }
+        guard contention.isLost else {
+            let before = claims.count
+            claims.removeAll { $0.proposer == contention.proposer && contention.ranges.contains(where: $0.keys.overlaps) }
+            return claims.count < before
+        }
+        for keys in contention.ranges {
+            let known = claims.firstIndex { $0.proposer == contention.proposer && $0.keys == keys }
+            let seniority = known.map { claims[$0].index } ?? index
+            let turn = blockedUntil([keys], by: contention.proposer, seniority: seniority, now: now) ?? now
+            let expiry = min(
+                turn + min(contention.claimMilliseconds, Self.maximumMilliseconds) * 1_000_000,
+                now + Self.maximumMilliseconds * 1_000_000)
+            if let known {
+                claims[known].expiry = max(claims[known].expiry, expiry)
+            } else if claims.count < Self.maximumClaims {
+                claims.append(Claim(proposer: contention.proposer, keys: keys, index: index, expiry: expiry))
+            }
+        }
+        return false
+    }
+
+    /// When the last claim expires that holds back these writes; nil if they may be proposed.
+    ///
+    /// - Parameter seniority: only claims of earlier entries count. So the oldest request never waits.
+    package func blockedUntil(_ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, now: UInt64) -> UInt64? {
+        claims.lazy.filter {
+            $0.proposer != proposer && $0.index < seniority && $0.expiry > now && writes.contains(where: $0.keys.overlaps)
+        }.map(\.expiry).max()
+    }
+}
+
+/// The claims that this member has seen. The replica's turns write them, and event loops read them.
+package final class KeyClaims: Sendable {
+    private struct State {
+        var table = ClaimTable()
+        /// By proposer.
+        var wakeUps: [UInt64: @Sendable () -> Void] = [:]
+    }
+
+    private let state = Mutex(State())
+
+    func note(_ contention: Contention, index: UInt64) {
+        let wakeUps: [UInt64: @Sendable () -> Void] = state.withLock { state in
+            guard state.table.note(contention, index: index, now: monotonicNanoseconds()) else { return [:] }
+            defer { state.wakeUps = [:] }
+            return state.wakeUps
+        }
+        for wakeUp in wakeUps.values { wakeUp() }
+    }
+
+    /// See ``ClaimTable/blockedUntil(_:by:seniority:now:)``.
+    ///
+    /// - Parameter wakeUp: if the writes are held back, it is called once, on any thread, when a claim is released.
+    package func blockedUntil(
+        _ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, wakeUp: @escaping @Sendable () -> Void
+    ) -> UInt64? {
+        state.withLock { state in
+            let expiry = state.table.blockedUntil(writes, by: proposer, seniority: seniority, now: monotonicNanoseconds())
+            if expiry != nil { state.wakeUps[proposer] = wakeUp }
+            return expiry
+        }
+    }
+}
