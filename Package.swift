@@ -29,7 +29,11 @@ let package = Package(
         .target(name: "CMoonraftCrypto", path: "Sources/System/CCrypto", linkerSettings: [.linkedLibrary("crypto")]),
         .systemLibrary(
             name: "CMoonraftLMDB", path: "Sources/System/CLMDB", pkgConfig: "lmdb", providers: [.apt(["liblmdb-dev"])]),
-        .target(name: "CMoonraftLua", dependencies: ["CMoonraftLuaSystem"], path: "Sources/System/CLua"),
+        .target(
+            name: "CMoonraftLua",
+            dependencies: ["CMoonraftLuaSystem", yams],
+            path: "Sources/System/CLua",
+            linkerSettings: [.linkedLibrary("pcre2-8")]),
         .systemLibrary(
             name: "CMoonraftLuaSystem",
             path: "Sources/System/CLuaSystem",

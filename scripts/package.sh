@@ -41,7 +41,7 @@ sort --unique "$products/moonraft.product/Objects.LinkFileList" "$products/moonc
     >"$work/objects"
 clang -O2 -c deploy/program.c -o "$work/program.o"
 swiftc -static-stdlib -emit-executable -o "$source/bin/moonraft" -Xlinker --gc-sections "@$work/objects" "$work/program.o" \
-    -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lresolv -lssl -lz 2>"$work/linker.log" || { cat "$work/linker.log"; exit 1; }
+    -lcrypt -lcrypto -llmdb -llua5.4 -lnghttp2 -lpcre2-8 -lresolv -lssl -lz 2>"$work/linker.log" || { cat "$work/linker.log"; exit 1; }
 ln -s moonraft "$source/bin/moonctl"
 
 # ---- man pages and completions, by swift-argument-parser ----

@@ -82,6 +82,12 @@ static void note_place(moonraft_vm *vm) {
     }
 }
 
+int vm_exceed(lua_State *L, int kind) {
+    vm_violate(vm_of(L), kind);
+    note_place(vm_of(L));
+    return vm_raise_violation(L);
+}
+
 static int spent(moonraft_vm *vm) {
     if (vm->violation) {
         if (vm->violation == MOONRAFT_MEMORY && !vm->place[0]) note_place(vm);

@@ -141,6 +141,8 @@ int vm_charge_quietly(moonraft_vm *vm, uint64_t units);
 // Raises the error of a spent budget, which scripts cannot catch.
 int vm_raise_violation(lua_State *L);
 void vm_violate(moonraft_vm *vm, int kind);
+// Spends the budget and raises its error, for a library that reached a limit derived from the budget.
+int vm_exceed(lua_State *L, int kind);
 // vm_arm sets the number of instructions until the hook runs again. vm_period says what it must be while big
 // strings exist.
 void vm_arm(moonraft_vm *vm, int period);
@@ -166,6 +168,8 @@ int array_check(lua_State *L, int index, lua_Unsigned *count);
 // handle.c
 const char *handle_kind_name(int32_t kind);
 void handle_push(lua_State *L, int32_t kind, int32_t number);
+// Gives the userdata on top of the stack the methods of its kind.
+void handle_set_metatable(lua_State *L, int32_t kind);
 // The handle at `index`, or NULL.
 handle *handle_at(lua_State *L, int index);
 
@@ -237,6 +241,15 @@ int json_set(lua_State *L);
 
 // shape.c
 int json_shape(lua_State *L);
+
+// regex_compile.c, regex_match.c
+int regex_compile(lua_State *L);
+int regex_test(lua_State *L);
+int regex_match(lua_State *L);
+int regex_method_test(lua_State *L);
+int regex_method_match(lua_State *L);
+int regex_method_find(lua_State *L);
+int regex_method_gsub(lua_State *L);
 
 // text.c
 int text_base64_encode(lua_State *L);

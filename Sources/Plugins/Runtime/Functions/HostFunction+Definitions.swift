@@ -50,6 +50,13 @@ extension HostFunction {
                 [.init("text", "string"), .init("path", "string|(string|integer)[]"), .init("value?", "any")],
                 returns: ["string?", "string?"], native: true,
                 "The JSON text with one field changed, or removed without a value. Every other byte stays.")
+        case .regexCompile: LibraryDefinitions.regexCompile
+        case .regexTest: LibraryDefinitions.regexTest
+        case .regexMatch: LibraryDefinitions.regexMatch
+        case .compiledTest: LibraryDefinitions.compiledTest
+        case .compiledMatch: LibraryDefinitions.compiledMatch
+        case .compiledFind: LibraryDefinitions.compiledFind
+        case .compiledReplace: LibraryDefinitions.compiledReplace
         case .base64Encode:
             Definition(
                 "base64", "encode", .everything, [.init("bytes", "string"), .init("form?", "\"standard\"|\"url\"")],

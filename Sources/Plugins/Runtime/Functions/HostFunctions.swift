@@ -133,7 +133,8 @@ final class HostFunctions {
                 call.pushNil()
             }
         case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .base64Encode, .base64Decode,
-            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall:
+            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall,
+            .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace:
             throw HostError("not a host function")
         }
     }
