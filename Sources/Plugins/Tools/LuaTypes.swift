@@ -179,6 +179,8 @@ package enum LuaTypes {
         ---@alias moonraft.order \(names(PluginOrder.allCases.map(\.rawValue)))
         ---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?}
         ---@alias moonraft.date {year: integer, month: integer, day: integer, hour: integer, min: integer, sec: integer, wday: integer, yday: integer, isdst: boolean, weekday: "monday"|"tuesday"|"wednesday"|"thursday"|"friday"|"saturday"|"sunday", offset: integer}
+        ---@alias moonraft.protobuf_type "int32"|"int64"|"uint32"|"uint64"|"sint32"|"sint64"|"bool"|"enum"|"fixed32"|"sfixed32"|"float"|"fixed64"|"sfixed64"|"double"|"string"|"bytes"|"message"
+        ---@alias moonraft.kubernetes_object {api_version: string, kind: string, name: string?, namespace: string?, uid: string?, labels: table<string, string>, annotations: table<string, string>, encoding: "protobuf"|"json"}
         ---@alias moonraft.jwt_options {issuer: string?, audience: string?, leeway: number?, require: string[]?, max_age: number?}
         ---@alias moonraft.sink_options moonraft.file_options|moonraft.webhook_options|moonraft.syslog_options
         ---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}

@@ -3,6 +3,12 @@
 
 const char key_array = 0;
 
+void array_push(lua_State *L) {
+    lua_newtable(L);
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_array);
+    lua_setmetatable(L, -2);
+}
+
 int array_is_marked(lua_State *L, int index) {
     if (!lua_getmetatable(L, index)) return 0;
     lua_rawgetp(L, LUA_REGISTRYINDEX, &key_array);

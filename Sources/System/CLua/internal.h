@@ -156,7 +156,18 @@ int vm_pcall(lua_State *L);
 void vm_load_text(lua_State *L, const char *chunk, const uint8_t *bytes, size_t count);
 int vm_require(lua_State *L);
 
+// protect.c
+// Pushes nil and a message in the format of lua_pushfstring, and returns 2.
+int vm_fail(lua_State *L, const char *format, ...);
+// For functions that must free memory of a library before an error leaves them. vm_try calls `body` with `context`
+// and the `arguments` values on top of the stack, and leaves one result or the error. vm_rethrow takes its status,
+// and raises the error if there was one.
+int vm_try(lua_State *L, lua_CFunction body, void *context, int arguments);
+void vm_rethrow(lua_State *L, int status);
+
 // array.c
+// Pushes an empty table that is marked as an array.
+void array_push(lua_State *L);
 // Whether a table is marked as an array, like the arrays that json.decode returns.
 int array_is_marked(lua_State *L, int index);
 // Whether the value is an integer from 1 to `length`. A table with exactly `length` keys, all of this kind, is an
@@ -231,6 +242,13 @@ void objects_open(lua_State *L);
 size_t utf8_length(const unsigned char *p, const unsigned char *end);
 
 // json_encode.c, json_decode.c
+typedef struct {
+    const char *text;
+    size_t count;
+} json_key;
+// Sets `count` to the number of entries of a table. Returns NULL for an array. For a map it pushes the memory of its
+// sorted keys, and returns them. Raises an error for any other table.
+const json_key *json_push_keys(lua_State *L, int index, size_t *count);
 int json_encode(lua_State *L);
 int json_decode(lua_State *L);
 int json_array(lua_State *L);
@@ -250,6 +268,21 @@ int regex_method_test(lua_State *L);
 int regex_method_match(lua_State *L);
 int regex_method_find(lua_State *L);
 int regex_method_gsub(lua_State *L);
+
+// yaml_scalar.c
+// Pushes the value of a plain scalar, which ends with a zero byte, and returns the name of its tag, such as "int".
+const char *yaml_push_plain(lua_State *L, const char *text, size_t count);
+
+// yaml_decode.c, yaml_encode.c
+int yaml_decode(lua_State *L);
+int yaml_decode_all(lua_State *L);
+int yaml_encode(lua_State *L);
+
+// protobuf.c, kubernetes.c
+int protobuf_decode(lua_State *L);
+int protobuf_get(lua_State *L);
+int protobuf_list(lua_State *L);
+int kubernetes_object(lua_State *L);
 
 // text.c
 int text_base64_encode(lua_State *L);

@@ -162,9 +162,7 @@ static int read_value(decoder *d, int depth);
 
 static int read_array(decoder *d, int depth) {
     lua_State *L = d->L;
-    lua_newtable(L);
-    lua_rawgetp(L, LUA_REGISTRYINDEX, &key_array);
-    lua_setmetatable(L, -2);
+    array_push(L);
     lua_Integer i = 0;
     skip_space(d);
     if (d->p < d->end && *d->p == ']') {

@@ -69,11 +69,6 @@ static void add_number(encoder *e, int index) {
     add(e, text, (size_t)count);
 }
 
-typedef struct {
-    const char *text;
-    size_t count;
-} json_key;
-
 static int compare_keys(const void *a, const void *b) {
     const json_key *x = a, *y = b;
     size_t n = x->count < y->count ? x->count : y->count;
@@ -82,10 +77,7 @@ static int compare_keys(const void *a, const void *b) {
     return x->count < y->count ? -1 : x->count > y->count;
 }
 
-static void add_value(encoder *e, int index, int depth);
-
-static void add_table(encoder *e, int index, int depth) {
-    lua_State *L = e->L;
+const json_key *json_push_keys(lua_State *L, int index, size_t *count) {
     luaL_checkstack(L, 8, "value nested too deep");
     lua_Unsigned length = lua_rawlen(L, index);
     size_t keys = 0;
@@ -98,18 +90,9 @@ static void add_table(encoder *e, int index, int depth) {
         lua_pop(L, 1);
     }
     vm_charge(L, keys);
+    *count = keys;
     // The length of a table with a hole is not reliable: { 1, nil, 3, x = 4 } can have as many keys as its length.
-    if (keys == length && !outside && (length > 0 || array_is_marked(L, index))) {
-        add(e, "[", 1);
-        for (lua_Unsigned i = 1; i <= length; i++) {
-            if (i > 1) add(e, ",", 1);
-            lua_rawgeti(L, index, (lua_Integer)i);
-            add_value(e, lua_gettop(L), depth + 1);
-            lua_pop(L, 1);
-        }
-        add(e, "]", 1);
-        return;
-    }
+    if (keys == length && !outside && (length > 0 || array_is_marked(L, index))) return NULL;
     if (other) luaL_error(L, "a table is neither an array nor a map with string keys");
     // The keys are sorted in memory that Lua manages, so an error leaks nothing.
     json_key *sorted = lua_newuserdatauv(L, sizeof(json_key) * (keys ? keys : 1), 0);
@@ -122,8 +105,28 @@ static void add_table(encoder *e, int index, int depth) {
     }
     qsort(sorted, keys, sizeof *sorted, compare_keys);
     vm_charge(L, keys * 4);
+    return sorted;
+}
+
+static void add_value(encoder *e, int index, int depth);
+
+static void add_table(encoder *e, int index, int depth) {
+    lua_State *L = e->L;
+    size_t keys;
+    const json_key *sorted = json_push_keys(L, index, &keys);
+    if (!sorted) {
+        add(e, "[", 1);
+        for (size_t i = 1; i <= keys; i++) {
+            if (i > 1) add(e, ",", 1);
+            lua_rawgeti(L, index, (lua_Integer)i);
+            add_value(e, lua_gettop(L), depth + 1);
+            lua_pop(L, 1);
+        }
+        add(e, "]", 1);
+        return;
+    }
     add(e, "{", 1);
-    for (i = 0; i < keys; i++) {
+    for (size_t i = 0; i < keys; i++) {
         if (i > 0) add(e, ",", 1);
         add_string(e, sorted[i].text, sorted[i].count);
         add(e, ":", 1);

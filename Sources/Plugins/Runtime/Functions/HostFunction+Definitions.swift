@@ -57,6 +57,13 @@ extension HostFunction {
         case .compiledMatch: LibraryDefinitions.compiledMatch
         case .compiledFind: LibraryDefinitions.compiledFind
         case .compiledReplace: LibraryDefinitions.compiledReplace
+        case .yamlDecode: LibraryDefinitions.yamlDecode
+        case .yamlDecodeAll: LibraryDefinitions.yamlDecodeAll
+        case .yamlEncode: LibraryDefinitions.yamlEncode
+        case .protobufDecode: LibraryDefinitions.protobufDecode
+        case .protobufGet: LibraryDefinitions.protobufGet
+        case .protobufList: LibraryDefinitions.protobufList
+        case .kubernetesObject: LibraryDefinitions.kubernetesObject
         case .base64Encode:
             Definition(
                 "base64", "encode", .everything, [.init("bytes", "string"), .init("form?", "\"standard\"|\"url\"")],

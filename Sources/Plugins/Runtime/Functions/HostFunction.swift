@@ -7,6 +7,7 @@ package enum HostFunction: Int32, CaseIterable {
     case hookSkip, hookPure, hookRecords, hookChanges
     case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
+    case yamlDecode, yamlDecodeAll, yamlEncode, protobufDecode, protobufGet, protobufList, kubernetesObject
     case base64Encode, base64Decode, hexEncode, hexDecode
     case hashSHA256, hashHMAC, hashCRC32
     case globMatch, prefixOf

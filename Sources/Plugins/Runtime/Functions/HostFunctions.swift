@@ -134,7 +134,8 @@ final class HostFunctions {
             }
         case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .base64Encode, .base64Decode,
             .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall,
-            .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace:
+            .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace,
+            .yamlDecode, .yamlDecodeAll, .yamlEncode, .protobufDecode, .protobufGet, .protobufList, .kubernetesObject:
             throw HostError("not a host function")
         }
     }

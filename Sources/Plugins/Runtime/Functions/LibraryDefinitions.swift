@@ -20,6 +20,28 @@ enum LibraryDefinitions {
         ":regex", "gsub", [text, .init("replacement", "string|table|function"), .init("n?", "integer")],
         ["string", "integer"], "The text with the matches replaced as by `string.gsub`, and their number.")
 
+    static let yamlDecode = native(
+        "yaml", "decode", [text], ["any", "string?"], "The value of one document, or nil and why the text is not YAML.")
+    static let yamlDecodeAll = native(
+        "yaml", "decode_all", [text], ["any[]?", "string?"],
+        "The values of all documents, or nil and why the text is not YAML.")
+    static let yamlEncode = native("yaml", "encode", [.init("value", "any")], ["string"], "YAML text with sorted keys.")
+
+    static let protobufDecode = native(
+        "protobuf", "decode", [bytes], ["table<integer, (integer|string)[]>?", "string?"],
+        "The raw values of each field by its number, or nil and why the bytes are not a message.")
+    static let protobufGet = native(
+        "protobuf", "get", field, ["any", "string?"],
+        "The value of a field; nil if it is absent; nil and the reason if it cannot be read.")
+    static let protobufList = native(
+        "protobuf", "list", field, ["any[]?", "string?"],
+        "All values of a repeated field, packed or not; or nil and the reason.")
+    static let kubernetesObject = native(
+        "kubernetes", "object", [.init("value", "string")], ["moonraft.kubernetes_object?", "string?"],
+        "The type and metadata of an object that the API server stored, or nil and the reason.")
+
+    private static let bytes = HostFunction.Parameter("bytes", "string")
+    private static let field = [bytes, .init("path", "integer|integer[]"), .init("type", "moonraft.protobuf_type")]
     private static let pattern = HostFunction.Parameter("pattern", "string")
     private static let flags = HostFunction.Parameter("flags?", "string")
     private static let text = HostFunction.Parameter("text", "string")

@@ -60,6 +60,10 @@ struct LuaVocabulary {
             ("sub", .unknown), ("time", .unknown), ("reason", .string), ("fields", .unknown),
         ])
 
+    private static let kubernetesObject: LuaShape = .fields(
+        ["api_version", "kind", "name", "namespace", "uid", "encoding"].map { ($0, LuaShape.string) }
+            + [("labels", .unknown), ("annotations", .unknown)])
+
     private static let choices: [String: [String]] = [
         "rpc": RPCKind.allCases.map { "\($0.name)" }, "kind": PluginOp.Kind.allCases.map { "\($0.name)" },
         "target": ["version", "create", "mod", "value", "lease"], "result": ["=", "!=", ">", "<"],
@@ -237,6 +241,8 @@ struct LuaVocabulary {
     func result(of function: LuaShape, _ arguments: [LuaShape]) -> LuaShape {
         guard case .function(let module, let name) = function else { return .unknown }
         if module == "kv" && name == "get" { return .fields(Self.pair) }
+        if module == "regex" && name == "compile" { return .object("regex") }
+        if module == "kubernetes" { return Self.kubernetesObject }
         guard module.isEmpty else { return .unknown }
         if name == "type" { return .choice("type()", Self.types) }
         if name == "ipairs" || name == "pairs", case .list(let item) = arguments.first { return .items(item) }
