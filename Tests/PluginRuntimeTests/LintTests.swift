@@ -47,6 +47,9 @@ import Testing
 
     @Test(arguments: [
         ("kv.gett('x')", "there is no kv.gett; did you mean kv.get?"),
+        ("yaml.decod('x')", "there is no yaml.decod; did you mean yaml.decode?"),
+        ("local re = regex.compile('a') re:tests('x')", "regex has no method \"tests\"; did you mean test?"),
+        ("return kubernetes.object('x').label", "there is no field \"label\"; did you mean labels?"),
         ("string.startswith('a', 'b')", "there is no string.startswith"),
         ("local x = io.open('x')", "plugins do not have io"),
         ("if reqest then return end", "reqest is not defined; did you mean req?"),

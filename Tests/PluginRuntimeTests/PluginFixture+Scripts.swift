@@ -124,3 +124,13 @@ func errorText(_ body: () throws -> Any) -> String {
 extension Decision {
     static func deny(code: RPCCode, text: String) -> Decision { .deny(RPCStatus(code, text)) }
 }
+
+extension PluginFixture {
+    /// Why a budget stops a script, such as "instructions"; "ok" if the script agrees. `head` runs at file scope.
+    func stop(_ body: String, head: String = "", budget: String) throws -> String {
+        let loop = try loop(hook: "admit_validate", body: body, binding: "[plugin.budget]\n" + budget, head: head)
+        if loop.validate(put("/a"), alice).isAllowed { return "ok" }
+        let text = loop.records.last?.detail?.text ?? ""
+        return text.contains("budget is spent") ? String(text.prefix { $0 != ":" }) : text
+    }
+}

@@ -24,6 +24,16 @@ func luaHarnesses() throws -> [Harness] {
             pcall(codec.decode, text)
             assert(codec.decode(codec.encode(text)) == text, "a text changes when it is encoded and decoded")
           end
+          local document, problem = yaml.decode(text)
+          if not problem then
+            local ok, encoded = pcall(yaml.encode, document)
+            if ok then assert(select(2, yaml.decode(encoded)) == nil, "yaml.encode wrote no YAML") end
+          end
+          protobuf.decode(text)
+          protobuf.get(text, { 1, 2 }, "message")
+          protobuf.list(text, { 1, 2 }, "sint32")
+          kubernetes.object(text)
+          kubernetes.object("k8s\0" .. text)
           pcall(glob.match, other, text)
           pcall(prefix.of, { other, "/a" }, text)
           return ""

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
 RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for each tenant", "No unbounded reads",
            "Locks need a short lease", "Quiet hours", "The author inside the value", "The age of the oldest job",
-           "A number within limits"]
+           "A number within limits", "A rule on YAML values"]
 
 #: Recipes whose test is not named after them.
 TESTED_ELSEWHERE = {
@@ -223,6 +223,25 @@ def test_a_number_within_limits(cluster):
         member.client.put(b"/services/db", ignore_value=True)
         assert json.loads(member.client.get(b"/services/db").value) == {"host": "db", "port": 65535}
         member.client.put(b"/elsewhere", b"db:80")
+
+
+def test_a_rule_on_yaml_values(cluster):
+    good = "image: registry.example.com/shop/web:1.2.3\nreplicas: 3\n"
+    for member in cluster.serving():
+        def put(text):
+            member.client.put(b"/deployments/web", text.encode())
+
+        def reason(text):
+            return failure(put, text)[1].removeprefix("plugin deployments: ")
+
+        put(good + "---\n<<: {replicas: 20}\nimage: registry.example.com/db@sha256:" + "0" * 64)
+        assert reason(good.replace("1.2.3", "latest")).startswith("document 1: image must come from")
+        assert reason(good + "---\n" + good.replace(": 3", ": 21")) == "document 2: replicas must be from 1 to 20"
+        assert reason("image: registry.example.com/web:1.2.3") == "document 1: replicas must be from 1 to 20"
+        assert reason(good + "replicas: 50") == "the value is not YAML: repeated key at line 3"
+        assert reason("text") == "document 1: expected a mapping"
+        assert reason("") == "the value has no document"
+        member.client.put(b"/elsewhere", b"{")
 
 
 def test_the_cache_of_the_quota_recipe_ends_at_64_mebibytes(cluster):
