@@ -45,7 +45,11 @@ static const part json_parts[] = {
 };
 static const part type_parts[] = {{1, NULL, IS_STRING, "api_version", NULL}, {2, NULL, IS_STRING, "kind", NULL}, {0}};
 static const part raw_parts[] = {{1, NULL, IS_MESSAGE, NULL, metadata_parts}, {0}};
-static const part envelope_parts[] = {{1, NULL, IS_MESSAGE, NULL, type_parts}, {2, NULL, IS_MESSAGE, NULL, raw_parts}, {0}};
+static const part envelope_parts[] = {
+    {1, NULL, IS_MESSAGE, NULL, type_parts},
+    {2, NULL, IS_MESSAGE, NULL, raw_parts},
+    {0},
+};
 
 static const char wrong_type[] = "a field has the wrong type";
 
@@ -87,12 +91,14 @@ static const char *read_message(lua_State *L, wire_span in, const part *parts) {
         while (wanted->number && wanted->number != field.number) wanted++;
         if (!wanted->number) continue;
         if (field.type != WIRE_BYTES) return wrong_type;
-        if (wanted->kind == IS_STRING) {
+        switch (wanted->kind) {
+        case IS_STRING:
             wire_push(L, field.bytes);
             set_string(L, wanted->name);
-            continue;
+            break;
+        case IS_MAP: problem = read_entry(L, field.bytes, wanted->name); break;
+        case IS_MESSAGE: problem = read_message(L, field.bytes, wanted->parts); break;
         }
-        problem = wanted->kind == IS_MAP ? read_entry(L, field.bytes, wanted->name) : read_message(L, field.bytes, wanted->parts);
         if (problem) return problem;
     }
     return NULL;

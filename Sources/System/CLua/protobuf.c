@@ -3,7 +3,9 @@
 
 #include <string.h>
 
-typedef enum { AS_INT32, AS_UINT32, AS_INT64, AS_SINT32, AS_SINT64, AS_BOOL, AS_FLOAT, AS_DOUBLE, AS_BYTES, AS_MESSAGE } form;
+typedef enum {
+    AS_INT32, AS_UINT32, AS_INT64, AS_SINT32, AS_SINT64, AS_BOOL, AS_FLOAT, AS_DOUBLE, AS_BYTES, AS_MESSAGE,
+} form;
 
 typedef struct {
     const char *name;
@@ -136,7 +138,8 @@ static const char *collect(query *q, wire_span in, int step) {
         if (problem) return problem;
         if (field.number != q->path[step]) continue;
         if (step + 1 == q->length) problem = add_field(q, field);
-        else problem = field.type == WIRE_BYTES ? collect(q, field.bytes, step + 1) : "a field of the path is not a message";
+        else if (field.type == WIRE_BYTES) problem = collect(q, field.bytes, step + 1);
+        else problem = "a field of the path is not a message";
         if (problem) return problem;
     }
     return NULL;

@@ -53,7 +53,8 @@ static int run(search *s, size_t start) {
     int result = PCRE2_ERROR_NOMEMORY;
     if (context && data) {
         uint64_t left = vm->limit - vm->used + SEARCH_INSTRUCTIONS;
-        uint32_t steps = left < UINT32_MAX / STEPS_PER_INSTRUCTION ? (uint32_t)left * STEPS_PER_INSTRUCTION : UINT32_MAX;
+        uint32_t steps =
+            left < UINT32_MAX / STEPS_PER_INSTRUCTION ? (uint32_t)left * STEPS_PER_INSTRUCTION : UINT32_MAX;
         pcre2_set_match_limit(context, steps);
         pcre2_set_depth_limit(context, steps);
         pcre2_set_heap_limit(context, (uint32_t)(vm->block_cap >> 10));

@@ -29,11 +29,13 @@ typedef struct {
     size_t line;
 } decoder;
 
-static int bad(decoder *d, const char *problem) {
+static int bad_line(decoder *d, const char *problem, size_t line) {
     d->problem = problem;
-    d->line = d->event.start_mark.line;
+    d->line = line;
     return 0;
 }
+
+static int bad(decoder *d, const char *problem) { return bad_line(d, problem, d->event.start_mark.line); }
 
 static int next_event(decoder *d) {
     vm_charge(d->L, EVENT_INSTRUCTIONS);
@@ -149,10 +151,9 @@ static int read_key(decoder *d, int depth) {
     return 1;
 }
 
-// Pops a mapping, and gives its entries to the mapping at `target` where that has none.
-static int merge_one(decoder *d, int target) {
-    lua_State *L = d->L;
-    if (!lua_istable(L, -1) || array_is_marked(L, -1)) return bad(d, "<< needs a mapping or a list of mappings");
+// Pops a mapping, and gives its entries to the mapping at `target` where that has none. Returns 0 for another value.
+static int merge_one(lua_State *L, int target) {
+    if (!lua_istable(L, -1) || array_is_marked(L, -1)) return 0;
     lua_pushnil(L);
     while (lua_next(L, -2)) {
         vm_charge(L, 1);
@@ -169,13 +170,12 @@ static int merge_one(decoder *d, int target) {
 }
 
 // Pops the value of `<<`, which is nil if the mapping at `target` has no such key, and merges it.
-static int merge(decoder *d, int target) {
-    lua_State *L = d->L;
+static int merge(lua_State *L, int target) {
     if (!lua_isnil(L, -1)) {
-        if (!array_is_marked(L, -1)) return merge_one(d, target);
+        if (!array_is_marked(L, -1)) return merge_one(L, target);
         for (lua_Unsigned i = 1; i <= lua_rawlen(L, -1); i++) {
             lua_rawgeti(L, -1, (lua_Integer)i);
-            if (!merge_one(d, target)) return 0;
+            if (!merge_one(L, target)) return 0;
         }
     }
     lua_pop(L, 1);
@@ -188,9 +188,12 @@ static int read_mapping(decoder *d, int depth) {
     lua_newtable(L);
     lua_pushnil(L);
     int merged = lua_gettop(L), mapping = merged - 1;
+    size_t merge_line = 0;
     while (next_event(d)) {
-        if (d->event.type == YAML_MAPPING_END_EVENT) return merge(d, mapping);
+        if (d->event.type == YAML_MAPPING_END_EVENT)
+            return merge(L, mapping) || bad_line(d, "<< needs a mapping or a list of mappings", merge_line);
         int merges = is_merge_key(&d->event);
+        if (merges) merge_line = d->event.start_mark.line;
         if (!read_key(d, depth + 1)) return 0;
         lua_pushvalue(L, merges ? merged : -1);
         if (!merges) lua_rawget(L, mapping);
