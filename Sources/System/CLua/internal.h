@@ -143,6 +143,8 @@ int vm_charge_quietly(moonraft_vm *vm, uint64_t units);
 // Raises the error of a spent budget, which scripts cannot catch.
 int vm_raise_violation(lua_State *L);
 void vm_violate(moonraft_vm *vm, int kind);
+// Spends the budget and raises its error, for a library that reached a limit derived from the budget.
+int vm_exceed(lua_State *L, int kind);
 // vm_arm sets the number of instructions until the hook runs again. vm_period says what it must be while big
 // strings exist.
 void vm_arm(moonraft_vm *vm, int period);
@@ -162,7 +164,18 @@ void pending_mark(lua_State *L);
 // Stops the call if the table at `index` is such a pair. For functions that read all fields of a table.
 void pending_check(lua_State *L, int index);
 
+// protect.c
+// Pushes nil and a message in the format of lua_pushfstring, and returns 2.
+int vm_fail(lua_State *L, const char *format, ...);
+// For functions that must free memory of a library before an error leaves them. vm_try calls `body` with `context`
+// and the `arguments` values on top of the stack, and leaves one result or the error. vm_rethrow takes its status,
+// and raises the error if there was one.
+int vm_try(lua_State *L, lua_CFunction body, void *context, int arguments);
+void vm_rethrow(lua_State *L, int status);
+
 // array.c
+// Pushes an empty table that is marked as an array.
+void array_push(lua_State *L);
 // Whether a table is marked as an array, like the arrays that json.decode returns.
 int array_is_marked(lua_State *L, int index);
 // Whether the value is an integer from 1 to `length`. A table with exactly `length` keys, all of this kind, is an
@@ -174,6 +187,8 @@ int array_check(lua_State *L, int index, lua_Unsigned *count);
 // handle.c
 const char *handle_kind_name(int32_t kind);
 void handle_push(lua_State *L, int32_t kind, int32_t number);
+// Gives the userdata on top of the stack the methods of its kind.
+void handle_set_metatable(lua_State *L, int32_t kind);
 // The handle at `index`, or NULL.
 handle *handle_at(lua_State *L, int index);
 
@@ -235,6 +250,13 @@ void objects_open(lua_State *L);
 size_t utf8_length(const unsigned char *p, const unsigned char *end);
 
 // json_encode.c, json_decode.c
+typedef struct {
+    const char *text;
+    size_t count;
+} json_key;
+// Sets `count` to the number of entries of a table. Returns NULL for an array. For a map it pushes the memory of its
+// sorted keys, and returns them. Raises an error for any other table.
+const json_key *json_push_keys(lua_State *L, int index, size_t *count);
 int json_encode(lua_State *L);
 int json_decode(lua_State *L);
 int json_array(lua_State *L);
@@ -245,6 +267,30 @@ int json_set(lua_State *L);
 
 // shape.c
 int json_shape(lua_State *L);
+
+// regex_compile.c, regex_match.c
+int regex_compile(lua_State *L);
+int regex_test(lua_State *L);
+int regex_match(lua_State *L);
+int regex_method_test(lua_State *L);
+int regex_method_match(lua_State *L);
+int regex_method_find(lua_State *L);
+int regex_method_gsub(lua_State *L);
+
+// yaml_scalar.c
+// Pushes the value of a plain scalar, which ends with a zero byte, and returns the name of its tag, such as "int".
+const char *yaml_push_plain(lua_State *L, const char *text, size_t count);
+
+// yaml_decode.c, yaml_encode.c
+int yaml_decode(lua_State *L);
+int yaml_decode_all(lua_State *L);
+int yaml_encode(lua_State *L);
+
+// protobuf.c, kubernetes.c
+int protobuf_decode(lua_State *L);
+int protobuf_get(lua_State *L);
+int protobuf_list(lua_State *L);
+int kubernetes_object(lua_State *L);
 
 // text.c
 int text_base64_encode(lua_State *L);

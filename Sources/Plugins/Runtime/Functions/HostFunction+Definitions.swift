@@ -54,6 +54,20 @@ extension HostFunction {
                 [.init("text", "string"), .init("path", "string|(string|integer)[]"), .init("value?", "any")],
                 returns: ["string?", "string?"], native: true,
                 "The JSON text with one field changed, or removed without a value. Every other byte stays.")
+        case .regexCompile: LibraryDefinitions.regexCompile
+        case .regexTest: LibraryDefinitions.regexTest
+        case .regexMatch: LibraryDefinitions.regexMatch
+        case .compiledTest: LibraryDefinitions.compiledTest
+        case .compiledMatch: LibraryDefinitions.compiledMatch
+        case .compiledFind: LibraryDefinitions.compiledFind
+        case .compiledReplace: LibraryDefinitions.compiledReplace
+        case .yamlDecode: LibraryDefinitions.yamlDecode
+        case .yamlDecodeAll: LibraryDefinitions.yamlDecodeAll
+        case .yamlEncode: LibraryDefinitions.yamlEncode
+        case .protobufDecode: LibraryDefinitions.protobufDecode
+        case .protobufGet: LibraryDefinitions.protobufGet
+        case .protobufList: LibraryDefinitions.protobufList
+        case .kubernetesObject: LibraryDefinitions.kubernetesObject
         case .base64Encode:
             Definition(
                 "base64", "encode", .everything, [.init("bytes", "string"), .init("form?", "\"standard\"|\"url\"")],
