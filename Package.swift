@@ -33,6 +33,7 @@ let package = Package(
             name: "CMoonraftLua",
             dependencies: ["CMoonraftLuaSystem", yams],
             path: "Sources/System/CLua",
+            exclude: ["schema"],
             linkerSettings: [.linkedLibrary("pcre2-8")]),
         .systemLibrary(
             name: "CMoonraftLuaSystem",

@@ -242,6 +242,9 @@ int json_set(lua_State *L);
 // shape.c
 int json_shape(lua_State *L);
 
+// schema.c
+int json_schema(lua_State *L);
+
 // regex_compile.c, regex_match.c
 int regex_compile(lua_State *L);
 int regex_test(lua_State *L);

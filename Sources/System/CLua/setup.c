@@ -34,6 +34,7 @@ static lua_CFunction native_find(const char *module, const char *name) {
         {"json", "array", json_array},
         {"json", "is_array", json_is_array},
         {"json", "shape", json_shape},
+        {"json", "schema", json_schema},
         {"json", "set", json_set},
         {"regex", "compile", regex_compile},
         {"regex", "test", regex_test},

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
 RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for each tenant", "No unbounded reads",
            "Locks need a short lease", "Quiet hours", "The author inside the value", "The age of the oldest job",
-           "A number within limits"]
+           "A number within limits", "A JSON Schema stored under a key"]
 
 #: Recipes whose test is not named after them.
 TESTED_ELSEWHERE = {
@@ -223,6 +223,19 @@ def test_a_number_within_limits(cluster):
         member.client.put(b"/services/db", ignore_value=True)
         assert json.loads(member.client.get(b"/services/db").value) == {"host": "db", "port": 65535}
         member.client.put(b"/elsewhere", b"db:80")
+
+
+def test_a_json_schema_stored_under_a_key(cluster):
+    members = cluster.serving()
+    assert failure(members[0].client.put, b"/orders/1", b"{}")[1] == "plugin orders: put a schema at /schemas/orders first"
+    assert failure(members[0].client.put, b"/schemas/orders", b'{"required": "id"}')[1] == (
+        "plugin orders: #/required must be array, is string")
+    for most, author in enumerate(members, 1):
+        author.client.put(b"/schemas/orders", b'{"properties": {"count": {"maximum": %d}}}' % most)
+        for member in members:
+            member.client.put(b"/orders/1", b'{"count": %d}' % most)
+            assert failure(member.client.put, b"/orders/1", b'{"count": %d}' % (most + 1)) == (
+                "INVALID_ARGUMENT", "plugin orders: /count must be at most %d (rule #/properties/count/maximum)" % most)
 
 
 def test_the_cache_of_the_quota_recipe_ends_at_64_mebibytes(cluster):

@@ -44,6 +44,15 @@ extension HostFunction {
                 "json", "shape", .everything, [.init("fields", "table<string, string>"), .init("closed?", "boolean")],
                 returns: ["fun(text: string): string?"], native: true,
                 "A function that returns the error in a JSON document, or nil; path of a field = its type.")
+        case .jsonSchema:
+            Definition(
+                "json", "schema", .everything,
+                [
+                    .init("schema", "string|table|boolean"),
+                    .init("options?", "{decoded: boolean?, schemas: table<string, string|table|boolean>?}"),
+                ],
+                returns: ["(fun(document: any): string?)?", "string?"], native: true,
+                "A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema.")
         case .jsonSet:
             Definition(
                 "json", "set", .everything,

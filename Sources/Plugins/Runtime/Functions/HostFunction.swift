@@ -5,7 +5,7 @@ import CMoonraftLua
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case hookSkip, hookPure, hookRecords, hookChanges
-    case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSet
+    case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
     case base64Encode, base64Decode, hexEncode, hexDecode
     case hashSHA256, hashHMAC, hashCRC32

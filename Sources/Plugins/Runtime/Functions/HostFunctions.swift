@@ -132,8 +132,8 @@ final class HostFunctions {
             } else {
                 call.pushNil()
             }
-        case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .base64Encode, .base64Decode,
-            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall,
+        case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSchema, .jsonSet, .base64Encode,
+            .base64Decode, .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall,
             .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace:
             throw HostError("not a host function")
         }

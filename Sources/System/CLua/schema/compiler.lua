@@ -1,0 +1,245 @@
+-- Turns a schema into the nodes that evaluation.lua describes. It builds a node for each subschema, then links the
+-- references, then looks for references that would never end. A mistake aborts it with a message.
+--
+-- A resource is a document, or a subschema with an `$id`: { uri, location, schema, vocabularies, anchors,
+-- dynamic_anchors }. References are resolved against its URI, and their fragments inside it.
+local modules = ...
+local values, evaluation, uri, metaschema = modules.values, modules.evaluation, modules.uri, modules.metaschema
+
+local DIALECT = metaschema["$id"]
+local VOCABULARY_PREFIX = "https://json-schema.org/draft/2020-12/vocab/"
+local VOCABULARIES = {
+  core = true, applicator = true, unevaluated = true, validation = true, content = true,
+  ["meta-data"] = true, ["format-annotation"] = true,
+}
+-- Subschemas and references in a row that apply to the same value.
+local MAX_CHAIN = 128
+
+-- All keywords in the order of evaluation, and the index of each name.
+local KEYWORDS, RANKS = {}, {}
+for _, list in ipairs{ modules.assertions, modules.applicators } do
+  for _, keyword in ipairs(list) do
+    KEYWORDS[#KEYWORDS + 1] = keyword
+    RANKS[keyword.name] = #KEYWORDS
+  end
+end
+
+local function invalid(location, text) values.abort(location:gsub("[^/]+", values.shown) .. " " .. text) end
+
+local Compiler = {}
+Compiler.__index = Compiler
+
+-- The compiled metaschema.
+local metaschema_node
+
+local function check_form(schema, location)
+  if schema == metaschema then return end
+  local failure = evaluation.apply(metaschema_node, schema, nil, evaluation.enter(nil, metaschema_node.resource))
+  if failure then invalid(location .. evaluation.path(failure), failure.text) end
+end
+
+-- ---- resources ----
+
+-- The vocabularies of the dialect that `$schema` names.
+function Compiler:vocabularies(name, location)
+  local dialect = uri.resolve("", name)
+  if dialect == DIALECT then return VOCABULARIES end
+  local document = self.find(dialect)
+  if type(document) ~= "table" then invalid(location, "must be " .. DIALECT .. ", or one of the given schemas") end
+  check_form(document, dialect .. "#")
+  if not document["$vocabulary"] then return VOCABULARIES end
+  local vocabularies = { core = true }
+  for _, vocabulary in ipairs(values.names(document["$vocabulary"])) do
+    local short = vocabulary:sub(#VOCABULARY_PREFIX + 1)
+    if VOCABULARIES[short] and vocabulary == VOCABULARY_PREFIX .. short then
+      vocabularies[short] = true
+    elseif document["$vocabulary"][vocabulary] then
+      invalid(location, "requires the unsupported vocabulary " .. values.shown(vocabulary))
+    end
+  end
+  return vocabularies
+end
+
+-- `outer` is the enclosing resource. For a document it has only `uri` and `vocabularies`.
+function Compiler:add_resource(schema, location, outer)
+  local keywords = type(schema) == "table" and schema or {}
+  local resource = {
+    uri = uri.resolve(outer.uri, keywords["$id"] or ""), location = location, schema = schema,
+    vocabularies = outer.vocabularies, anchors = {}, dynamic_anchors = {},
+  }
+  if keywords["$schema"] then resource.vocabularies = self:vocabularies(keywords["$schema"], location .. "/$schema") end
+  if self.resources[resource.uri] then invalid(location .. "/$id", "is the id of another schema") end
+  self.resources[resource.uri] = resource
+  return resource
+end
+
+function Compiler:add_document(schema, name)
+  local location = name .. "#"
+  check_form(schema, location)
+  local resource = self:add_resource(schema, location, { uri = name, vocabularies = VOCABULARIES })
+  self.resources[name] = resource
+  return self:node(schema, location, resource)
+end
+
+local function add_anchor(node, keyword, name)
+  local anchors = node.resource.anchors
+  if (anchors[name] or node) ~= node then invalid(node.location .. "/" .. keyword, "is the anchor of another schema") end
+  anchors[name] = node
+  if keyword == "$dynamicAnchor" then node.resource.dynamic_anchors[name] = node end
+end
+
+-- ---- nodes ----
+
+-- Notes that `node` applies `target` to its own value.
+function Compiler:add_edge(node, target)
+  if not self.edges[node] then
+    self.edges[node] = {}
+    self.sources[#self.sources + 1] = node
+  end
+  table.insert(self.edges[node], target)
+end
+
+-- The argument of a keyword, with nodes in place of its schemas.
+function Compiler:children(keyword, argument, node)
+  local function child(schema, suffix)
+    local built = self:node(schema, node.location .. "/" .. keyword.name .. suffix, node.resource)
+    if keyword.in_place then self:add_edge(node, built) end
+    return built
+  end
+  if keyword.holds == "schema" then return child(argument, "") end
+  local children = {}
+  if keyword.holds == "list" then
+    for i, schema in ipairs(argument) do children[i] = child(schema, "/" .. i - 1) end
+  else
+    for _, name in ipairs(values.names(argument)) do
+      children[name] = child(argument[name], "/" .. values.escaped(name))
+    end
+  end
+  return children
+end
+
+function Compiler:add_steps(node, schema)
+  local ranks = {}
+  for name in next, schema do ranks[#ranks + 1] = RANKS[name] end
+  table.sort(ranks)
+  for i = 1, #ranks do
+    local keyword = KEYWORDS[ranks[i]]
+    if node.resource.vocabularies[keyword.vocabulary] then
+      local argument = schema[keyword.name]
+      if keyword.holds then
+        argument = self:children(keyword, argument, node)
+        node.children = node.children or {}
+        node.children[keyword.name] = argument
+      end
+      local step = keyword.build and keyword.build(argument, node, schema, self)
+      if step then node[#node + 1], node.kinds[#node + 1] = step, keyword.kind or false end
+    end
+  end
+end
+
+-- The recursion ends, because json.decode limits the nesting of a schema.
+function Compiler:node(schema, location, resource)
+  if self.nodes[location] then return self.nodes[location] end
+  local node = { location = location, resource = resource, kinds = {} }
+  self.nodes[location] = node
+  if schema == false then
+    node[1] = function() return evaluation.failure(node, nil, "is not allowed") end
+  elseif schema ~= true then
+    if schema["$id"] and location ~= resource.location then
+      node.resource, node.has_id = self:add_resource(schema, location, resource), true
+    end
+    if schema["$anchor"] then add_anchor(node, "$anchor", schema["$anchor"]) end
+    if schema["$dynamicAnchor"] then add_anchor(node, "$dynamicAnchor", schema["$dynamicAnchor"]) end
+    self:add_steps(node, schema)
+  end
+  return node
+end
+
+function Compiler:regex(pattern, node, keyword)
+  if not self.expressions[pattern] then
+    local expression, problem = modules.patterns(pattern)
+    if not expression then invalid(node.location .. "/" .. keyword, "has an invalid regular expression: " .. problem) end
+    self.expressions[pattern] = expression
+  end
+  return self.expressions[pattern]
+end
+
+-- ---- references ----
+
+-- `link` later sets the `target` of the result, and its `dynamic_anchor` if the target depends on the scope.
+function Compiler:reference(text, node, keyword)
+  local reference = { text = text, node = node, keyword = keyword }
+  reference.uri, reference.fragment = uri.resolve(node.resource.uri, text)
+  self.references[#self.references + 1] = reference
+  return reference
+end
+
+function Compiler:target(resource, fragment)
+  if fragment ~= "" and fragment:sub(1, 1) ~= "/" then return resource.anchors[fragment] end
+  local location = resource.location .. fragment
+  if self.nodes[location] then return self.nodes[location] end
+  -- The pointer leads below an unknown keyword, as in "#/components/schemas/user".
+  local schema = values.at(resource.schema, fragment)
+  if schema == nil then return nil end
+  check_form(schema, location)
+  return self:node(schema, location, resource)
+end
+
+function Compiler:link(reference)
+  local resource, fragment = self.resources[reference.uri], reference.fragment
+  local target = resource and self:target(resource, fragment)
+  if not target then
+    invalid(reference.node.location .. "/" .. reference.keyword, "finds no schema at " .. values.shown(reference.text))
+  end
+  reference.target = target
+  if reference.keyword == "$dynamicRef" and resource.dynamic_anchors[fragment] then
+    reference.dynamic_anchor = fragment
+  else
+    self:add_edge(reference.node, target)
+  end
+end
+
+-- Both loops can add references. Documents are added first, because a reference may name an `$id` inside one of them.
+function Compiler:link_all()
+  local references, loaded = self.references, 0
+  for _, reference in ipairs(references) do
+    while loaded < #references do
+      loaded = loaded + 1
+      local name = references[loaded].uri
+      if not self.resources[name] then
+        local document = self.find(name)
+        if document == nil and name == DIALECT then document = metaschema end
+        if document ~= nil then self:add_document(document, name) end
+      end
+    end
+    self:link(reference)
+  end
+end
+
+-- Rejects a schema such as { "$ref": "#" }, which applies itself to the same value without end.
+function Compiler:check_loops()
+  local is_open = {} -- false once the node is done
+  local function visit(node, length)
+    if is_open[node] then invalid(node.location, "refers to itself without end") end
+    if is_open[node] == false or not self.edges[node] then return end
+    if length > MAX_CHAIN then invalid(node.location, "is behind more than " .. MAX_CHAIN .. " references") end
+    is_open[node] = true
+    for _, target in ipairs(self.edges[node]) do visit(target, length + 1) end
+    is_open[node] = false
+  end
+  for _, node in ipairs(self.sources) do visit(node, 0) end
+end
+
+-- Returns the node of a decoded schema. `find(uri)` returns another decoded schema, or nil.
+local function compile(schema, find)
+  local compiler = setmetatable(
+    { find = find, resources = {}, nodes = {}, references = {}, expressions = {}, edges = {}, sources = {} }, Compiler)
+  local root = compiler:add_document(schema, "")
+  compiler:link_all()
+  compiler:check_loops()
+  return root
+end
+
+metaschema_node = compile(metaschema)
+
+return compile
