@@ -132,9 +132,10 @@ final class HostFunctions {
             } else {
                 call.pushNil()
             }
-        case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSchema, .jsonSet, .base64Encode,
-            .base64Decode, .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall,
-            .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace:
+        case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .base64Encode, .base64Decode,
+            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall, .jsonSchema,
+            .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace,
+            .yamlDecode, .yamlDecodeAll, .yamlEncode, .protobufDecode, .protobufGet, .protobufList, .kubernetesObject:
             throw HostError("not a host function")
         }
     }
