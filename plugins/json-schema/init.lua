@@ -6,6 +6,8 @@ local MAX_SCHEMA_BYTES = 64 << 10
 -- The cache is emptied when the texts of its schemas exceed this. A compiled schema is many times larger.
 local MAX_CACHED_BYTES = 256 << 10
 
+local DECODERS = { json = json.decode, yaml = yaml.decode }
+
 local rules
 local schema_keys = {} -- a set
 local references = {} -- the text of each schema, by URI
@@ -17,12 +19,14 @@ local function show(key)
   return '"' .. key:gsub("[^ -~]", "?") .. '"'
 end
 
+local function compile(text) return json.schema(text, { decoded = true, schemas = references }) end
+
 -- The check for a schema under a key, or nil and a message. The cache uses the text and not the revision, because a
 -- schema in a transaction has no revision yet.
 local function compile_stored(text)
   if cache[text] then return cache[text] end
   if #text > MAX_SCHEMA_BYTES then return nil, ("it has %d bytes, at most %d"):format(#text, MAX_SCHEMA_BYTES) end
-  local check, problem = json.schema(text, { schemas = references })
+  local check, problem = compile(text)
   if not check then return nil, problem end
   if cached_bytes + #text > MAX_CACHED_BYTES then cache, cached_bytes = {}, 0 end
   cache[text], cached_bytes = check, cached_bytes + #text
@@ -53,7 +57,8 @@ local function check_put(rule, op, schema_puts)
     check, problem = compile_stored(text)
     if not check then return ("the schema at %s is invalid: %s"):format(show(rule.key), problem), CONFLICT end
   end
-  problem = check(op.value)
+  local value, malformed = DECODERS[rule.values](op.value)
+  problem = malformed and ("the document is not %s: %s"):format(rule.values:upper(), malformed) or check(value)
   if problem then return ("value of %s: %s"):format(show(op.key), problem), INVALID end
 end
 
@@ -67,7 +72,7 @@ function M.init(conf)
     if rule.key then
       schema_keys[rule.key] = true
     else
-      local check, problem = json.schema(rule.file:read(), { schemas = references })
+      local check, problem = compile(rule.file:read())
       if not check then return false, ("rules[%d]: %s: %s"):format(i, rule.file:path(), problem) end
       rule.check = check
     end

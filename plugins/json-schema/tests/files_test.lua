@@ -17,6 +17,15 @@ test("a rejection names the key, the path and the rule", function(t)
   t.denied(p:admit_validate(put("name: web")), "invalid_argument", "the document is not JSON")
 end)
 
+test("values can be YAML", function(t)
+  local rule = { prefix = "/svc/", file = SERVICE, values = "yaml" }
+  local p = t.plugin{ config = { rules = { rule }, references = { ["port.json"] = PORT } } }
+  t.allowed(p:admit_validate(put("name: web\nport: 80")))
+  t.denied(p:admit_validate(put("name: web\nport: '80'")), "invalid_argument", "/port must be integer, is string")
+  t.denied(p:admit_validate(put([['{"name": "web"}']])), "invalid_argument", "must be object, is string")
+  t.denied(p:admit_validate(put("name: web\n---\nport: 0")), "invalid_argument", "the document is not YAML")
+end)
+
 test("other keys, deletes and puts that keep the value pass", function(t)
   local p = bind(t)
   t.allowed(p:admit_validate{ rpc = "put", key = "/svc", value = "x" })

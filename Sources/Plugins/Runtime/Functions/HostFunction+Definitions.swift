@@ -52,7 +52,8 @@ extension HostFunction {
                     .init("options?", "{decoded: boolean?, schemas: table<string, string|table|boolean>?}"),
                 ],
                 returns: ["(fun(document: any): string?)?", "string?"], native: true,
-                "A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema.")
+                "A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema."
+            )
         case .jsonSet:
             Definition(
                 "json", "set", .everything,
