@@ -24,6 +24,8 @@
 ---@alias moonraft.order "create_revision"|"mod_revision"|"version"
 ---@alias moonraft.lease {ttl: integer, remaining: integer, key_count: integer, keys: string[]?}
 ---@alias moonraft.date {year: integer, month: integer, day: integer, hour: integer, min: integer, sec: integer, wday: integer, yday: integer, isdst: boolean, weekday: "monday"|"tuesday"|"wednesday"|"thursday"|"friday"|"saturday"|"sunday", offset: integer}
+---@alias moonraft.protobuf_type "int32"|"int64"|"uint32"|"uint64"|"sint32"|"sint64"|"bool"|"enum"|"fixed32"|"sfixed32"|"float"|"fixed64"|"sfixed64"|"double"|"string"|"bytes"|"message"
+---@alias moonraft.kubernetes_object {api_version: string, kind: string, name: string?, namespace: string?, uid: string?, labels: table<string, string>, annotations: table<string, string>, encoding: "protobuf"|"json"}
 ---@alias moonraft.jwt_options {issuer: string?, audience: string?, leeway: number?, require: string[]?, max_age: number?}
 ---@alias moonraft.sink_options moonraft.file_options|moonraft.webhook_options|moonraft.syslog_options
 ---@alias moonraft.file_options {path: string, max_bytes: integer?, max_age: number?, max_files: integer?, mode: string?, sync: "always"|"batch"|"interval"|"never"?, chain: boolean?, chain_key: moonraft.secret?, sign_key: moonraft.secret?, checkpoint: number?}
@@ -165,6 +167,13 @@ function json.is_array(value) end
 ---@return fun(text: string): string?
 function json.shape(fields, closed) end
 
+---A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema.
+---@param schema string|table|boolean
+---@param options? {decoded: boolean?, schemas: table<string, string|table|boolean>?}
+---@return (fun(document: any): string?)?
+---@return string?
+function json.schema(schema, options) end
+
 ---The JSON text with one field changed, or removed without a value. Every other byte stays.
 ---@param text string
 ---@param path string|(string|integer)[]
@@ -172,6 +181,113 @@ function json.shape(fields, closed) end
 ---@return string?
 ---@return string?
 function json.set(text, path, value) end
+
+---@class regexlib
+regex = {}
+
+---A regular expression, or nil and the error in the pattern. Flags: i, m, s, x, u.
+---@param pattern string
+---@param flags? string
+---@return moonraft.regex?
+---@return string?
+function regex.compile(pattern, flags) end
+
+---Whether a regular expression matches somewhere in the text.
+---@param pattern string
+---@param text string
+---@param flags? string
+---@return boolean
+function regex.test(pattern, text, flags) end
+
+---The groups of the first match of a regular expression, or nil.
+---@param pattern string
+---@param text string
+---@param flags? string
+---@return string|false|nil ...
+function regex.match(pattern, text, flags) end
+
+---@class moonraft.regex
+local regex = {}
+
+---Whether it matches somewhere in the text.
+---@param text string
+---@return boolean
+function regex:test(text) end
+
+---The groups of the first match, or the whole match if there are no groups; nil without a match.
+---@param text string
+---@return string|false|nil ...
+function regex:match(text) end
+
+---The first and last byte of the first match, and its groups; nil without a match.
+---@param text string
+---@param init? integer
+---@return integer?
+---@return integer?
+---@return string|false ...
+function regex:find(text, init) end
+
+---The text with the matches replaced as by `string.gsub`, and their number.
+---@param text string
+---@param replacement string|table|function
+---@param n? integer
+---@return string
+---@return integer
+function regex:gsub(text, replacement, n) end
+
+---@class yamllib
+yaml = {}
+
+---The value of one document, or nil and why the text is not YAML.
+---@param text string
+---@return any
+---@return string?
+function yaml.decode(text) end
+
+---The values of all documents, or nil and why the text is not YAML.
+---@param text string
+---@return any[]?
+---@return string?
+function yaml.decode_all(text) end
+
+---YAML text with sorted keys.
+---@param value any
+---@return string
+function yaml.encode(value) end
+
+---@class protobuflib
+protobuf = {}
+
+---The raw values of each field by its number, or nil and why the bytes are not a message.
+---@param bytes string
+---@return table<integer, (integer|string)[]>?
+---@return string?
+function protobuf.decode(bytes) end
+
+---The value of a field; nil if it is absent; nil and the reason if it cannot be read.
+---@param bytes string
+---@param path integer|integer[]
+---@param type moonraft.protobuf_type
+---@return any
+---@return string?
+function protobuf.get(bytes, path, type) end
+
+---All values of a repeated field, packed or not; or nil and the reason.
+---@param bytes string
+---@param path integer|integer[]
+---@param type moonraft.protobuf_type
+---@return any[]?
+---@return string?
+function protobuf.list(bytes, path, type) end
+
+---@class kuberneteslib
+kubernetes = {}
+
+---The type and metadata of an object that the API server stored, or nil and the reason.
+---@param value string
+---@return moonraft.kubernetes_object?
+---@return string?
+function kubernetes.object(value) end
 
 ---@class base64lib
 base64 = {}

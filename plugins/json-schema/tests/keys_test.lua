@@ -5,7 +5,7 @@ local function bind(t, schema, missing)
   return t.plugin{ config = { rules = { { prefix = "/app/", key = KEY, missing = missing } } }, kv = { [KEY] = schema } }
 end
 
-local function put(key, value, path) return { rpc = "put", kind = "put", key = key, value = value, path = path } end
+local function put(key, value) return { rpc = "put", key = key, value = value } end
 
 test("a new schema applies to the next write", function(t)
   local p = bind(t, NUMBER)
@@ -43,7 +43,10 @@ end)
 test("a transaction uses its own schema only where it is certain to be written", function(t)
   local p = bind(t, NUMBER)
   local function txn(schema_path, value_path, value)
-    return p:admit_validate{ rpc = "txn", ops = { put("/app/a", value, value_path), put(KEY, TEXT, schema_path) } }
+    return p:admit_validate{ rpc = "txn", ops = {
+      { kind = "put", path = value_path, key = "/app/a", value = value },
+      { kind = "put", path = schema_path, key = KEY, value = TEXT },
+    } }
   end
   for _, paths in ipairs{ { "success.1", "success.0" }, { "failure.1", "failure.0.success.0" } } do
     t.allowed(txn(paths[1], paths[2], '"x"'))
