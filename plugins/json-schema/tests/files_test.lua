@@ -2,7 +2,8 @@
 local SERVICE, PORT = "tests/fixtures/service.json", "tests/fixtures/port.json"
 
 local function bind(t)
-  return t.plugin{ config = { rules = { { prefix = "/svc/", file = SERVICE } }, references = { ["port.json"] = PORT } } }
+  local rule = { prefix = "/svc/", file = SERVICE }
+  return t.plugin{ config = { rules = { rule }, references = { ["port.json"] = PORT } } }
 end
 
 local function put(value) return { rpc = "put", key = "/svc/web", value = value } end

@@ -2,7 +2,8 @@
 local KEY, NUMBER, TEXT = "/app/schema", '{"type": "number"}', '{"type": "string"}'
 
 local function bind(t, schema, missing)
-  return t.plugin{ config = { rules = { { prefix = "/app/", key = KEY, missing = missing } } }, kv = { [KEY] = schema } }
+  local rule = { prefix = "/app/", key = KEY, missing = missing }
+  return t.plugin{ config = { rules = { rule } }, kv = { [KEY] = schema } }
 end
 
 local function put(key, value) return { rpc = "put", key = key, value = value } end

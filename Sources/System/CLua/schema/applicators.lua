@@ -242,15 +242,16 @@ local function collect(node, kind)
   node.collects[kind] = true
 end
 
-keyword({ name = "unevaluatedItems", vocabulary = "unevaluated", kind = "array", holds = "schema" }, function(rest, node)
-  collect(node, "array")
-  return function(array, seen, scope)
-    for i = 1, #array do
-      local failed = not seen[i] and apply_to_item(rest, array, i, seen, scope)
-      if failed then return failed end
+keyword({ name = "unevaluatedItems", vocabulary = "unevaluated", kind = "array", holds = "schema" },
+  function(rest, node)
+    collect(node, "array")
+    return function(array, seen, scope)
+      for i = 1, #array do
+        local failed = not seen[i] and apply_to_item(rest, array, i, seen, scope)
+        if failed then return failed end
+      end
     end
-  end
-end)
+  end)
 
 keyword({ name = "unevaluatedProperties", vocabulary = "unevaluated", kind = "object", holds = "schema" },
   function(rest, node)

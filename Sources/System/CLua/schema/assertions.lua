@@ -58,7 +58,7 @@ keyword("multipleOf", "number", function(divisor, node)
   end
 end)
 
--- A keyword whose argument is a number. `holds(value, limit)` tests it. The limit goes between the words of the message.
+-- A keyword whose argument is a number. `holds(value, limit)` tests it. The message has it between two texts.
 local function limit(name, kind, holds, before, after)
   keyword(name, kind, function(number, node)
     local text = before .. number .. (after or "")

@@ -83,7 +83,9 @@ end
 
 local function add_anchor(node, keyword, name)
   local anchors = node.resource.anchors
-  if (anchors[name] or node) ~= node then invalid(node.location .. "/" .. keyword, "is the anchor of another schema") end
+  if (anchors[name] or node) ~= node then
+    invalid(node.location .. "/" .. keyword, "is the anchor of another schema")
+  end
   anchors[name] = node
   if keyword == "$dynamicAnchor" then node.resource.dynamic_anchors[name] = node end
 end
@@ -158,7 +160,9 @@ end
 function Compiler:regex(pattern, node, keyword)
   if not self.expressions[pattern] then
     local expression, problem = modules.patterns(pattern)
-    if not expression then invalid(node.location .. "/" .. keyword, "has an invalid regular expression: " .. problem) end
+    if not expression then
+      invalid(node.location .. "/" .. keyword, "has an invalid regular expression: " .. problem)
+    end
     self.expressions[pattern] = expression
   end
   return self.expressions[pattern]

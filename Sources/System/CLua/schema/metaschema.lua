@@ -1,5 +1,5 @@
 -- The form of each keyword of JSON Schema 2020-12, as a schema. Every schema is checked against it before it is
--- compiled, and schemas can refer to it. The specification spreads the same rules over one document for each vocabulary.
+-- compiled, and schemas can refer to it. The specification spreads the same rules over several documents.
 local schema = { ["$dynamicRef"] = "#meta" }
 local list = { type = "array", minItems = 1, items = schema }
 local map = { type = "object", additionalProperties = schema }
