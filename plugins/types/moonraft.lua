@@ -167,6 +167,13 @@ function json.is_array(value) end
 ---@return fun(text: string): string?
 function json.shape(fields, closed) end
 
+---A function that returns how a document violates a JSON Schema, or nil; nil and why if it is no schema.
+---@param schema string|table|boolean
+---@param options? {decoded: boolean?, schemas: table<string, string|table|boolean>?}
+---@return (fun(document: any): string?)?
+---@return string?
+function json.schema(schema, options) end
+
 ---The JSON text with one field changed, or removed without a value. Every other byte stays.
 ---@param text string
 ---@param path string|(string|integer)[]

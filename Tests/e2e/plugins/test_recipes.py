@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.moonraft, pytest.mark.timeout(120)]
 
 RECIPES = ["No accidental mass delete", "Only well-formed values", "Quota for each tenant", "No unbounded reads",
            "Locks need a short lease", "Quiet hours", "The author inside the value", "The age of the oldest job",
-           "A number within limits", "A rule on YAML values"]
+           "A number within limits", "A rule on YAML values", "A JSON Schema stored under a key"]
 
 #: Recipes whose test is not named after them.
 TESTED_ELSEWHERE = {
@@ -242,6 +242,19 @@ def test_a_rule_on_yaml_values(cluster):
         assert reason("text") == "document 1: expected a mapping"
         assert reason("") == "the value has no document"
         member.client.put(b"/elsewhere", b"{")
+
+
+def test_a_json_schema_stored_under_a_key(cluster):
+    members = cluster.serving()
+    assert failure(members[0].client.put, b"/orders/1", b"{}")[1] == "plugin orders: put a schema at /schemas/orders first"
+    assert failure(members[0].client.put, b"/schemas/orders", b'{"required": "id"}')[1] == (
+        "plugin orders: #/required must be array, is string")
+    for most, author in enumerate(members, 1):
+        author.client.put(b"/schemas/orders", b'{"properties": {"count": {"maximum": %d}}}' % most)
+        for member in members:
+            member.client.put(b"/orders/1", b'{"count": %d}' % most)
+            assert failure(member.client.put, b"/orders/1", b'{"count": %d}' % (most + 1)) == (
+                "INVALID_ARGUMENT", "plugin orders: /count must be at most %d (rule #/properties/count/maximum)" % most)
 
 
 def test_the_cache_of_the_quota_recipe_ends_at_64_mebibytes(cluster):

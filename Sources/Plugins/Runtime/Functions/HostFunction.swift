@@ -5,7 +5,7 @@ import CMoonraftLua
 package enum HostFunction: Int32, CaseIterable {
     case logDebug, logInfo, logWarn, logError
     case hookSkip, hookPure, hookRecords, hookChanges
-    case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSet
+    case jsonEncode, jsonDecode, jsonArray, jsonIsArray, jsonShape, jsonSchema, jsonSet
     case regexCompile, regexTest, regexMatch, compiledTest, compiledMatch, compiledFind, compiledReplace
     case yamlDecode, yamlDecodeAll, yamlEncode, protobufDecode, protobufGet, protobufList, kubernetesObject
     case base64Encode, base64Decode, hexEncode, hexDecode

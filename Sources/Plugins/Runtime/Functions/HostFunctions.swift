@@ -134,7 +134,7 @@ final class HostFunctions {
                 call.pushNil()
             }
         case .jsonEncode, .jsonDecode, .jsonArray, .jsonIsArray, .jsonShape, .jsonSet, .base64Encode, .base64Decode,
-            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall,
+            .hexEncode, .hexDecode, .hashCRC32, .globMatch, .prefixOf, .test, .testCall, .jsonSchema,
             .regexCompile, .regexTest, .regexMatch, .compiledTest, .compiledMatch, .compiledFind, .compiledReplace,
             .yamlDecode, .yamlDecodeAll, .yamlEncode, .protobufDecode, .protobufGet, .protobufList, .kubernetesObject:
             throw HostError("not a host function")
