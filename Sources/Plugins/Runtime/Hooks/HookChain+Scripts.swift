@@ -43,7 +43,8 @@ extension HookChain {
         _ request: inout PluginRequest, _ identity: PluginIdentity, script: ScriptCall? = nil, asksAuthz: Bool = true
     ) -> (decision: Decision, result: [UInt8]?) {
         beginRequest()
-        var (decision, warnings, result) = (Decision.allow, [String](), [UInt8]?.none)
+        var decision: Decision = .allow
+        var (warnings, result) = ([String](), [UInt8]?.none)
         func continues(_ next: Decision) -> Bool {
             decision = next
             guard case .allow(let more) = next else { return false }

@@ -50,7 +50,8 @@ struct RequestCommand {
         for (isSuccess, field) in [(true, UInt32(2)), (false, 3)] {
             let branch = branches[isSuccess] ?? [:]
             for position in 0..<(branch.keys.max() ?? -1) + 1 {
-                let here = branch[position] ?? [([], PluginOp(kind: .range, key: [0]))]
+                let filler: Placed = ([], PluginOp(kind: .range, key: [0]))
+                let here = branch[position] ?? [filler]
                 if here.count == 1 && here[0].path.isEmpty {
                     txn.nested(field) { operation(here[0].op, into: &$0) }
                 } else {
