@@ -27,7 +27,10 @@ import Testing
         var new = Moonraftpb_PluginPutSetRequest()
         (new.set.bindings, new.anyBase) = ("[[plugin]]\nname = \"shared\"\n", true)
         new.set.packages = [.with { ($0.name, $0.version, $0.digest) = ("shared", "1.0.0", digest) }]
+        (new.set.author, new.set.message) = ("somebody else", "why")
         #expect(served.call(.pluginPutPiece, chunk.encoded) == .ok && served.call(.pluginPutSet, new.encoded) == .ok)
+        let stored = served.node.status.plugins.withLock { $0.sortedSets.last }
+        #expect(stored?.author == "" && stored?.message == "why", "a client cannot name the author")
         #expect(served.call(.pluginActivate) == .ok)
     }
 

@@ -39,7 +39,7 @@ import Testing
         "role grant-permission r read a --prefix --from-key", "role revoke-permission r",
         "role revoke-permission r a b c",
         "plugin push", "plugin activate 1 2", "plugin activate x", "plugin rollback 1", "plugin deactivate 1",
-        "plugin list 1",
+        "plugin list 1", "plugin push p --shadow --replace", "plugin push --shadow --bindings f", "plugin promote",
         "plugin diff 1 2 3", "plugin bound a", "top a --once", "lock", "elect", "elect e", "elect e a b", "migrate",
         "migrate --dry-run --from unix:/absent --rate -1", "migrate --dry-run --from unix:/absent --rate 1048577",
         "get a -w json -o json", "get a --auth-jwt-token t --user u:p", "get a --auth-jwt-token t --password p",

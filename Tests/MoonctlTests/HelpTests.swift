@@ -17,7 +17,7 @@ struct HelpTests {
         for (path, _) in allCommands() {
             let outcome = try console.run(path + " --help")
             #expect(outcome.code == 0 && outcome.err.isEmpty, "\(path)")
-            #expect(outcome.out.contains("USAGE: moonctl \(path) "), "\(path)")
+            #expect([" ", "\n"].contains { outcome.out.contains("USAGE: moonctl \(path)\($0)") }, "\(path)")
         }
         #expect(console.server.calls().isEmpty)
     }
@@ -47,9 +47,20 @@ struct HelpTests {
     @Test func everyCommandHasExamplesThatParse() throws {
         for line in examples(Moonctl.configuration.discussion) { #expect(try parse(line) is any ClientCommand) }
         for (path, command) in allCommands() where command.configuration.subcommands.isEmpty {
+            // `moonraft` prints the help of these.
+            if command is any LocalPluginCommand.Type { continue }
             let lines = examples(command.configuration.discussion)
             #expect(command is any ClientCommand.Type && !lines.isEmpty, "\(path)")
             for line in lines { #expect(try type(of: parse(line)) == command, "\(line)") }
+        }
+    }
+
+    @Test func aLocalPluginCommandGetsTheWordsAfterItsName() throws {
+        for (line, words) in [
+            ("plugin replay p --user=a -w x -- y", ["p", "--user=a", "-w", "x", "--", "y"]),
+            ("--endpoints a:1 plugin test p", ["p"]), ("help plugin new", ["--help"]),
+        ] {
+            #expect(try (parse(line) as? any LocalPluginCommand)?.arguments == words, "\(line)")
         }
     }
 

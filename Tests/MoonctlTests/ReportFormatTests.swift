@@ -158,11 +158,12 @@ import Testing
                 ended { set: 1 reason: 'once' } ended { set: 1 revision: 7 } ended { set: 3 member: 26 reason: 'no' }
                 """)
         let states = zip(2..., ["active", "refused", "checking", "new"]).map {
-            "\($0), \($1), 1970-01-01T00:00:00Z, \n"
+            "Set \($0) (\($1)), pushed 1970-01-01T00:00:00Z\n\n"
         }
         #expect(
-            try text(response, .simple) == "1, old, 1970-01-02T00:00:00Z, n v 0123456789ab\n" + states.joined()
-                + "Set 4 is checked by the members; 2 have agreed\nSet 3 was rejected by member 1a: no")
+            try text(response, .simple) == "Set 1 (old), pushed 1970-01-02T00:00:00Z\n  - n v 0123456789ab\n\n"
+                + states.joined() + "Set 4 is checked by the members; 2 have agreed\n\n"
+                + "Set 3 was rejected by member 1a: no")
         let json = try text(response, .json)
         #expect(
             json.contains(

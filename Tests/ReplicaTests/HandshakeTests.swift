@@ -153,6 +153,28 @@ extension [HandshakeEffect] {
         #expect(cluster.handshakes.rejection?.reason == .oldRelease)
     }
 
+    /// And for a set of plugins with an author, although the cluster has stored sets before.
+    @Test func theAuthorOfASetWaitsUntilAllMembersKnowIt() throws {
+        let meeting = try Meeting()
+        let cluster = meeting.cluster
+        try meeting.sendHelloToAll()
+        try cluster.elect(1)
+        var old = try cluster.replica(3).peerInfo
+        old.newestCommand = Command.Kind.repairs
+        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
+        let digest = "sha256:" + String(repeating: "a", count: 64)
+        var set = PluginSetRecord(packages: [PluginPackageRecord(name: "p", version: "1", digest: digest)])
+        #expect(try cluster.propose(Command.pluginChunk([1], 0, of: 1, digest: digest), by: 1).wasApplied)
+        #expect(try cluster.propose(Command.pluginSet(set, base: nil), by: 1).wasApplied)
+        set.author = "ann"
+        #expect(try cluster.propose(Command.pluginSet(set, base: nil), by: 1).rejection == .notCapable)
+        #expect(try meeting.sendHello(1, by: 3).rejection == nil)
+        #expect(try cluster.propose(Command.pluginSet(set, base: nil), by: 1).wasApplied)
+        cluster.handshakes = []
+        try cluster.give(.receivedHello(PeerHello(peer: 3, peerInfo: old, handshake: 1)), to: 1)
+        #expect(cluster.handshakes.rejection?.reason == .oldRelease)
+    }
+
     /// A member that is down does not stop the others from using what it knew when they last met.
     @Test func whatAMemberKnowsIsRemembered() throws {
         let meeting = try Meeting()

@@ -26,6 +26,40 @@ import Testing
             .error
     }
 
+    // MARK: Details
+
+    @Test func aSetWithoutDetailsNeedsNoNewerMember() {
+        let package = PluginPackageRecord(name: "a", version: "1", digest: "d")
+        let entry = Command.pluginSet(PluginSetRecord(bindings: "x", packages: [package], created: 5), base: 0)
+        #expect(Command.body(of: entry) == [10, 16, 18, 1, 120, 26, 9, 10, 1, 97, 18, 1, 49, 26, 1, 100, 32, 5])
+        #expect(Command.knowledge(for: entry) == Command.Kind.pluginSet.rawValue)
+        #expect(cluster().state.newestCommand == 0)
+    }
+
+    @Test(arguments: [("ann", "", ""), ("", "why", ""), ("", "", "next")])
+    func detailsAreStoredAndNeedMembersThatKnowThem(author: String, message: String, shadow: String) throws {
+        let machine = cluster()
+        var packages = [PluginPackageRecord(name: "limit", version: "1", digest: Self.digest)]
+        if !shadow.isEmpty { packages.append(.init(name: "limit", version: "2", digest: Self.other, shadow: shadow)) }
+        let entry = Command.pluginSet(PluginSetRecord(packages: packages, author: author, message: message), base: 2)
+        #expect(Command.knowledge(for: entry) == Command.Kind.pluginSetDetails)
+        #expect(machine.apply(entry).error == nil)
+        machine.commit()
+        let restarted = try machine.restarted().state
+        let set = try #require(restarted.plugins.sets[3])
+        #expect(set.author == author && set.message == message && set.packages == packages)
+        #expect(restarted.newestCommand == Command.Kind.pluginSetDetails)
+        #expect(restarted.stateHash() == machine.state.stateHash())
+    }
+
+    @Test(arguments: [(256, 1024, true), (257, 0, false), (0, 1025, false)])
+    func authorAndMessageAreBounded(author: Int, message: Int, fits: Bool) {
+        let set = PluginSetRecord(
+            packages: [PluginPackageRecord(name: "limit", version: "1", digest: Self.digest)],
+            author: String(repeating: "a", count: author), message: String(repeating: "m", count: message))
+        #expect(cluster().apply(Command.pluginSet(set, base: nil)).error == (fits ? nil : .malformed))
+    }
+
     // MARK: Activations
 
     @Test func aSetIsInForceWhenTheLeaderConcludesItAndAllHaveAgreed() {

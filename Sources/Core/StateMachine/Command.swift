@@ -43,13 +43,14 @@
 //         password was checked
 //   24    no command. A member that knows this number knows requirements
 //   25    moonraftpb.PluginPutPieceRequest {1 digest, 2 index, 3 count, 4 data}: a chunk of a package
-//   26    moonraftpb.PluginPutSetRequest {1 set, 2 base, 3 anyBase}
+//   26    moonraftpb.PluginPutSetRequest {1 set, 2 base, 3 anyBase}. A set with an author, a message or the package of a
+//         shadow needs members that know number 32
 //   27    moonraftpb.PluginActivateRequest {1 set, 2 target}
 //   28    {1 activation, 2 member, 3 rejection}: a member has checked a set of plugins
 //   29    {1 activation, 2 absent*, 3 member, 4 rejection}: the leader ends an activation
 //   30    data imported from etcd (Import/ImportStep.swift)
 //   31    no command. A member that knows this number reads databases with checksums, and takes part in repairs
-//   32    no command. A member that knows this number knows additions
+//   32    no command. A member that knows this number knows additions, and the authors of plugin sets
 //
 // The empty entry of a new leader has no bytes. Requests are stored as the client sent them, after plugins have changed
 // them. Applying therefore decodes them in place and copies only what it keeps. An invalid entry results in an error,
@@ -112,6 +113,8 @@ package enum Command {
         package static let repairs: UInt8 = 31
         /// Represents what plugins add to commands. No command has this number.
         package static let additions: UInt8 = 32
+        /// Represents the author and the message of a set of plugins, and the packages of its shadows.
+        package static let pluginSetDetails = additions
         /// The number of the newest command that this version supports. Members report it to each other.
         package static var newest: UInt8 { additions }
         /// The newest command that all compatible versions support.
@@ -269,6 +272,9 @@ package enum Command {
     package static func knowledge(for entry: [UInt8]) -> UInt8 {
         guard entry.count >= headerSize else { return 0 }
         if entry[3] & additionsFlag != 0 { return Kind.additions }
+        if entry[1] == Kind.pluginSet.rawValue, pluginSet(in: entry)?.set.hasDetails == true {
+            return Kind.pluginSetDetails
+        }
         return entry[3] & requirementsFlag == 0 ? entry[1] : max(entry[1], Kind.requirements)
     }
 

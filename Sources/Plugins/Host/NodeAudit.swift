@@ -89,10 +89,12 @@ package final class NodeAudit: Sendable {
 
     private static func details(ofSet number: UInt64, in cluster: PluginState) -> AuditRecord.Details {
         let packages = (cluster.sets[number]?.packages ?? []).map { package in
-            JSONValue.object([
+            var fields: AuditRecord.Details = [
                 ("name", .string(package.name)), ("version", .string(package.version)),
                 ("digest", .string(package.digest)),
-            ])
+            ]
+            if !package.shadow.isEmpty { fields.append(("shadow", .string(package.shadow))) }
+            return JSONValue.object(fields)
         }
         return [("set", .counter(number)), ("packages", .array(packages))]
     }

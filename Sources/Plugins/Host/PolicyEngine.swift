@@ -199,11 +199,12 @@ package final class PolicyEngine: Sendable {
             }
             let hooks = PluginHook.allCases.filter { plugin.hooks.contains($0) }
                 .map { "\"\($0.name)\"" }.joined(separator: ",")
+            let shadow = plugin.shadowOf.map { ",\"shadow_of\":\"\($0)\",\"differences\":\(plugin.differences.json)" }
             return "{\"id\":\"\(plugin.id)\",\"name\":\"\(plugin.manifest.name)\","
                 + "\"version\":\(plugin.version.quotedForJSON),"
                 + "\"digest\":\"\(plugin.package.digest)\",\"mode\":\"\(plugin.mode.rawValue)\","
                 + "\"hooks\":[\(hooks)],\"calls\":\(calls),\"denies\":\(denies),"
-                + "\"errors\":\(errors)}"
+                + "\"errors\":\(errors)\(shadow ?? "")}"
         }
         return "[\(rows.joined(separator: ","))]"
     }

@@ -16,6 +16,7 @@ extension SharedBindings {
             throw PolicyError(description: "the cluster has no plugin set \(set)")
         }
         var packages: [PluginPackage] = []
+        var shadows: [String: PluginPackage] = [:]
         for entry in record.packages {
             guard let bytes = cluster.packages[entry.digest]?.bytes,
                 let files = try? Moonraftpb_PluginFiles(serializedBytes: bytes)
@@ -25,8 +26,8 @@ extension SharedBindings {
             guard package.digest == entry.digest else {
                 throw PolicyError(description: "the package \(entry.name) has the digest \(package.digest)")
             }
-            packages.append(package)
+            if entry.shadow.isEmpty { packages.append(package) } else { shadows[entry.shadow] = package }
         }
-        try self.init(activation: activation, set: set, text: record.bindings, packages: packages)
+        try self.init(activation: activation, set: set, text: record.bindings, packages: packages, shadows: shadows)
     }
 }

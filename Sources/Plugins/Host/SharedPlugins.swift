@@ -221,8 +221,7 @@ package final class SharedPlugins: Sendable {
                 let loaded = try owner.engine.load(shared: shared)
                 try owner.engine.tryOut(shared)
                 let directory = owner.node.options.dataDirectory + "/plugin-tests"
-                for package in shared.packages.values.sorted(by: { $0.name < $1.name })
-                where !tested.contains(package.digest) {
+                for package in shared.allPackages where !tested.contains(package.digest) {
                     let failures = try PluginTestRunner.run(package, in: directory).failures
                     if let first = failures.first {
                         return "\(failures.count) tests of \(package.name) fail, first \"\(first.name)\": "

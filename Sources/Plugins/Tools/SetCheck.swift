@@ -13,16 +13,20 @@ package enum SetCheck {
         package let advice: String
     }
 
-    /// - Parameter text: the `[[plugin]]` tables of the set.
+    /// - Parameters:
+    ///   - text: the `[[plugin]]` tables of the set.
+    ///   - shadows: the versions that only a shadow runs, by its id.
     /// - Returns: a warning for each plugin that only the members can check.
     /// - Throws: the first error.
-    package static func run(_ text: String, packages: [PluginPackage]) throws(Problem) -> [String] {
+    package static func run(
+        _ text: String, packages: [PluginPackage], shadows: [String: PluginPackage] = [:]
+    ) throws(Problem) -> [String] {
         let bindings = (try? BindingText.tables(text, file: "").map(\.binding)) ?? []
         var environment = PluginEnvironment(configurationDirectory: "", sinkDirectory: "")
         environment.isOnMember = false
         let warnings = Mutex([String]())
         do throws(PluginError) {
-            let shared = try SharedBindings(activation: 0, set: 0, text: text, packages: packages)
+            let shared = try SharedBindings(activation: 0, set: 0, text: text, packages: packages, shadows: shadows)
             try PluginTrial.run(own: [], directory: "", environment: environment, shared: shared) { entry in
                 guard entry.message == PluginCheck.undecided else { return }
                 let error = entry.fields.first?.value ?? ""
@@ -32,7 +36,8 @@ package enum SetCheck {
             throw problem(error, in: bindings)
         }
         for shadow in bindings where shadow.mode != .off {
-            if let original = bindings.first(where: { $0.id == shadow.shadowOf }) {
+            let hasOwnVersion = shadows[shadow.id].map { own in !packages.contains { $0.digest == own.digest } }
+            if hasOwnVersion != true, let original = bindings.first(where: { $0.id == shadow.shadowOf }) {
                 try check(shadow: shadow, of: original)
             }
         }
@@ -48,17 +53,17 @@ package enum SetCheck {
             message: "the binding \"\(binding.id)\": \(error.message)", advice: "Correct it in the file of --bindings.")
     }
 
-    /// A set has one package of each name. So a new version under the old name would also run in the enforcing binding.
+    /// If a shadow cannot differ from its plugin, the operator has probably given the new version to both.
     private static func check(shadow: PluginBinding, of original: PluginBinding) throws(Problem) {
         guard shadow.name == original.name, shadow.match == original.match, shadow.budget == original.budget,
             isSame(shadow.config, original.config)
         else { return }
         throw Problem(
             message: "the shadow \"\(shadow.id)\" has the same package and configuration as \"\(original.id)\"; "
-                + "a new version of \"\(original.name)\" would replace the old one in both",
+                + "it would never differ",
             advice:
-                "Give the new version another package name, in plugin.toml and as its directory, and bind that name "
-                + "with shadow_of. With --replace, put both bindings into the file.")
+                "Push a changed version with --shadow to run it only in the shadow. "
+                + "`moonctl plugin promote` enforces the version of a shadow.")
     }
 
     // Equality of TOML values includes their locations in the file.

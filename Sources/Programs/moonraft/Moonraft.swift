@@ -1,12 +1,16 @@
 import ArgumentParser
 import CMoonraftSupport
+import Glibc
 import MoonraftSettings
 import MoonraftText
 
 @main
 struct Moonraft: ParsableCommand {
+    /// The program that the user has typed. `moonctl` passes the plugin commands for local files on to this one.
+    static let typedName = getenv("MOONCTL_FORWARDED") == nil ? "moonraft" : "moonctl"
+
     static let configuration = CommandConfiguration(
-        commandName: "moonraft",
+        commandName: typedName,
         abstract: "A distributed key-value store with etcd's API and Lua plugins.",
         usage: "moonraft [--config <file>] [--member <name>] [<settings> ...]\nmoonraft <subcommand>",
         subcommands: [
@@ -42,6 +46,8 @@ struct Moonraft: ParsableCommand {
             let commands = group.subcommands.map { $0.configuration }
             if let command = commands.first(where: { $0.commandName == word }) {
                 group = command
+            } else if group.commandName == "plugin", PluginCommand.clusterCommands.contains(word) {
+                throw ConfigurationError(message: "\"\(word)\" needs a running cluster; use 'moonctl plugin \(word)'")
             } else if word == "gateway" || word == "grpc-proxy" {
                 throw ConfigurationError(
                     message: "\"\(word)\" is not in this version; etcd's own \"etcd \(word)\" works with Moonraft")

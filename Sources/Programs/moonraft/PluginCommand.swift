@@ -1,16 +1,56 @@
-// `moonraft plugin`: works on plugin packages without a running member.
+// `moonraft plugin`: works on plugin packages without a running member. `moonctl plugin` runs these commands too
+// (moonctl/Commands/LocalPluginCommands.swift), and the documents name only that program.
 
 import ArgumentParser
+import MoonraftPluginRuntime
 import MoonraftPluginTools
 
 struct PluginCommand: CommandGroup {
     static let configuration = CommandConfiguration(
         commandName: "plugin",
-        abstract: "Test and inspect plugins without a running member.",
+        abstract: "Create, test and inspect plugins without a running member.",
+        discussion: "'moonctl plugin' has these commands too, and those for a running cluster.",
         subcommands: [
-            PluginTestCommand.self, PluginCheckCommand.self, PluginDigestCommand.self, PluginReplayCommand.self,
+            PluginNewCommand.self, PluginTestCommand.self, PluginCheckCommand.self, PluginDigestCommand.self,
+            PluginReplayCommand.self,
             PluginScanCommand.self, PluginTypesCommand.self,
         ])
+
+    /// The commands that only `moonctl plugin` has.
+    static let clusterCommands = [
+        "push", "promote", "drop", "diff", "activate", "rollback", "deactivate", "list", "bound", "status", "reload",
+    ]
+}
+
+extension PluginTemplate: ExpressibleByArgument {}
+
+struct PluginNewCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "new", abstract: "Create a plugin with a test that passes.")
+
+    @Option(help: "What the plugin does with requests.")
+    var template = PluginTemplate.validate
+
+    @Argument(
+        help: ArgumentHelp("The new directory. Its last part is the name of the plugin.", valueName: "directory"),
+        completion: .directory)
+    var path: String
+
+    func run() throws {
+        let package = try template.create(at: path)
+        print(
+            """
+            Created \(path): \(package.files.map(\.path).joined(separator: ", "))
+
+            Next steps:
+              1. Write your rule in init.lua, and its prefixes in plugin.toml.
+              2. moonctl plugin test \(path)
+              3. moonctl plugin push \(path) -m "why"
+              4. moonctl plugin activate
+
+            README.md says how to get completion in an editor.
+            """)
+    }
 }
 
 struct PluginDirectories: ParsableArguments {
@@ -66,7 +106,7 @@ struct PluginReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "replay",
         abstract: "Show which past requests a policy would have rejected.",
-        usage: "moonraft plugin replay [<options>] <directory> [<file> ...] [<settings> ...]")
+        usage: "\(Moonraft.typedName) plugin replay [<options>] <directory> [<file> ...] [<settings> ...]")
 
     @OptionGroup var options: PolicyTrialOptions
 
@@ -77,7 +117,7 @@ struct PluginScanCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "scan",
         abstract: "Show which keys a policy would reject now.",
-        usage: "moonraft plugin scan [<options>] <directory> [<file>] [<settings> ...]")
+        usage: "\(Moonraft.typedName) plugin scan [<options>] <directory> [<file>] [<settings> ...]")
 
     @OptionGroup var options: PolicyTrialOptions
 

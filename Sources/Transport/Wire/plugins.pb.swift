@@ -36,8 +36,11 @@ package nonisolated struct Moonraftpb_PluginPackage: Sendable {
 
   package var version: String = String()
 
-  /// "sha256:" and the digest of all files, as `moonraft plugin digest` prints it.
+  /// "sha256:" and the digest of all files, as `moonctl plugin digest` prints it.
   package var digest: String = String()
+
+  /// The id of the shadow that runs this version. Empty for the version that all other bindings of the name run.
+  package var shadow: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -59,6 +62,12 @@ package nonisolated struct Moonraftpb_PluginSet: Sendable {
 
   /// Seconds since 1970.
   package var created: Int64 = 0
+
+  /// The user who pushed the set. Empty if the member did not authenticate the client.
+  package var author: String = String()
+
+  /// Why the set was pushed; at most 1024 bytes.
+  package var message: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -165,7 +174,7 @@ package nonisolated struct Moonraftpb_PluginPutSetRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The server gives the number and the time.
+  /// The server gives the number, the time and the author.
   package var set: Moonraftpb_PluginSet {
     get {_set ?? Moonraftpb_PluginSet()}
     set {_set = newValue}
@@ -418,7 +427,7 @@ fileprivate nonisolated let _protobuf_package = "moonraftpb"
 
 nonisolated extension Moonraftpb_PluginPackage: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PluginPackage"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}version\0\u{1}digest\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}version\0\u{1}digest\0\u{1}shadow\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -429,6 +438,7 @@ nonisolated extension Moonraftpb_PluginPackage: SwiftProtobuf.Message, SwiftProt
       case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.version) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.digest) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.shadow) }()
       default: break
       }
     }
@@ -444,6 +454,9 @@ nonisolated extension Moonraftpb_PluginPackage: SwiftProtobuf.Message, SwiftProt
     if !self.digest.isEmpty {
       try visitor.visitSingularStringField(value: self.digest, fieldNumber: 3)
     }
+    if !self.shadow.isEmpty {
+      try visitor.visitSingularStringField(value: self.shadow, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -451,6 +464,7 @@ nonisolated extension Moonraftpb_PluginPackage: SwiftProtobuf.Message, SwiftProt
     if lhs.name != rhs.name {return false}
     if lhs.version != rhs.version {return false}
     if lhs.digest != rhs.digest {return false}
+    if lhs.shadow != rhs.shadow {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -458,7 +472,7 @@ nonisolated extension Moonraftpb_PluginPackage: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Moonraftpb_PluginSet: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PluginSet"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}bindings\0\u{1}packages\0\u{1}created\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}bindings\0\u{1}packages\0\u{1}created\0\u{1}author\0\u{1}message\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -470,6 +484,8 @@ nonisolated extension Moonraftpb_PluginSet: SwiftProtobuf.Message, SwiftProtobuf
       case 2: try { try decoder.decodeSingularStringField(value: &self.bindings) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.packages) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.created) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.author) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.message) }()
       default: break
       }
     }
@@ -488,6 +504,12 @@ nonisolated extension Moonraftpb_PluginSet: SwiftProtobuf.Message, SwiftProtobuf
     if self.created != 0 {
       try visitor.visitSingularInt64Field(value: self.created, fieldNumber: 4)
     }
+    if !self.author.isEmpty {
+      try visitor.visitSingularStringField(value: self.author, fieldNumber: 5)
+    }
+    if !self.message.isEmpty {
+      try visitor.visitSingularStringField(value: self.message, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -496,6 +518,8 @@ nonisolated extension Moonraftpb_PluginSet: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.bindings != rhs.bindings {return false}
     if lhs.packages != rhs.packages {return false}
     if lhs.created != rhs.created {return false}
+    if lhs.author != rhs.author {return false}
+    if lhs.message != rhs.message {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -4,15 +4,17 @@ Method: a cluster of the previous version takes the new one member by member, wh
 MOONRAFT_PREVIOUS_BIN names the previous server; without it there is nothing to test.
 """
 
+import json
 import os
 import re
 
 import grpc
 import pytest
 
+from accounts import password, switch_on
 from cluster import Cluster
 from clusters import accepts, settled
-from harness import SERVER_BINARY, eventually, refused, run
+from harness import SERVER_BINARY, eventually, moonctl_binary, refused, run
 
 PREVIOUS = os.environ.get("MOONRAFT_PREVIOUS_BIN", "")
 
@@ -86,6 +88,40 @@ def test_a_member_can_go_back_during_the_upgrade(tmp_path):
             replace(first, binary)
             cluster.wait_leader()
             write_everywhere(cluster, stage)
+
+
+@needs_previous
+def test_a_set_gets_its_author_once_all_members_can_store_it(tmp_path):
+    package = tmp_path / "mine"
+    run([moonctl_binary(), "plugin", "new", package])
+    with Cluster(tmp_path, 3, binary=PREVIOUS) as cluster:
+        first, second, last = cluster.start().list()
+        if "newest 31" not in run([PREVIOUS, "version"]).stdout:
+            pytest.skip("the previous version must have shared plugins, but no authors")
+
+        def plugin(*arguments, via=first, check=True):
+            login = "--user=root:" + password("root")
+            return run([moonctl_binary(), "--endpoints=" + via.address, login, "plugin", *arguments], check=check,
+                       timeout=60)
+
+        def authors(member):
+            return [one.get("author") for one in json.loads(plugin("list", "-w", "json", via=member).stdout)["sets"]]
+
+        def upgrade(member):
+            replace(member, SERVER_BINARY)
+            eventually(lambda: all(plugin("list", via=m, check=False).returncode == 0 for m in cluster.list()), 60)
+
+        switch_on(first.client)
+        plugin("push", package)
+        upgrade(first)
+        upgrade(second)
+        plugin("push", package)
+        plugin("activate")
+        assert "upgrade all members" in plugin("push", package, "-m", "why", check=False).stderr
+        assert authors(first) == authors(last) == [None, None]
+        upgrade(last)
+        eventually(lambda: plugin("push", package, "-m", "why", check=False).returncode == 0, 20)
+        assert authors(last) == [None, None, "root"]
 
 
 def test_version_names_the_formats():

@@ -187,7 +187,7 @@ def test_version_and_help(binary):
 
 
 @pytest.mark.parametrize("command", [
-    "", "serve", "check", "config", "version", "plugin", "plugin test", "plugin check", "plugin digest", "plugin replay",
+    "", "serve", "check", "config", "version", "plugin", "plugin new", "plugin test", "plugin check", "plugin digest", "plugin replay",
     "plugin scan", "plugin types", "audit", "audit verify", "audit query", "snapshot", "snapshot status",
     "snapshot verify", "snapshot restore", "snapshot save"])
 def test_every_command_has_help(command, binary):

@@ -206,7 +206,7 @@ def test_a_new_version_for_the_shadow_is_not_enforced(shared):
     same = shared.plugins.write("limit", ["admit_validate"], LIMIT % 5)
     shadow = '[[plugin]]\nname = "limit"\nid = "next"\nshadow_of = "limit"\n'
     for text in (shadow, '[[plugin]]\nname = "limit"\n' + shadow):
-        assert "another package name" in shared.refusal("push", str(same), shared.bindings(text))
+        assert "with --shadow" in shared.refusal("push", str(same), shared.bindings(text))
     assert len(shared.list()["sets"]) == 1
     # The shadow's binding is enough, because the set has the other one.
     alone = shared.bindings('[[plugin]]\nname = "limit-next"\nshadow_of = "limit"\n')

@@ -32,6 +32,7 @@ extension StateMachine {
             try plugins.add(chunk: request.data, request.index, of: request.count, digest: request.digest)
         case .pluginSet:
             guard let set = request.set else { throw .malformed }
+            if set.hasDetails { newestCommand = max(newestCommand, Command.Kind.pluginSetDetails) }
             response.uint64(2, try plugins.add(set, base: request.isAnyBase ? nil : request.base))
         case .pluginActivate:
             let activation = try plugins.activate(request.target)
@@ -116,6 +117,15 @@ extension Command {
             writer.nested(1) { set.encode(into: &$0) }
             writer.uint64(2, base ?? 0)
             writer.bool(3, base == nil)
+        }
+    }
+
+    /// The set in an entry, and the head on which it was built; nil for any other entry.
+    package static func pluginSet(in entry: [UInt8]) -> (set: PluginSetRecord, base: UInt64?)? {
+        guard kind(of: entry) == .pluginSet else { return nil }
+        return entry.withUnsafeBytes { bytes in
+            guard let command = try? PluginCommand(.pluginSet, try parse(bytes).body) else { return nil }
+            return command.set.map { ($0, command.isAnyBase ? nil : command.base) }
         }
     }
 

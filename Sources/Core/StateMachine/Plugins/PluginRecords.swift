@@ -3,16 +3,19 @@
 
 import MoonraftKVCodec
 
-/// A package that a set of plugins uses: moonraftpb.PluginPackage {1 name, 2 version, 3 digest}.
+/// A package that a set of plugins uses: moonraftpb.PluginPackage {1 name, 2 version, 3 digest, 4 shadow}.
 package struct PluginPackageRecord: Hashable, Sendable {
     package var name: String
     package var version: String
     package var digest: String
+    /// The id of the shadow that runs this version; empty for the version that all other bindings of the name run.
+    package var shadow: String
 
-    package init(name: String, version: String, digest: String) {
+    package init(name: String, version: String, digest: String, shadow: String = "") {
         self.name = name
         self.version = version
         self.digest = digest
+        self.shadow = shadow
     }
 
     /// - Throws: `malformed`.
@@ -23,6 +26,7 @@ package struct PluginPackageRecord: Hashable, Sendable {
             case 1: name = try reader.text(tag)
             case 2: version = try reader.text(tag)
             case 3: digest = try reader.text(tag)
+            case 4: shadow = try reader.text(tag)
             default: try reader.skip(tag)
             }
         }
@@ -32,10 +36,11 @@ package struct PluginPackageRecord: Hashable, Sendable {
         writer.string(1, name)
         writer.string(2, version)
         writer.string(3, digest)
+        writer.string(4, shadow)
     }
 }
 
-/// Bindings with their packages: moonraftpb.PluginSet {1 number, 2 bindings, 3 packages*, 4 created}.
+/// Bindings with their packages: moonraftpb.PluginSet {1 number, 2 bindings, 3 packages*, 4 created, 5 author, 6 message}.
 package struct PluginSetRecord: Hashable, Sendable {
     /// Numbers ascend from 1. 0 stands for the set without plugins.
     package internal(set) var number: UInt64 = 0
@@ -44,11 +49,23 @@ package struct PluginSetRecord: Hashable, Sendable {
     package var packages: [PluginPackageRecord]
     /// Seconds since 1970, by the clock of the member that took the request.
     package var created: Int64
+    /// The user who pushed the set, as the member that took the request identified it; empty for none.
+    package var author: String
+    /// Why the set was pushed.
+    package var message: String
 
-    package init(bindings: String = "", packages: [PluginPackageRecord] = [], created: Int64 = 0) {
+    /// Whether the set has fields that a member drops unless it knows `Command.Kind.pluginSetDetails`.
+    package var hasDetails: Bool { !author.isEmpty || !message.isEmpty || packages.contains { !$0.shadow.isEmpty } }
+
+    package init(
+        bindings: String = "", packages: [PluginPackageRecord] = [], created: Int64 = 0, author: String = "",
+        message: String = ""
+    ) {
         self.bindings = bindings
         self.packages = packages
         self.created = created
+        self.author = author
+        self.message = message
     }
 
     /// - Throws: `malformed`.
@@ -62,6 +79,8 @@ package struct PluginSetRecord: Hashable, Sendable {
                 guard let package = try? PluginPackageRecord(try reader.slice(tag)) else { throw .truncated }
                 packages.append(package)
             case 4: created = try reader.int64(tag)
+            case 5: author = try reader.text(tag)
+            case 6: message = try reader.text(tag)
             default: try reader.skip(tag)
             }
         }
@@ -72,6 +91,8 @@ package struct PluginSetRecord: Hashable, Sendable {
         writer.string(2, bindings)
         for package in packages { writer.nested(3) { package.encode(into: &$0) } }
         writer.int64(4, created)
+        writer.string(5, author)
+        writer.string(6, message)
     }
 }
 

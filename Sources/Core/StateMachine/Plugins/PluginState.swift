@@ -17,6 +17,8 @@ package struct PluginState: Sendable {
     package static let maximumChunks = 64
     package static let maximumBindingBytes = 256 << 10
     package static let maximumPackages = 64
+    package static let maximumAuthorBytes = 256
+    package static let maximumMessageBytes = 1024
     /// Older sets are deleted, except those in use.
     package static let maximumSets = 20
     /// How many steps back a rollback can go.
@@ -88,7 +90,8 @@ package struct PluginState: Sendable {
     mutating func add(_ new: PluginSetRecord, base: UInt64?) throws(ApplyError) -> UInt64 {
         guard !new.packages.isEmpty, new.packages.count <= Self.maximumPackages,
             new.bindings.utf8.count <= Self.maximumBindingBytes,
-            Set(new.packages.map(\.name)).count == new.packages.count
+            new.author.utf8.count <= Self.maximumAuthorBytes, new.message.utf8.count <= Self.maximumMessageBytes,
+            Set(new.packages.map { [$0.name, $0.shadow] }).count == new.packages.count
         else { throw .malformed }
         if let base, base != head { throw .pluginSetOutdated }
         guard new.packages.allSatisfy({ packages[$0.digest]?.isComplete == true }) else { throw .pluginPackageMissing }

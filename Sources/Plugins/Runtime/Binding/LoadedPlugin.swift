@@ -8,8 +8,8 @@ import Synchronization
 /// A checked package with its binding: everything that its VMs need. It does not change while the set is loaded.
 ///
 /// `@unchecked Sendable`: `init` writes the C sources behind the pointer, `deinit` frees them, and nobody writes in
-/// between. `hooks`, `recordPlan` and `recordLevels` change only while the set is checked, before other threads see the object. Everything else is
-/// immutable or locked.
+/// between. `hooks`, `recordPlan`, `recordLevels` and `differences` change only while the set is checked, before other
+/// threads see the object. Everything else is immutable or locked.
 package final class LoadedPlugin: @unchecked Sendable {
     package let id: String
     /// Names the plugin in records.
@@ -21,6 +21,8 @@ package final class LoadedPlugin: @unchecked Sendable {
     package let order: Int
     /// The id of the plugin that this one is compared with, or nil.
     package let shadowOf: String?
+    /// Where a shadow has differed since it or its plugin last changed.
+    package private(set) var differences = ShadowDifferences()
     package let match: PluginMatch
     package let instructions: UInt64
     package let nanoseconds: UInt64
@@ -235,6 +237,9 @@ package final class LoadedPlugin: @unchecked Sendable {
 
     /// Removes hooks. Only the check of a set may call this.
     func skip(_ skipped: HookSet) { hooks.subtract(skipped) }
+
+    /// Continues the comparison of an unchanged shadow. Only the check of a set may call this.
+    func keepDifferences(of previous: LoadedPlugin) { differences = previous.differences }
 
     /// Lets event loops write the plugin's audit records. Only the check of a set may call this.
     func leaveRecords(to plan: RecordPlan) {

@@ -8,11 +8,18 @@ package struct SharedBindings: Sendable {
     package let set: UInt64
     package let bindings: [PluginBinding]
     /// By name.
-    package let packages: [String: PluginPackage]
+    private let packages: [String: PluginPackage]
+    /// The versions that only a shadow runs, by its id.
+    private let shadows: [String: PluginPackage]
 
-    /// - Parameter text: `[[plugin]]` tables.
+    /// - Parameters:
+    ///   - text: `[[plugin]]` tables.
+    ///   - shadows: packages that take the place of the one with the same name in a shadow, by its id.
     /// - Throws: the first error in the text, or a binding without its package.
-    package init(activation: UInt64, set: UInt64, text: String, packages: [PluginPackage]) throws(PluginError) {
+    package init(
+        activation: UInt64, set: UInt64, text: String, packages: [PluginPackage], shadows: [String: PluginPackage] = [:]
+    ) throws(PluginError) {
+        self.shadows = shadows
         self.activation = activation
         self.set = set
         do {
@@ -38,6 +45,18 @@ package struct SharedBindings: Sendable {
                     location: place, message: "plugin.path: the packages of a set are in the cluster")
             }
         }
+        for (id, package) in shadows.sorted(by: { $0.key < $1.key })
+        where !bindings.contains(where: { $0.id == id && $0.name == package.name && $0.shadowOf != nil }) {
+            throw PluginError(message: "the set has a version of \(package.name) for \"\(id)\", but no such shadow")
+        }
+    }
+
+    /// The version that one of the bindings runs.
+    package func package(of binding: PluginBinding) -> PluginPackage? { shadows[binding.id] ?? packages[binding.name] }
+
+    /// All versions of all packages, by name.
+    package var allPackages: [PluginPackage] {
+        (Array(packages.values) + shadows.values).sorted { ($0.name, $0.digest) < ($1.name, $1.digest) }
     }
 
     /// The file name that errors use for the bindings.

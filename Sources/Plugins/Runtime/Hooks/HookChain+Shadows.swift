@@ -66,10 +66,9 @@ extension HookChain {
         for (shadow, result) in responses {
             guard let result, result.differs(from: own) else { continue }
             shadow.vm.counters.differed(hook)
-            let reason =
-                "\(link.plugin.id) \(own.described(besides: result)), "
-                + "\(shadow.plugin.id) \(result.described(besides: own))"
-            shadow.plugin.logBounded(.info, "decision differs", scope.described(hook, reason))
+            shadow.plugin.differed(
+                hook, request: scope.described(hook, ""), original: own.described(besides: result),
+                own: result.described(besides: own))
         }
         return decision
     }
@@ -91,8 +90,7 @@ extension HookChain {
         }
         for (shadow, result) in responses where result != own {
             shadow.vm.counters.differed(.authn)
-            let reason = "\(link.plugin.id) \(own), \(shadow.plugin.id) \(result)"
-            shadow.plugin.logBounded(.info, "decision differs", described(request, reason))
+            shadow.plugin.differed(.authn, request: described(request, ""), original: own, own: result)
         }
         return outcome
     }

@@ -37,7 +37,7 @@ extension PluginSet {
 
 extension LoadedPlugin {
     /// Everything that influences the decisions of this binding.
-    fileprivate var fingerprint: String {
+    var fingerprint: String {
         func list<Items: Sequence>(_ name: String, _ items: Items?) -> String where Items.Element == String {
             items.map { "\(name): \($0.sorted())" } ?? ""
         }

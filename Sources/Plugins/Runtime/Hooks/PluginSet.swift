@@ -60,8 +60,9 @@ package final class PluginSet: Sendable {
         var plugins: [LoadedPlugin] = []
         for binding in bindings {
             let path = binding.isShared ? "" : binding.path ?? "\(directory)/\(binding.name)"
-            let (package, manifest): (PluginPackage, PluginManifest)
-            if binding.isShared, let found = shared?.packages[binding.name] {
+            let old = previous?.plugins.first { $0.id == binding.id }
+            var (package, manifest): (PluginPackage, PluginManifest)
+            if binding.isShared, let found = shared?.package(of: binding) {
                 (package, manifest) = (found, try PluginManifest(found))
             } else if let known = packages[path] {
                 (package, manifest) = known
@@ -76,20 +77,23 @@ package final class PluginSet: Sendable {
                 manifest = try PluginManifest(package)
                 packages[path] = (package, manifest)
             }
+            if let kept = KeptPackage(binding, among: bindings, environment) {
+                package = try kept.package(edited: package, running: old?.package)
+                manifest = try PluginManifest(package)
+            }
             guard manifest.name == binding.name else {
                 throw PluginError(
                     location: binding.table["name"]?.location ?? binding.location,
                     message: "plugin.name: the package at \(path) is \"\(manifest.name)\"")
             }
             plugins.append(
-                try LoadedPlugin(
-                    binding, package: package, manifest: manifest, environment: environment,
-                    previous: previous?.plugins.first { $0.id == binding.id }))
+                try LoadedPlugin(binding, package: package, manifest: manifest, environment: environment, previous: old)
+            )
         }
         try Self.checkOrder(plugins.filter { $0.shadowOf == nil })
         for plugin in plugins { try PluginCheck.run(plugin) }
         try environment.checkAuditRule(plugins)
-        try Self.checkShadows(plugins)
+        try Self.checkShadows(plugins, previous: previous?.plugins ?? [])
         self.init(plugins: plugins, environment: environment, shared: shared)
     }
 
@@ -149,7 +153,7 @@ package final class PluginSet: Sendable {
 
     /// A shadow needs decisions to compare with. It must not add `authn` to a node that does not check credentials,
     /// because that would reject clients.
-    private static func checkShadows(_ plugins: [LoadedPlugin]) throws(PluginError) {
+    private static func checkShadows(_ plugins: [LoadedPlugin], previous: [LoadedPlugin]) throws(PluginError) {
         for plugin in plugins {
             guard let id = plugin.shadowOf, let original = plugins.first(where: { $0.id == id }) else { continue }
             guard !original.manifest.hooks.isDisjoint(with: [.request, .scripts]) else {
@@ -159,6 +163,12 @@ package final class PluginSet: Sendable {
             }
             if original.mode == .off { plugin.skip(.everything) }
             if !original.hooks.contains(.authn) { plugin.skip(.authn) }
+            // Differences of other versions would mislead the operator who decides about this one.
+            if let old = previous.first(where: { $0.shadowOf == id && $0.fingerprint == plugin.fingerprint }),
+                previous.contains(where: { $0.fingerprint == original.fingerprint })
+            {
+                plugin.keepDifferences(of: old)
+            }
         }
     }
 

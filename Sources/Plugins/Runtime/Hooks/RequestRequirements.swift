@@ -90,10 +90,9 @@ package final class RequestRequirements {
                 rejecting.contains(id) != rejecting.contains(item.plugin.id)
             else { continue }
             item.counters.differed(item.hook)
-            let (rejects, agrees) = rejecting.contains(id) ? (id, item.plugin.id) : (item.plugin.id, id)
-            item.plugin.logBounded(
-                .info, "decision differs",
-                HookScope.described(request, identity, item.hook, "\(agrees) agrees, \(rejects) rejects"))
+            let (original, own) = rejecting.contains(id) ? ("rejects", "agrees") : ("agrees", "rejects")
+            item.plugin.differed(
+                item.hook, request: HookScope.described(request, identity, item.hook, ""), original: original, own: own)
         }
     }
 

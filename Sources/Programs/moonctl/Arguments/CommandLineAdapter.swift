@@ -30,11 +30,19 @@ struct CommandLineAdapter {
     private var trailing: [String]?
     /// Flags that the signature does not have. They may belong to a command that comes later on the line.
     private var unknown: [(word: [UInt8], name: String)] = []
+    /// The words after the name of a command that another program reads.
+    private var forwarded: [String] = []
 
     /// Throws a `CommandError`, or the library's request to print a completion script or a dump of the help.
     static func parse(_ words: [[UInt8]], root: any ParsableCommand.Type) throws -> any ParsableCommand {
         var adapter = Self(root: root, command: root)
         try adapter.read(words[...])
+        if adapter.command is any LocalPluginCommand.Type, var local = try adapter.parse([]) as? any LocalPluginCommand
+        {
+            // Global flags before the command, as in an alias for a cluster, mean nothing for local files.
+            local.arguments = adapter.flags.filter { $0 == "--help" } + adapter.forwarded
+            return local
+        }
         return try adapter.parse(adapter.flags + adapter.arguments + (adapter.trailing.map { ["--"] + $0 } ?? []))
     }
 
@@ -85,6 +93,11 @@ struct CommandLineAdapter {
         command = next
         path.append(next.name)
         if isGroup { return }
+        if next is any LocalPluginCommand.Type {
+            forwarded = rest.map { text($0) }
+            rest = []
+            return
+        }
         signature = CommandSignature(of: next)
         rest = unknown.map(\.word) + rest
         unknown = []

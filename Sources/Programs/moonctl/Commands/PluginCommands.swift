@@ -4,13 +4,21 @@ import MoonraftRPC
 import MoonraftText
 
 /// `plugin bound | status | reload`: the plugins of the nodes at `--endpoints`, whether from their files or from the
-/// cluster. The other commands are in PluginSetCommands.swift.
+/// cluster. The other commands are in PluginSetCommands.swift and LocalPluginCommands.swift.
 ///
 /// A node serves these requests over HTTP, and only to administrators.
 struct PluginCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "plugin", abstract: "Plugin related commands.",
-        subcommands: PluginSetCommands.all + [Bound.self, Reload.self, Status.self])
+        groupedSubcommands: [
+            CommandGroup(name: "Local", subcommands: LocalPluginCommands.all),
+            CommandGroup(name: "Cluster", subcommands: PluginSetCommands.all),
+            CommandGroup(name: "Member", subcommands: [Bound.self, Status.self, Reload.self]),
+        ])
+
+    struct Scope: ParsableArguments {
+        @Flag(help: "Use all endpoints from the cluster member list.") var cluster = false
+    }
 
     struct Bound: ClientCommand {
         static let configuration = CommandConfiguration(
@@ -21,26 +29,30 @@ struct PluginCommands: AsyncParsableCommand {
                   moonctl plugin bound
                 """)
 
+        @OptionGroup var scope: Scope
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
-            try await show(PluginReport.list, self)
+            try await show(PluginReport.list, self, scope)
         }
     }
 
     struct Status: ClientCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Prints the calls and decisions of each plugin.",
+            commandName: "status", abstract: "Prints the decisions of each plugin, and where shadows differ.",
             discussion: """
                 EXAMPLES:
                   # What they have decided
                   moonctl plugin status -w table
+                  # Where shadows have decided differently, on any member
+                  moonctl plugin status --cluster
                 """)
 
+        @OptionGroup var scope: Scope
         @OptionGroup(title: "Global options") var global: GlobalFlags
 
         func run() async throws(CommandError) {
-            try await show(PluginReport.status, self)
+            try await show(PluginReport.status, self, scope)
         }
     }
 
@@ -85,12 +97,12 @@ struct PluginCommands: AsyncParsableCommand {
     }
 
     private static func show(
-        _ report: ([PluginEntry]) -> PluginReport, _ command: some ClientCommand
+        _ report: ([PluginEntry]) -> PluginReport, _ command: some ClientCommand, _ scope: Scope
     ) async throws(CommandError) {
         let session = try Session(command, printing: PluginReport.self)
         var entries: [PluginEntry] = []
         var isComplete = true
-        for endpoint in session.client.endpoints {
+        for endpoint in try await session.endpoints(cluster: scope.cluster) {
             do throws(ConnectError) {
                 let plugins: [PluginEntry.Plugin] = try await ask("GET", "/plugins", endpoint, session)
                 entries += plugins.map { PluginEntry(endpoint: endpoint.text, plugin: $0) }
@@ -99,7 +111,11 @@ struct PluginCommands: AsyncParsableCommand {
                 session.warn("Failed to get the plugins of \(error.reason)")
             }
         }
-        try session.print(report(entries))
+        let result = report(entries)
+        try session.print(result)
+        if [.simple, .table, .columns].contains(session.options.format) {
+            for line in result.notes { session.line(line) }
+        }
         if !isComplete { throw CommandError(.error, nil) }
     }
 
@@ -138,6 +154,14 @@ struct PluginEntry: Sendable {
         let calls: UInt64
         let denies: UInt64
         let errors: UInt64
+        /// Nil unless it is a shadow.
+        let shadowOf: String?
+        let differences: ShadowComparison?
+
+        private enum CodingKeys: String, CodingKey {
+            case id, name, version, digest, mode, hooks, calls, denies, errors, differences
+            case shadowOf = "shadow_of"
+        }
     }
 
     let endpoint: String
@@ -156,6 +180,8 @@ struct PluginEntry: Sendable {
         object.set("calls", .unsigned(plugin.calls))
         object.set("denies", .unsigned(plugin.denies))
         object.set("errors", .unsigned(plugin.errors))
+        if let original = plugin.shadowOf { object.set("shadow_of", .string(original)) }
+        if let differences = plugin.differences { object.set("differences", differences.json) }
         return .object(object)
     }
 
@@ -168,6 +194,7 @@ struct PluginEntry: Sendable {
         for (name, count) in [
             ("Calls", plugin.calls), ("Denies", plugin.denies), ("Errors", plugin.errors),
         ] { output.line("\"\(name)\" : \(count)") }
+        if let differences = plugin.differences { output.line("\"Differences\" : \(differences.total)") }
         output.line("")
     }
 }
@@ -178,6 +205,8 @@ struct PluginReport: Report {
 
     let entries: [PluginEntry]
     let headings: [String]
+    /// Lines for people, after the rows.
+    var notes: [String] = []
     let cells: (PluginEntry.Plugin) -> [String]
 
     func fields(_ output: inout Output) { for entry in entries { entry.fields(&output) } }
@@ -201,7 +230,10 @@ extension PluginReport {
 
     /// The plugins' counters since they were loaded.
     static func status(_ entries: [PluginEntry]) -> PluginReport {
-        PluginReport(entries: entries, headings: ["mode", "hooks", "calls", "denies", "errors"]) {
+        PluginReport(
+            entries: entries, headings: ["mode", "hooks", "calls", "denies", "errors"],
+            notes: ShadowReport.lines(entries)
+        ) {
             [$0.mode, $0.hooks.joined(separator: " "), "\($0.calls)", "\($0.denies)", "\($0.errors)"]
         }
     }

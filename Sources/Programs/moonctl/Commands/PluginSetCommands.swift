@@ -4,10 +4,11 @@ import MoonraftStateMachine
 import MoonraftWire
 import SwiftProtobuf
 
-/// `plugin push | activate | rollback | deactivate | list | diff`: the plugins that all members of the cluster share.
+/// The commands for the plugins that all members of the cluster share.
 enum PluginSetCommands {
     static let all: [any ParsableCommand.Type] = [
-        Activate.self, Deactivate.self, Diff.self, List.self, PluginPush.self, Rollback.self,
+        PluginPush.self, PluginPromote.self, PluginDrop.self, Diff.self, Activate.self, Rollback.self, Deactivate.self,
+        List.self,
     ]
 
     struct Activate: ClientCommand {
@@ -74,10 +75,12 @@ enum PluginSetCommands {
 
     struct List: ClientCommand {
         static let configuration = CommandConfiguration(
-            commandName: "list", abstract: "Lists the sets of plugins in the cluster, and which one is active.",
+            commandName: "list", abstract: "Lists the sets of plugins, and who pushed them, when and why.",
             discussion: """
                 EXAMPLES:
-                  # All sets
+                  # All sets with their plugins
+                  moonctl plugin list
+                  # One line for each set
                   moonctl plugin list -o table
                 """)
 

@@ -5,6 +5,8 @@ import SwiftProtobuf
 struct PluginSetFiles {
     private let number: UInt64
     private var files: [String: [UInt8]] = [:]
+    /// The directories of the versions that only a shadow runs, with the names of their packages.
+    private var shadows: [String: String] = [:]
 
     /// Reads a set from the cluster. Set 0 is empty.
     init(
@@ -17,7 +19,9 @@ struct PluginSetFiles {
         }
         files["bindings"] = Array(set.bindings.utf8)
         for package in set.packages {
-            for file in try await Self.download(package, session) { files["\(package.name)/\(file.path)"] = file.bytes }
+            let directory = package.shadow.isEmpty ? package.name : "\(package.name)@\(package.shadow)"
+            for file in try await Self.download(package, session) { files["\(directory)/\(file.path)"] = file.bytes }
+            if !package.shadow.isEmpty { shadows[directory] = package.name }
         }
     }
 
@@ -43,13 +47,15 @@ struct PluginSetFiles {
 
     /// The differences between this set and another one, in the form of `diff -u`; empty if they are the same.
     func differences(from new: PluginSetFiles) -> String {
+        let files = self.files(comparedWith: new)
+        let newFiles = new.files(comparedWith: self)
         var texts: [String] = []
-        for name in Set(files.keys).union(new.files.keys).sorted() where files[name] != new.files[name] {
+        for name in Set(files.keys).union(newFiles.keys).sorted() where files[name] != newFiles[name] {
             let old = files[name].map { _ in "\(name) (set \(number))" } ?? "/dev/null"
-            let next = new.files[name].map { _ in "\(name) (set \(new.number))" } ?? "/dev/null"
+            let next = newFiles[name].map { _ in "\(name) (set \(new.number))" } ?? "/dev/null"
             texts.append("--- \(old)\n+++ \(next)")
             if let before = String(validating: files[name] ?? [], as: UTF8.self),
-                let after = String(validating: new.files[name] ?? [], as: UTF8.self)
+                let after = String(validating: newFiles[name] ?? [], as: UTF8.self)
             {
                 texts.append(contentsOf: Self.hunks(Self.lines(before), Self.lines(after)))
             } else {
@@ -57,6 +63,18 @@ struct PluginSetFiles {
             }
         }
         return texts.joined(separator: "\n")
+    }
+
+    /// The files, and the common version in place of each shadow's version that only `other` has. So the output shows
+    /// how that version differs, not all of its lines.
+    private func files(comparedWith other: PluginSetFiles) -> [String: [UInt8]] {
+        var all = files
+        for (directory, name) in other.shadows where shadows[directory] == nil {
+            for (path, bytes) in files where path.hasPrefix("\(name)/") {
+                all[directory + path.dropFirst(name.count)] = bytes
+            }
+        }
+        return all
     }
 
     private static func lines(_ text: String) -> [Substring] {

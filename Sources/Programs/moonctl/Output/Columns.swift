@@ -61,7 +61,7 @@ struct Columns {
     }
 
     /// The text without anything that would end the line or move the cursor.
-    private static func line(_ text: String) -> String {
+    static func line(_ text: String) -> String {
         text.unicodeScalars.map { scalar in
             switch scalar.properties.generalCategory {
             case .control, .format, .lineSeparator, .paragraphSeparator:

@@ -1,23 +1,41 @@
 import FoundationEssentials
 import MoonraftWire
 
+extension Moonraftpb_PluginPackage {
+    /// Follows the version of a package that only a shadow runs; otherwise empty.
+    var shadowNote: String { shadow.isEmpty ? "" : " (only in \(shadow))" }
+}
+
 /// The sets of plugins that the cluster has.
 extension Moonraftpb_PluginListResponse: Report {
     static var formats: Set<OutputFormat> { [.simple, .json, .table, .protobuf] }
 
+    /// A paragraph for each set, oldest first. No line is wider than a terminal.
     func simple(_ output: inout Output, _ style: OutputStyle) {
-        for row in table().rows { output.line(row.joined(separator: ", ")) }
-        for line in notes { output.line(line) }
+        var paragraphs = sets.map { set in
+            let author = set.author.isEmpty ? "" : " by \(set.author)"
+            let head = "Set \(set.number) (\(state(of: set.number))), pushed \(Self.time(set.created))\(author)"
+            var lines = TerminalText.wrap(head, indent: 0, hanging: 2)
+            lines += set.message.split(whereSeparator: \.isNewline).flatMap { TerminalText.wrap(String($0), indent: 2) }
+            for package in set.packages {
+                let text = "- \(package.name) \(package.version) \(package.digest.dropFirst(7).prefix(12))"
+                lines += TerminalText.wrap(text + package.shadowNote, indent: 2, hanging: 2)
+            }
+            return lines
+        }
+        paragraphs += notes.map { TerminalText.wrap($0, indent: 0, hanging: 2) }
+        for line in paragraphs.joined(separator: [""]) { output.line(line) }
     }
 
+    /// A row for each set. With its borders and a number of four digits, it is as wide as a terminal.
     func table() -> Table {
         Table(
-            headings: ["set", "state", "pushed", "plugins"],
+            headings: ["set", "state", "pushed", "by", "message"],
             rows: sets.map { set in
-                [
+                let subject = set.message.prefix { !$0.isNewline }
+                return [
                     "\(set.number)", state(of: set.number), Self.time(set.created),
-                    set.packages.map { "\($0.name) \($0.version) \($0.digest.dropFirst(7).prefix(12))" }
-                        .joined(separator: " "),
+                    TerminalText.cut(set.author, columns: 10), TerminalText.cut(String(subject), columns: 22),
                 ]
             })
     }
@@ -56,6 +74,8 @@ extension Moonraftpb_PluginListResponse: Report {
                     entry.set("number", .unsigned(set.number))
                     entry.set("state", .string(state(of: set.number)))
                     entry.set("created", .integer(set.created))
+                    entry.unlessEmpty("author", set.author)
+                    entry.unlessEmpty("message", set.message)
                     entry.set("bindings", .string(set.bindings))
                     entry.set(
                         "packages",
@@ -65,6 +85,7 @@ extension Moonraftpb_PluginListResponse: Report {
                                 entry.set("name", .string(package.name))
                                 entry.set("version", .string(package.version))
                                 entry.set("digest", .string(package.digest))
+                                entry.unlessEmpty("shadow", package.shadow)
                                 return .object(entry)
                             }))
                     return .object(entry)

@@ -52,6 +52,7 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
                     revision: showsRevision ? result.revision : 0, term: term, body: request.trail?.response ?? result.body,
                     at: position, about: description(result.events))
             }
+        case .rejected(.notCapable) where Command.kind(of: entry) == .pluginSet: request.pushForOlderMembers(entry)
         case .rejected(let error):
             request.reject(request.trail?.failed(with: error) ?? RPCStatus(error), about: description())
         default: preconditionFailure("a command got the response \(response)")

@@ -64,14 +64,30 @@ final class PluginService {
 
     func putSet(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
         let new: Moonraftpb_PluginPutSetRequest = try decodeMessage(message)
+        guard new.set.message.utf8.count <= PluginState.maximumMessageBytes else {
+            throw RPCStatus(
+                .invalidArgument, "moonraft: the message has more than \(PluginState.maximumMessageBytes) bytes")
+        }
         let set = PluginSetRecord(
             bindings: new.set.bindings,
             packages: new.set.packages.map {
-                PluginPackageRecord(name: $0.name, version: $0.version, digest: $0.digest)
-            }, created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000))
+                PluginPackageRecord(name: $0.name, version: $0.version, digest: $0.digest, shadow: $0.shadow)
+            }, created: Int64(clamping: wallClockNanoseconds() / 1_000_000_000),
+            author: Self.author(request), message: new.set.message)
         request.propose(
             Command.pluginSet(set, base: new.anyBase ? nil : new.base, caller: request.caller),
             requester: request.requester)
+    }
+
+    /// The authenticated user, cut to the length that a set can hold. The client's own claim is ignored.
+    private static func author(_ request: Request) -> String {
+        var bytes = 0
+        let scalars = (request.user?.name.text ?? request.administrator.user).unicodeScalars.prefix {
+            scalar in
+            bytes += UTF8.width(scalar)
+            return bytes <= PluginState.maximumAuthorBytes
+        }
+        return String(scalars)
     }
 
     func activate(_ request: Request, _ message: UnsafeRawBufferPointer) throws {
@@ -140,11 +156,14 @@ extension Moonraftpb_PluginSet {
         number = set.number
         bindings = set.bindings
         created = set.created
+        author = set.author
+        message = set.message
         packages = set.packages.map { package in
             var entry = Moonraftpb_PluginPackage()
             entry.name = package.name
             entry.version = package.version
             entry.digest = package.digest
+            entry.shadow = package.shadow
             return entry
         }
     }

@@ -1,0 +1,78 @@
+// The plugin commands that work on local files. `moonraft` has their code, and moonctl only passes them on. So users
+// need one program for plugins, and these commands need no Lua or LMDB in moonctl.
+
+import ArgumentParser
+import FoundationEssentials
+import Glibc
+
+/// A command of `moonraft plugin`, which replaces this process. That program reads all words after the command's name.
+protocol LocalPluginCommand: ParsableCommand {
+    var arguments: [String] { get set }
+}
+
+extension LocalPluginCommand {
+    /// Returns only if `moonraft` cannot be started.
+    func run() throws {
+        // The help and the usage errors of `moonraft` then name the program that the user has typed.
+        setenv("MOONCTL_FORWARDED", "1", 1)
+        let words = ["moonraft", "plugin", Self.name] + arguments
+        let pointers = words.map { strdup($0) } + [nil]
+        defer { for pointer in pointers { free(pointer) } }
+        // The program beside this one comes first, because it has the same version.
+        if let own = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") {
+            execv(URL(fileURLWithPath: own).deletingLastPathComponent().path + "/moonraft", pointers)
+        }
+        execvp("moonraft", pointers)
+        let reason = errno == ENOENT ? "it is neither beside moonctl nor on the PATH" : String(cString: strerror(errno))
+        throw CommandError(
+            .error, "plugin \(Self.name) needs the program moonraft: \(reason)",
+            hint: "Install moonraft on this machine. It does not have to run.")
+    }
+}
+
+enum LocalPluginCommands {
+    static let all: [any ParsableCommand.Type] = [
+        New.self, Test.self, Check.self, Replay.self, Scan.self, Digest.self, Types.self,
+    ]
+
+    struct New: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "new", abstract: "Creates a plugin with a test that passes.")
+        @Argument(completion: .directory) var arguments: [String] = []
+    }
+
+    struct Test: LocalPluginCommand {
+        static let configuration = CommandConfiguration(commandName: "test", abstract: "Runs the tests of plugins.")
+        @Argument(completion: .directory) var arguments: [String] = []
+    }
+
+    struct Check: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "check", abstract: "Checks the manifest and the code of plugins.")
+        @Argument(completion: .directory) var arguments: [String] = []
+    }
+
+    struct Replay: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "replay", abstract: "Shows which past requests a policy would have rejected.")
+        @Argument(completion: .file()) var arguments: [String] = []
+    }
+
+    struct Scan: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "scan", abstract: "Shows which keys a policy would reject now.")
+        @Argument(completion: .file()) var arguments: [String] = []
+    }
+
+    struct Digest: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "digest", abstract: "Prints the digests of plugins.")
+        @Argument(completion: .directory) var arguments: [String] = []
+    }
+
+    struct Types: LocalPluginCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "types", abstract: "Prints the types of the plugin API for editors.")
+        @Argument(help: .ignored) var arguments: [String] = []
+    }
+}
