@@ -118,7 +118,10 @@ import Testing
     }
 
     @Test(arguments: [
-        ("[procedures.other]\n", "the manifest has [procedures.other], but init.lua returns no function procedures.other"),
+        (
+            "[procedures.other]\n",
+            "the manifest has [procedures.other], but init.lua returns no function procedures.other"
+        ),
         ("[timers.other]\ncron = \"0 25 * * *\"\n", "\"25\" is no hour from 0 to 23"),
         ("[timers.other]\nevery = \"1ms\"\n", "must be at least 100ms"),
         ("[timers.other]\n", "set either every or cron"),
@@ -133,7 +136,8 @@ import Testing
             "mover", manifest: "hooks = [\"admit_mutate\"]\npriority = 2000\n",
             lua: "return { admit_mutate = function(req) req:op(2):set_key('/elsewhere') end }")
         var request = put("/from/a")
-        guard case .deny(let status) = try chain("[[plugin]]\nname = \"mover\"\n").evaluate(&request, alice).decision else {
+        guard case .deny(let status) = try chain("[[plugin]]\nname = \"mover\"\n").evaluate(&request, alice).decision
+        else {
             Issue.record("the write was moved")
             return
         }

@@ -35,7 +35,9 @@ import Testing
                 == ["2027-10-30 0:30", "2027-10-31 0:30", "2027-11-1 1:30"])
     }
 
-    @Test(arguments: ["", "* * * *", "60 * * * *", "*/0 * * * *", "5-1 * * * *", "1,,2 * * * *", "0 0 30 2 *", "0 0 * * x"])
+    @Test(arguments: [
+        "", "* * * *", "60 * * * *", "*/0 * * * *", "5-1 * * * *", "1,,2 * * * *", "0 0 30 2 *", "0 0 * * x",
+    ])
     func aMalformedCalendarIsAnError(text: String) {
         #expect(throws: CronExpression.Malformed.self) { try CronExpression(text) }
     }
@@ -49,12 +51,15 @@ import Testing
         let schedule = TimerSchedule.interval(1000)
         #expect(schedule.action(after: nil, now: 1500) == .begin(state(1, at: 1500, steps: 0)))
         #expect(schedule.action(after: state(1, at: 1500, steps: 0), now: 1999) == .wait(until: 2000))
-        #expect(schedule.action(after: state(1, at: 1500, steps: 0), now: 9100) == .run(state(2, at: 9100, steps: 1), cursor: nil))
+        #expect(
+            schedule.action(after: state(1, at: 1500, steps: 0), now: 9100)
+                == .run(state(2, at: 9100, steps: 1), cursor: nil))
         #expect(schedule.action(after: state(2, at: 9100, steps: 1), now: 8000) == .wait(until: 10_000))
         #expect(
             schedule.action(after: state(2, at: 9100, steps: 1, cursor: [7]), now: 9200)
                 == .run(state(3, at: 9100, steps: 2), cursor: [7]))
-        #expect(schedule.action(after: state(2, at: 1 << 50, steps: 1), now: 9200) == .begin(state(3, at: 9200, steps: 0)))
+        #expect(
+            schedule.action(after: state(2, at: 1 << 50, steps: 1), now: 9200) == .begin(state(3, at: 9200, steps: 0)))
     }
 
     @Test(arguments: [1, 59, 600, 86_400] as [Int64])

@@ -97,7 +97,8 @@ import Testing
                 if let ticket = entry.ticket { pending.remove(ticket, isApplied: error == nil) }
                 if error == .conflict { conflicts += 1 }
                 guard error == nil else { continue }
-                try #require(entry.result == now.result && entry.additions.writes == now.additions.writes, "\(entry.seed)")
+                try #require(
+                    entry.result == now.result && entry.additions.writes == now.additions.writes, "\(entry.seed)")
                 if entry.additions.reads != now.additions.reads { pipelined += 1 }
             }
         }

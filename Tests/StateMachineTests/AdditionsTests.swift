@@ -40,14 +40,17 @@ extension Machine {
     @Test func onlyTheLastAddedWriteOfAKeyHappens() throws {
         machine.put("k", "0")
         let result = machine.apply(put("a")) {
-            $0.writes = [added("k", nil), added("k", "1"), added("k", "2"), added("x1", "1"), added("x", nil, end: "y")]
+            $0.writes = [
+                added("k", nil), added("k", "1"), added("k", "2"), added("x1", "1"), added("x", nil, end: "y"),
+            ]
         }
         #expect(try machine.pairs("k", "z") == "[k=2(c2 m3 v2)]")
         #expect(result.events?.events.count == 2)
     }
 
     @Test func aTiedWriteRunsOnlyWithItsOperation() throws {
-        let inner = Txn([Compare("none", "", Outcome.greater, .version(0))], then: [.put(Put("x"))], else: [.get(Get("x"))])
+        let inner = Txn(
+            [Compare("none", "", Outcome.greater, .version(0))], then: [.put(Put("x"))], else: [.get(Get("x"))])
         let txn = Command.encode(kind: .txn, body: Txn(then: [.txn(inner)], else: [.put(Put("y"))]).message)
         machine.apply(txn) { additions in
             additions.writes = ["success.0.success.0", "success.0.failure.0", "failure.0", "no.such.path", ""].map {
@@ -112,7 +115,9 @@ extension Machine {
 
     @Test func aSharedLeaseIsGrantedOnceAndObeysNoClient() throws {
         for (key, seconds) in [("a", Int64(10)), ("b", 9)] {
-            machine.apply(put(key, lease: 9)) { $0.leases = [SharedLease(id: 9, ttlSeconds: seconds, lifetimeSeconds: 8)] }
+            machine.apply(put(key, lease: 9)) {
+                $0.leases = [SharedLease(id: 9, ttlSeconds: seconds, lifetimeSeconds: 8)]
+            }
         }
         let next = try machine.restarted()
         next.state.promote(now: next.now, extendMilliseconds: 0)

@@ -30,7 +30,8 @@ struct Moonctl: AsyncParsableCommand {
             """,
         subcommands: [
             AlarmCommands.self, AuthCommands.self, CallCommand.self, CompactionCommand.self, ContextCommands.self,
-            DefragCommand.self, DelCommand.self, ElectCommand.self, EndpointCommands.self, GetCommand.self, LeaseCommands.self,
+            DefragCommand.self, DelCommand.self, ElectCommand.self, EndpointCommands.self, GetCommand.self,
+            LeaseCommands.self,
             LockCommand.self, MemberCommands.self, MigrateCommand.self, MoveLeaderCommand.self, PluginCommands.self,
             PutCommand.self, RoleCommands.self, SnapshotCommands.self, TopCommand.self, TxnCommand.self,
             UserCommands.self, VersionCommand.self, WatchCommand.self,

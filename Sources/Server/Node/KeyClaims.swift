@@ -36,7 +36,9 @@ package struct ClaimTable: Sendable {
         claims.removeAll { $0.expiry <= now }
         guard contention.isLost else {
             let before = claims.count
-            claims.removeAll { $0.proposer == contention.proposer && contention.ranges.contains(where: $0.keys.overlaps) }
+            claims.removeAll {
+                $0.proposer == contention.proposer && contention.ranges.contains(where: $0.keys.overlaps)
+            }
             return claims.count < before
         }
         for keys in contention.ranges {
@@ -60,7 +62,8 @@ package struct ClaimTable: Sendable {
     /// - Parameter seniority: only claims of earlier entries count. So the oldest request never waits.
     package func blockedUntil(_ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, now: UInt64) -> UInt64? {
         claims.lazy.filter {
-            $0.proposer != proposer && $0.index < seniority && $0.expiry > now && writes.contains(where: $0.keys.overlaps)
+            $0.proposer != proposer && $0.index < seniority && $0.expiry > now
+                && writes.contains(where: $0.keys.overlaps)
         }.map(\.expiry).max()
     }
 }
@@ -91,7 +94,8 @@ package final class KeyClaims: Sendable {
         _ writes: [KeyInterval], by proposer: UInt64, seniority: UInt64, wakeUp: @escaping @Sendable () -> Void
     ) -> UInt64? {
         state.withLock { state in
-            let expiry = state.table.blockedUntil(writes, by: proposer, seniority: seniority, now: monotonicNanoseconds())
+            let expiry = state.table.blockedUntil(
+                writes, by: proposer, seniority: seniority, now: monotonicNanoseconds())
             if expiry != nil { state.wakeUps[proposer] = wakeUp }
             return expiry
         }

@@ -13,7 +13,9 @@ package struct CronExpression: Sendable, Equatable {
         "@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *",
         "@yearly": "0 0 1 1 *",
     ]
-    private static let monthNames = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"]
+    private static let monthNames = [
+        "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+    ]
     private static let dayNames = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]
     private static let longestMonths = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
     private static let day: Int64 = 86_400
@@ -30,7 +32,9 @@ package struct CronExpression: Sendable, Equatable {
         let weekdays = try Self.bits(fields[4], "day of the week", 0...7, names: Self.dayNames)
         (self.days, self.months, self.weekdays) = (days, months, weekdays | weekdays >> 7)
         matchesEitherDay = !fields[2].hasPrefix("*") && !fields[4].hasPrefix("*")
-        let exists = (1...12).contains { months >> $0 & 1 == 1 && days.trailingZeroBitCount <= Self.longestMonths[$0 - 1] }
+        let exists = (1...12).contains {
+            months >> $0 & 1 == 1 && days.trailingZeroBitCount <= Self.longestMonths[$0 - 1]
+        }
         guard exists || matchesEitherDay else { throw Malformed(message: "none of these months has such a day") }
     }
 

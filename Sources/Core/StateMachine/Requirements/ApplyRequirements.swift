@@ -89,7 +89,8 @@ extension StateMachine {
         }
         if condition.kind == .leaseAtMost {
             return writes.leases(in: store, key, rangeEnd).allSatisfy { id in
-                (sharedLease(id)?.lifetimeSeconds ?? lessor.lease(id)?.ttlSeconds).map { $0 <= condition.limit } ?? false
+                (sharedLease(id)?.lifetimeSeconds ?? lessor.lease(id)?.ttlSeconds).map { $0 <= condition.limit }
+                    ?? false
             }
         }
         let (before, after) = writes.totals(in: store, key, rangeEnd)

@@ -12,7 +12,9 @@ struct HookRequirement: Equatable {
     var operation: OperationPosition?
 
     /// Approximate size in a log entry.
-    var bytes: Int { alternatives.reduce(operation == nil ? 8 : 32) { $0 + $1.key.count + $1.rangeEnd.count + $1.operand.count + 32 } }
+    var bytes: Int {
+        alternatives.reduce(operation == nil ? 8 : 32) { $0 + $1.key.count + $1.rangeEnd.count + $1.operand.count + 32 }
+    }
 }
 
 /// `req:require` and `op:require`. Reads the table of a requirement.

@@ -73,7 +73,8 @@ enum StoreFunctions {
         } catch {
             switch error {
             case .needsAppliedState: moonraft_vm_stop(call.vm)
-            case .tooManyReads: throw context.scope.refuse("it reads more than \(Additions.maximumReads) keys and ranges")
+            case .tooManyReads:
+                throw context.scope.refuse("it reads more than \(Additions.maximumReads) keys and ranges")
             case .rangeTooWide: throw HostError("the range has more than \(maximumCount) keys")
             case .compareTooWide:
                 throw HostError("an added write depends on a compare of more than \(maximumRangeKeys) keys")

@@ -11,7 +11,9 @@ enum WriteFunctions {
 
     static func add(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
         let scope = context.scope
-        guard scope.request.writesKeys else { throw HostError("writes can only be added to a request that writes keys") }
+        guard scope.request.writesKeys else {
+            throw HostError("writes can only be added to a request that writes keys")
+        }
         let isTied = function == .opPut || function == .opDelete
         let first = isTied ? 1 : 0
         let isPut = function == .kvPut || function == .opPut

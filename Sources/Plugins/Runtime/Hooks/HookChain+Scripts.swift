@@ -72,7 +72,8 @@ extension HookChain {
         guard let discarded = discardedOps?.count(where: { $0.author != nil }), plugin.mode != .enforce else {
             return nil
         }
-        let text = "\(script.function) would make \(discarded) writes, but the plugin is in mode \(plugin.mode.rawValue)"
+        let text =
+            "\(script.function) would make \(discarded) writes, but the plugin is in mode \(plugin.mode.rawValue)"
         if script.hook == .procedure {
             // A client that does not read warnings would believe that the call had taken effect.
             return RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(text)")

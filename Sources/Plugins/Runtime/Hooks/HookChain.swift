@@ -256,7 +256,9 @@ package final class HookChain {
     /// - Parameter isShown: whether the scope has the request. An earlier plugin may have changed the operations there,
     ///   and the changed ones count.
     func isAsked(_ link: Link, _ request: PluginRequest, _ identity: PluginIdentity, isShown: Bool) -> Bool {
-        if let script = scope.script { return link.plugin.hooks.contains(script.hook) && link.plugin.manifest.declares(script) }
+        if let script = scope.script {
+            return link.plugin.hooks.contains(script.hook) && link.plugin.manifest.declares(script)
+        }
         return !link.rpcs.isDisjoint(with: isShown ? scope.request.kinds : request.kinds)
             && (!link.plugin.looksAtRequests
                 || link.plugin.matches(

@@ -138,7 +138,9 @@ struct LuaVocabulary {
     }
 
     private static func needs(_ capability: PluginCapability, _ name: String) -> String {
-        if capability == .kvWrite { return "\(name) needs writes in plugin.toml: the prefixes that the plugin may write" }
+        if capability == .kvWrite {
+            return "\(name) needs writes in plugin.toml: the prefixes that the plugin may write"
+        }
         return "\(name) needs the capability \"\(capability.rawValue)\"; add it to capabilities in plugin.toml"
     }
 

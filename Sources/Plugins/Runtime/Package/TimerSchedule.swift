@@ -33,7 +33,8 @@ package enum TimerSchedule: Sendable {
                 throw reader.error("cron", error.message)
             }
         default:
-            throw ConfigurationError(location: reader.table.location, message: "\(reader.path): set either every or cron")
+            throw ConfigurationError(
+                location: reader.table.location, message: "\(reader.path): set either every or cron")
         }
     }
 

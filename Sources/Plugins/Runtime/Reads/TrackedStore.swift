@@ -71,7 +71,8 @@ struct TrackedStore {
             pair.isPending = true
             overlay.put(pair)
         }
-        let page = try overlay.read(from: key, limit: limit, maximumBytes: maximumBytes) { from, limit throws(Failure) in
+        let page = try overlay.read(from: key, limit: limit, maximumBytes: maximumBytes) {
+            from, limit throws(Failure) in
             try pinned { store.range(from, end, limit: limit, maximumBytes: maximumBytes, keysOnly: keysOnly) }
         }
         // Keys behind the last one that the script has got may change.
@@ -180,7 +181,8 @@ extension PluginOp {
     fileprivate func holds(for pair: PluginKeyValue) -> Bool {
         let found: Int64
         switch target {
-        case .value: return result.holds(isEqual: pair.value == value, isLess: pair.value.lexicographicallyPrecedes(value))
+        case .value:
+            return result.holds(isEqual: pair.value == value, isLess: pair.value.lexicographicallyPrecedes(value))
         case .version: found = pair.version
         case .create: found = pair.createRevision
         case .mod: found = pair.modRevision

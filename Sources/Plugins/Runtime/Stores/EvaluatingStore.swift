@@ -49,7 +49,8 @@ package class EvaluatingStore: PolicyStoreView {
         withCommand(for: request, requirements) { command in
             encoded.withUnsafeBytes { encoded in
                 command.body.withUnsafeBytes { body in
-                    guard let verdict = try? machine.evaluate(encoded, of: command.kind, body, adding: command.additions)
+                    guard
+                        let verdict = try? machine.evaluate(encoded, of: command.kind, body, adding: command.additions)
                     else { preconditionFailure("requirements that a hook made are malformed") }
                     return verdict.unmet
                 }

@@ -215,7 +215,8 @@ final class PluginUnderTest {
     func runTimer(_ name: String) throws(HostError) -> LuaValue {
         var cursor: [UInt8]?
         for step in 1...Int64(ScriptCall.maximumSteps) {
-            let script = ScriptCall(timer: name, of: set.plugins[0].id, startedAt: clock.now, step: step, cursor: cursor)
+            let script = ScriptCall(
+                timer: name, of: set.plugins[0].id, startedAt: clock.now, step: step, cursor: cursor)
             guard set.has(script) else { throw HostError("the manifest declares no timer \(name)") }
             let (fields, result) = execute(script.request, script.timerIdentity, script)
             guard let result else { return .table(fields + [("steps", .integer(step))]) }

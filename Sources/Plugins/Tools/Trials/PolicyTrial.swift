@@ -154,7 +154,9 @@ package final class PolicyTrial {
             if recorded.hidesValues && request.rpc == .call { chain.scope.hasReadHiddenValue = true }
         } else {
             // The admission hooks see the script of another plugin as a transaction of its writes.
-            if request.rpc == .call || request.rpc == .timer { (request.rpc, request.ops) = (.txn, Array(request.added)) }
+            if request.rpc == .call || request.rpc == .timer {
+                (request.rpc, request.ops) = (.txn, Array(request.added))
+            }
             // This policy adds its own writes again.
             request.ops.removeAll { $0.author.map { ids.contains($0.id) } ?? false }
         }

@@ -29,7 +29,7 @@ package struct RecordedRequest: Sendable {
 extension RecordedRequest {
     /// Reads a line of an audit file. Returns nil for records that no policy evaluates.
     init?(audit record: JSONValue, place: String) {
-        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name), 
+        guard let name = record["rpc"]?.string, let rpc = RPCKind(name: name),
             RPCSet.authorizable.contains(rpc) || rpc == .timer
         else { return nil }
         var request = PluginRequest(rpc: rpc)

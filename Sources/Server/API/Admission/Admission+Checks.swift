@@ -100,7 +100,9 @@ extension Admission {
 
     private func beginEvaluation(_ message: UnsafeRawBufferPointer) -> Decision {
         evaluation = nil
-        guard let gate = path.gate, script != nil || gate.selects(method), let kind = method.pluginKind else { return .allow }
+        guard let gate = path.gate, script != nil || gate.selects(method), let kind = method.pluginKind else {
+            return .allow
+        }
         let claimed =
             identity ?? request.user.map { .known(gate.identity(of: $0, call)) } ?? client?.identity
             ?? gate.identity(call)

@@ -76,7 +76,8 @@ final class Admission {
         }
     }
 
-    private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion) {
+    private func finish(_ rejection: RPCStatus?, _ message: UnsafeRawBufferPointer, _ completion: @escaping Completion)
+    {
         request.hasReadIndex = state.readIndex == .applied
         if let attempts, let additions = evaluation?.additions {
             additions.retry = (attempts, retry(message.array, completion))

@@ -69,7 +69,9 @@ final class HookEvaluation {
         chain.beginRequest(
             hasReadIndex: hasReadIndex, pending: attempts?.needsAppliedState == true ? nil : gate.conflicts.pending,
             earlier: attempts?.sideEffects)
-        if leases != nil || method == .call || chain.skipCachedHooks(request, identity) { startedAt = monotonicNanoseconds() }
+        if leases != nil || method == .call || chain.skipCachedHooks(request, identity) {
+            startedAt = monotonicNanoseconds()
+        }
     }
 
     func authorize() -> Decision { run { chain.authorize(request, identity) } }
@@ -179,7 +181,9 @@ final class HookEvaluation {
         let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last
         let plugin = draft.writes.last?.author ?? reads?.plugins.last ?? changer?.plugin.id ?? ""
         let proposed = ProposedAdditions(draft, plugin: plugin, readers: reads?.plugins ?? [])
-        let (size, limit) = (proposed.encoded.count + (changedMessage?.count ?? messageBytes), gate.context.options.maxRequestBytes)
+        let (size, limit) = (
+            proposed.encoded.count + (changedMessage?.count ?? messageBytes), gate.context.options.maxRequestBytes
+        )
         guard size <= limit else {
             let text = "with what it has read and added, the request has more than \(limit) bytes"
             return .deny(RPCStatus(.invalidArgument, "plugin \(plugin): \(text)"))

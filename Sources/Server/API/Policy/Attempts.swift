@@ -43,7 +43,8 @@ final class Attempts {
     }
 
     var timeout: RPCStatus {
-        RPCStatus(.aborted, "plugin \(reader): the keys that it reads kept changing until the deadline; nothing is written")
+        RPCStatus(
+            .aborted, "plugin \(reader): the keys that it reads kept changing until the deadline; nothing is written")
     }
 }
 

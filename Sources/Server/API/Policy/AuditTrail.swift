@@ -34,7 +34,8 @@ final class AuditTrail {
     /// - Parameter admittedAt: when the hooks finished, in monotonic nanoseconds.
     init(
         _ outbox: AuditOutbox, _ record: AuditRecord, admittedAt: UInt64, _ requirements: RequestRequirements? = nil,
-        _ additions: ProposedAdditions? = nil, isWanted: Bool = true, isRecorded: Bool = true, fate: Disposition = .written
+        _ additions: ProposedAdditions? = nil, isWanted: Bool = true, isRecorded: Bool = true,
+        fate: Disposition = .written
     ) {
         self.outbox = outbox
         self.record = record
@@ -82,7 +83,8 @@ final class AuditTrail {
     func failed(with error: NodeError) -> RPCStatus {
         record.isOutcomeUnknown = [.timedOut, .timedOutByLeaderFailure, .leaderChanged, .stopped].contains(error)
         if error == .notCapable, let plugin = additions?.plugin {
-            let text = "a member has not said yet that it can apply the writes of plugins; start and upgrade all members"
+            let text =
+                "a member has not said yet that it can apply the writes of plugins; start and upgrade all members"
             return RPCStatus(.failedPrecondition, "plugin \(plugin): \(text)")
         }
         guard error == .notCapable, let requirements else { return RPCStatus(error) }

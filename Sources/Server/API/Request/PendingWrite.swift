@@ -49,7 +49,8 @@ final class PendingWrite: ResponseWaiter, @unchecked Sendable {
                 request.reject(denial ?? RPCStatus(error), at: position, about: description())
             } else {
                 request.respond(
-                    revision: showsRevision ? result.revision : 0, term: term, body: request.trail?.response ?? result.body,
+                    revision: showsRevision ? result.revision : 0, term: term,
+                    body: request.trail?.response ?? result.body,
                     at: position, about: description(result.events))
             }
         case .rejected(.notCapable) where Command.kind(of: entry) == .pluginSet: request.pushForOlderMembers(entry)

@@ -49,7 +49,8 @@ enum ProcedureService {
             for operation in operations {
                 if case .txn(let nested) = operation { try rejectCalls(in: nested) }
                 if case .put(let put) = operation, ScriptCall.isCall(put.key) {
-                    throw RPCStatus(.invalidArgument, "moonraft: a procedure is called with a put, not in a transaction")
+                    throw RPCStatus(
+                        .invalidArgument, "moonraft: a procedure is called with a put, not in a transaction")
                 }
             }
         }
