@@ -31,6 +31,8 @@ package final class PolicyEngine: Sendable {
     package let loadFailure = Atomic(LoadFailure.none)
     /// Requests that were evaluated again because the cluster changed its plugins.
     package let evaluatedAgain = Atomic<UInt64>(0)
+    /// Entries of this member that had no effect, because keys had changed since a script read them.
+    package let conflicts = Atomic<UInt64>(0)
     /// The number of event loops that have a ``PolicyGate``.
     package let gateCount = Atomic(0)
     /// VMs of the current set that their event loops have not taken yet.
@@ -236,7 +238,7 @@ package final class PolicyEngine: Sendable {
             statistics.stallSeconds = thread.watchdog.stall == nil ? 0 : Double(thread.watchdog.busyNanoseconds) / 1e9
             return PolicyMetrics.text(
                 holder.current, statistics, required: required.load(ordering: .relaxed),
-                evaluatedAgain: evaluatedAgain.load(ordering: .relaxed))
+                evaluatedAgain: evaluatedAgain.load(ordering: .relaxed), conflicts: conflicts.load(ordering: .relaxed))
         }
     }
 }

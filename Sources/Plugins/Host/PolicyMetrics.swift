@@ -7,7 +7,7 @@ import MoonraftPluginRuntime
 enum PolicyMetrics {
     /// - Parameter required: the activation of the cluster's plugins that this member needs.
     static func text(
-        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64
+        _ set: PluginSet, _ thread: PluginThreadStatistics, required: UInt64, evaluatedAgain: UInt64, conflicts: UInt64
     ) -> String {
         var out = Exposition()
         if set.isEmpty && required == 0 { return "" }
@@ -21,6 +21,9 @@ enum PolicyMetrics {
         out.single(
             "moonraft_plugin_judged_again_total", .counter,
             "Requests that were evaluated again because the cluster changed its plugins.", Double(evaluatedAgain))
+        out.single(
+            "moonraft_plugin_conflicts_total", .counter,
+            "Requests that were evaluated again because keys had changed since a script read them.", Double(conflicts))
         for family in set.metricFamilies() { append(family, to: &out) }
         for family in set.hostMetricFamilies() { append(family, to: &out) }
         out.single(

@@ -48,12 +48,18 @@ package enum PluginReports {
         let bytes = package.files.reduce(0) { $0 + $1.bytes.count }
         var lines = [
             "\(manifest.name) \(manifest.version): ok",
-            "  hooks         \(manifest.hooks.hooks.map(\.name).joined(separator: ", "))",
+            "  hooks         \(list(manifest.hooks.subtracting(.scripts).hooks.map(\.name)))",
             "  capabilities  \(list(manifest.capabilities.map(\.rawValue).sorted()))",
             "  config        \(list(manifest.config.map(\.name)))",
             "  files         \(package.files.count), \(SettingText.text(size: bytes))",
             "  digest        \(package.digest)",
         ]
+        if !manifest.writes.isEmpty {
+            lines.append("  writes        \(list(manifest.writes.map { HookScope.shown($0).quotedForJSON }))")
+        }
+        lines += manifest.scriptDescriptions.map {
+            "  \($0.kind)\(String(repeating: " ", count: 14 - $0.kind.count))\($0.text)"
+        }
         lines += PluginLint.warnings(package, manifest).map { "  warning       \($0), which plugins do not have" }
         if !needs.isEmpty { lines.append("  not run       init: it needs config \(needs.joined(separator: ", "))") }
         if let rejection { lines.append("  not loaded    init rejects the default configuration: \(rejection)") }

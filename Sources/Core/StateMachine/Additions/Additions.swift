@@ -70,6 +70,14 @@ package struct Additions: Equatable, Sendable {
     }
 }
 
+/// The additions of the command that is being applied.
+struct OpenAdditions {
+    /// The writes that run.
+    let writes: [AddedWrite]
+    let leases: [SharedLease]
+    let now: LeaseTime
+}
+
 /// A put or a delete that a plugin adds to a command.
 package struct AddedWrite: Equatable, Sendable {
     /// The id of the plugin's binding.

@@ -4,14 +4,6 @@
 import MoonraftKVCodec
 import MoonraftMVCC
 
-/// The additions of the command that is being applied.
-struct OpenAdditions {
-    /// The writes that run.
-    let writes: [AddedWrite]
-    let leases: [SharedLease]
-    let now: LeaseTime
-}
-
 extension StateMachine {
     func applyWithAdditions(_ command: Command.Parts, _ requester: AuthorizedUser?, _ now: LeaseTime)
         throws(ApplyError) -> ApplyResult

@@ -48,6 +48,8 @@ package struct PluginManifest: Sendable {
     package let tracksReads: Bool
     package let procedures: [String]
     package let timers: [String: TimerSchedule]
+    /// One line for each procedure and timer, with its `help`.
+    package let scriptDescriptions: [(kind: String, text: String)]
 
     /// The maximum number of procedures, and of timers.
     static let maximumScripts = 64
@@ -93,6 +95,7 @@ package struct PluginManifest: Sendable {
         for name in procedures { try reader.table("procedures")?.table(name)?.allow(["help"]) }
         _ = try Self.scriptNames(reader, "timers")
         timers = try TimerSchedule.all(in: try reader.table("timers"))
+        scriptDescriptions = try Self.descriptions(reader, "procedure") + Self.descriptions(reader, "timer")
         hooks = try Self.hooks(reader, besides: [procedures.isEmpty ? [] : .procedure, timers.isEmpty ? [] : .timer])
         writes = try reader.strings("writes")?.map { Array($0.text.utf8) } ?? []
         let listed = try Self.capabilities(reader)
@@ -136,6 +139,15 @@ package struct PluginManifest: Sendable {
         for name in table.table.keys where !PluginName.isValid(name) { throw table.error(name, PluginName.rule) }
         guard table.table.keys.count <= maximumScripts else { throw reader.error(key, "more than \(maximumScripts)") }
         return Array(table.table.keys)
+    }
+
+    private static func descriptions(_ reader: TOMLReader, _ kind: String) throws(ConfigurationError)
+        -> [(kind: String, text: String)]
+    {
+        guard let scripts = try reader.table(kind + "s") else { return [] }
+        return try scripts.table.keys.map { name throws(ConfigurationError) in
+            (kind, try scripts.table(name)?.string("help").map { "\(name): \($0)" } ?? name)
+        }
     }
 
     /// Whether it has the procedure or timer.

@@ -5,6 +5,7 @@ extension PluginTemplate {
         switch self {
         case .validate: Self.validateParts
         case .mutate: Self.mutateParts
+        case .procedure: Self.procedureParts
         }
     }
 
@@ -102,4 +103,50 @@ extension PluginTemplate {
             end)
             """,
         configuration: "default_value = \"[]\"")
+
+    private static let procedureParts = Parts(
+        summary: "Counts atomically.",
+        manifest: """
+            hooks = ["init"]
+            capabilities = ["kv.read"]
+            writes = ["/example/"]             # the prefixes that it may write
+
+            [procedures.add]
+            help = "Adds 1 to the counter `name`, and returns the sum."
+
+            [config.limit]
+            type = "integer"
+            default = 1000
+            """,
+        code: """
+            ---@type moonraft.hooks
+            local M = { procedures = {} }
+            local limit
+
+            function M.init(conf)
+              limit = conf.limit
+            end
+
+            -- If another write changes the key before this one commits, the member runs the function again.
+            function M.procedures.add(args)
+              if type(args.name) ~= "string" then return nil, "name must be a string" end
+              local key = "/example/" .. args.name
+              local old = kv.get(key)
+              local sum = (old and tonumber(old.value) or 0) + 1
+              if sum > limit then return nil, "the counter is at its limit", "resource_exhausted" end
+              kv.put(key, sum)
+              return sum
+            end
+
+            return M
+            """,
+        tests: """
+            test("counts up to the limit", function(t)
+              local p = t.plugin{ config = { limit = 2 }, kv = { ["/example/a"] = "1" } }
+              t.equal(p:call("add", { name = "a" }).result, 2)
+              t.denied(p:call("add", { name = "a" }), "resource_exhausted")
+              t.equal(p:kv_get("/example/a"), "2")
+            end)
+            """,
+        configuration: "limit = 50")
 }

@@ -7,7 +7,7 @@ import MoonraftPluginSinks
 ///
 /// To add one, add a case and its ``Parts`` in PluginTemplate+Parts.swift. PluginTemplateTests checks and tests every case.
 package enum PluginTemplate: String, CaseIterable, Sendable {
-    case validate, mutate
+    case validate, mutate, procedure
 
     /// What differs between templates.
     struct Parts {

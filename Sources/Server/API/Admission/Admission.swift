@@ -97,6 +97,9 @@ final class Admission {
         request.trail = nil
         let next = Admission(request, method, [.retry] + state.checks.drop { $0 == .retry }, for: client)
         (next.identity, next.script, next.attempts) = (identity, script, attempts)
-        return { message.withUnsafeBytes { next.run($0, then: completion) } }
+        return {
+            next.path.gate?.engine.conflicts.add(1, ordering: .relaxed)
+            message.withUnsafeBytes { next.run($0, then: completion) }
+        }
     }
 }

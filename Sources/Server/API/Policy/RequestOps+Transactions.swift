@@ -107,13 +107,12 @@ extension RequestOps {
         }
         switch method {
         case .put:
-            let original = try PutRequestView(message)
             writer.data(1, op.key)
             writer.data(2, op.value)
             writer.int64(3, op.lease)
-            writer.bool(4, original.prevKV)
-            writer.bool(5, original.ignoreValue)
-            writer.bool(6, original.ignoreLease)
+            writer.bool(4, op.previousKV)
+            writer.bool(5, op.ignoreValue)
+            writer.bool(6, op.ignoreLease)
         case .deleteRange:
             writer.data(1, op.key)
             writer.data(2, op.rangeEnd)
