@@ -217,14 +217,16 @@ import Testing
         let thread = PluginThreadStatistics(
             auditDropped: 6, auditGaps: 7, auditRejections: 8, droppedEvents: 9, feeds: [feed])
         let set = PluginSet(environment: PluginEnvironment(configurationDirectory: "/", sinkDirectory: "/"))
-        #expect(PolicyMetrics.text(set, thread, required: 0, evaluatedAgain: 0).isEmpty)
+        #expect(PolicyMetrics.text(set, thread, required: 0, evaluatedAgain: 0, conflicts: 0).isEmpty)
         let expected: [String: Double?] = [
             #"event_lag_revisions{plugin="f"}"#: 1, #"event_lag_seconds{plugin="f"}"#: 2.5,
             #"event_retries_total{plugin="f"}"#: 3, #"event_skipped_total{plugin="f"}"#: 4,
             #"event_gaps_total{plugin="f"}"#: 5, "audit_dropped_total": 6, "audit_gaps_total": 7,
             "audit_refusals_total": 8, "events_dropped_total": 9, "judged_again_total": 10, "set": 0, "set_loaded": 0,
+            "conflicts_total": 11,
         ]
-        let found = samples(of: Array(PolicyMetrics.text(set, thread, required: 1, evaluatedAgain: 10).utf8))
+        let found = samples(
+            of: Array(PolicyMetrics.text(set, thread, required: 1, evaluatedAgain: 10, conflicts: 11).utf8))
         for (name, value) in expected { #expect(found["moonraft_plugin_" + name] == value, "\(name)") }
     }
 

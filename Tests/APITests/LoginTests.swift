@@ -130,7 +130,7 @@ import Testing
         }
         let keyed: Set<MoonraftAPI.Method> = [
             .range, .rangeStream, .put, .deleteRange, .txn, .watch, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive,
-            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign,
+            .leaseLeases, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .call,
         ]
         #expect(Set(MoonraftAPI.Method.allCases.filter(\.usesKeys)) == keyed)
     }

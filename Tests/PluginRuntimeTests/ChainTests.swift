@@ -355,8 +355,8 @@ import Testing
         let fixture = try PluginFixture()
         let authz = try fixture.loop(hook: "authz", body: "")
         let unseen = RPCKind.allCases.filter { authz.set.selects($0).isEmpty }.map { "\($0.name)" }
-        #expect(unseen.filter { !$0.hasPrefix("plugin_") } == ["authenticate", "import", "summary"])
-        #expect(unseen.count == 12)
+        #expect(unseen.filter { !$0.hasPrefix("plugin_") } == ["authenticate", "timer", "import", "summary"])
+        #expect(unseen.count == 13)
         let admit = try fixture.loop(hook: "admit_validate", body: "")
         #expect(RPCKind.allCases.filter { !admit.set.selects($0).isEmpty } == [.put, .deleteRange, .txn, .leaseRevoke])
         #expect(

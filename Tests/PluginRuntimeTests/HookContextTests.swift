@@ -92,6 +92,8 @@ import Testing
     private final class DistantStore: PluginStoreView {
         let store = FakeStore()
         var revision: Int64 { store.revision }
+        var pinnedRevision: Int64 = 0
+        var compactRevision: Int64 { store.compactRevision }
         func get(_ key: [UInt8]) -> PluginKeyValue? { store.get(key) }
         func range(
             _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool

@@ -84,7 +84,8 @@ import Testing
             put delete_range compact lease_grant lease_revoke alarm defragment move_leader member_add member_remove \
             member_update member_promote auth_enable auth_disable user_add user_delete user_change_password \
             user_grant_role user_revoke_role role_add role_delete role_grant_permission role_revoke_permission \
-            import plugin_upload plugin_push plugin_activate plugin_rollback plugin_deactivate plugin_reload plugin_switch
+            call timer import plugin_upload plugin_push plugin_activate plugin_rollback plugin_deactivate plugin_reload \
+            plugin_switch
             """
         let found = RPCKind.allCases.filter { PluginRequest(rpc: $0).isWrite }.map { "\($0.name)" }
         #expect(found.joined(separator: " ") == writing)

@@ -53,6 +53,8 @@ import Testing
             eq(select('#', regex.match(('(a)'):rep(128), ('a'):rep(128))), 128)
             eq(problem(('(a)'):rep(129)), 'the pattern captures more than 128 groups')
             problem(('(?:'):rep(65) .. (')'):rep(65)) problem('\xff', 'u') problem('(*UTF)a') problem([[\C]], 'u')
+            eq(problem('x(*atomic:a)'), 'groups of the form (*name:...) are not supported')
+            assert(regex.test([[\(*a]], 'a') and regex.test('[(*a]', 'a'))
             fails('bad regex: missing closing', regex.test, '(a', 'a')
             fails('the flags are', regex.compile, 'a', 'g')
             fails('not UTF-8', regex.test, 'a', 'a\xff', 'u') eq(regex.test('a', 'a\xff'), true)

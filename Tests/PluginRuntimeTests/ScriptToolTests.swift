@@ -76,6 +76,20 @@ import Testing
         #expect(report.succeeded, "\(report.text)")
     }
 
+    @Test func aKeyAndTheKeysThatAreAddedToItGetOneLease() throws {
+        var (request, pool, lastID) = (put("/from/a"), LeasePool(), Int64(0))
+        request.ops[0].ttl = 60
+        _ = try chain("").evaluate(&request, alice)
+        _ = pool.lease(for: 60, keys: LeasePool.maximumKeys - 1, now: 0) { 7 }
+        _ = request.additions(reads: nil, requirements: nil) {
+            pool.lease(for: $0, keys: $1, now: 0) {
+                lastID += 1
+                return lastID
+            }
+        }
+        #expect(request.ops.map(\.lease) == [1, 1])
+    }
+
     @Test func thePackageHasNoLintError() throws {
         let package = try PluginPackage(directory: fixture.root + "/plugins/p")
         #expect(PluginLint.errors(package, try PluginManifest(package)).map(\.message) == [])
@@ -84,14 +98,14 @@ import Testing
     @Test func modeWarnAddsNothingAndSaysSo() throws {
         let chain = try chain("mode = \"warn\"\n")
         var request = put("/from/a")
-        #expect(chain.evaluate(&request, alice).decision == .allow(warnings: ["p: would add 1 writes"]))
+        #expect(chain.evaluate(&request, alice).decision == .allow(warnings: ["p: would add 1 write"]))
         #expect(request == put("/from/a") && chain.reads == nil)
         request = add.request
         guard case .deny(let status) = chain.evaluate(&request, alice, script: add).decision else {
             Issue.record("a call has succeeded without its writes")
             return
         }
-        #expect(status.message == "plugin p: add would make 1 writes, but the plugin is in mode warn")
+        #expect(status.message == "plugin p: add would make 1 write, but the plugin is in mode warn")
     }
 
     @Test(arguments: [("", 0), ("sum = tonumber", 1), ("+ args.by", 1), ("ttl = 60", 1)])

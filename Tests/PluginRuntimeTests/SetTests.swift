@@ -149,7 +149,7 @@ import Testing
             let definition = function.definition
             #expect(text.contains(definition.name), "\(definition.module).\(definition.name)")
         }
-        for hook in PluginHook.allCases { #expect(text.contains("`\(hook.name)(")) }
+        for hook in PluginHook.ofEntryTable { #expect(text.contains("`\(hook.name)(")) }
     }
 
     @Test(arguments: ["auth", "key-validation", "json-schema", "audit-log", "change-feed", "metrics"])

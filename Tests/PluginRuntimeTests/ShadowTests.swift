@@ -58,7 +58,9 @@ import Testing
             #expect(request.ops[0].value == Array("v1".utf8))
             #expect(differences(chain, .admitMutate) == count)
         }
-        #expect(reasons(fixture) == ["live makes other changes, next makes other changes"])
+        #expect(
+            reasons(fixture) == [#"live has put "/b" of 2 bytes, next has put "/b" of 2 bytes, but with other content"#]
+        )
     }
 
     /// A new version can have more hooks or fewer.

@@ -66,7 +66,7 @@ import Testing
         let (decision, result) = chain.run(call, &request, alice)
         if decision == .wait(for: .appliedState) { return nil }
         try #require(decision.isAllowed, "\(decision) \(fixture.log.all)")
-        let additions = request.additions(reads: chain.reads, requirements: nil) { _ in fatalError("no lifetime") }
+        let additions = request.additions(reads: chain.reads, requirements: nil) { _, _ in fatalError("no lifetime") }
         return Entry(
             seed: seed, result: result, additions: try #require(additions),
             ticket: chain.reads.flatMap { pending?.add(request.ops, after: $0) })

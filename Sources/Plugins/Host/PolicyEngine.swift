@@ -206,9 +206,27 @@ package final class PolicyEngine: Sendable {
                 + "\"version\":\(plugin.version.quotedForJSON),"
                 + "\"digest\":\"\(plugin.package.digest)\",\"mode\":\"\(plugin.mode.rawValue)\","
                 + "\"hooks\":[\(hooks)],\"calls\":\(calls),\"denies\":\(denies),"
-                + "\"errors\":\(errors)\(shadow ?? "")}"
+                + "\"errors\":\(errors)\(shadow ?? "")\(scriptsJSON(plugin))}"
         }
         return "[\(rows.joined(separator: ","))]"
+    }
+
+    /// The field `scripts` of a plugin that has procedures or timers.
+    private func scriptsJSON(_ plugin: LoadedPlugin) -> String {
+        func row(_ kind: String, _ name: String, times: [(String, Int64?)] = []) -> String {
+            var fields = [("kind", kind), ("name", name), ("help", plugin.manifest.help["\(kind)s.\(name)"] ?? "")]
+            for case (let field, let time?) in times {
+                fields.append((field, Timestamp.rfc3339(Double(time) / 1000) ?? ""))
+            }
+            return "{" + fields.map { "\"\($0)\":\($1.quotedForJSON)" }.joined(separator: ",") + "}"
+        }
+        var rows = plugin.shadowOf == nil ? plugin.manifest.procedures.map { row("procedure", $0) } : []
+        for (name, schedule) in plugin.timers.sorted(by: { $0.key < $1.key }) {
+            let state = node.status.timers.withLock { $0["\(plugin.id)/\(name)"] }
+            let last = state.flatMap { $0.steps > 0 ? $0.startedAt : nil }
+            rows.append(row("timer", name, times: [("last_run", last), ("due", state.flatMap(schedule.due))]))
+        }
+        return rows.isEmpty ? "" : ",\"scripts\":[\(rows.joined(separator: ","))]"
     }
 
     /// Whether this member binds plugins in its own configuration.

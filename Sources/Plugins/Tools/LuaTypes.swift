@@ -169,10 +169,11 @@ package enum LuaTypes {
         ---@field on_event? fun(batch: moonraft.event[]): boolean?, string?
         ---@field metrics_collect? fun()
         ---@field health? fun(): boolean?, string?
-        ---@field procedures? table<string, fun(args: any, id: moonraft.id): any, string?, moonraft.code?>
+        ---@field procedures? table<string, fun(args: any, id: moonraft.id): any, string?, moonraft.procedure_code?>
         ---@field timers? table<string, fun(run: {time: number, step: integer, cursor: string?}): string?>
 
         ---@alias moonraft.code \(names(RPCCode.ofAdmissionHooks.map(\.luaName)))
+        ---@alias moonraft.procedure_code \(names(RPCCode.ofProcedures.map(\.luaName)))
         ---@alias moonraft.rpc \(names(RPCKind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.kind \(names(PluginOp.Kind.allCases.map { "\($0.name)" }))
         ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}

@@ -163,6 +163,9 @@ int vm_require(lua_State *L);
 void pending_mark(lua_State *L);
 // Stops the call if the table at `index` is such a pair. For functions that read all fields of a table.
 void pending_check(lua_State *L, int index);
+// `next` and `rawget`, which would not notice the missing fields.
+int pending_next(lua_State *L);
+int pending_rawget(lua_State *L);
 
 // protect.c
 // Pushes nil and a message in the format of lua_pushfstring, and returns 2.

@@ -97,7 +97,7 @@ static int os_date(lua_State *L) {
 
 int base_open(lua_State *L) {
     static const char *const kept[] = {
-        "assert", "error", "getmetatable", "ipairs", "next", "pairs", "rawequal", "rawget", "rawlen",
+        "assert", "error", "getmetatable", "ipairs", "pairs", "rawequal", "rawlen",
         "rawset", "select", "tostring", "type",
     };
     lua_newtable(L);
@@ -114,6 +114,8 @@ int base_open(lua_State *L) {
     lua_pushliteral(L, "Lua 5.4");
     lua_setfield(L, globals, "_VERSION");
     static const luaL_Reg own[] = {
+        {"next", pending_next},
+        {"rawget", pending_rawget},
         {"pcall", vm_pcall},
         {"setmetatable", base_setmetatable},
         {"collectgarbage", base_collectgarbage},

@@ -12,15 +12,26 @@ static int stop(lua_State *L) {
     return vm_raise_violation(L);
 }
 
-static int next_field(lua_State *L) {
+int pending_next(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 2);
-    return lua_next(L, 1) ? 2 : 0;
+    pending_check(L, 1);
+    if (lua_next(L, 1)) return 2;
+    lua_pushnil(L);
+    return 1;
+}
+
+int pending_rawget(lua_State *L) {
+    luaL_checktype(L, 1, LUA_TTABLE);
+    luaL_checkany(L, 2);
+    lua_settop(L, 2);
+    if (lua_rawget(L, 1) == LUA_TNIL) pending_check(L, 1);
+    return 1;
 }
 
 static int pending_pairs(lua_State *L) {
     stop(L);
-    lua_pushcfunction(L, next_field);
+    lua_pushcfunction(L, pending_next);
     lua_pushvalue(L, 1);
     return 2;
 }

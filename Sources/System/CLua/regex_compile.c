@@ -111,6 +111,11 @@ static const pcre2_code *push_code(lua_State *L, const char *pattern, size_t cou
     return code;
 }
 
+static int find_named_group(pcre2_callout_enumerate_block *item, void *pattern) {
+    const char *text = (const char *)pattern + item->pattern_position;
+    return text[0] == '(' && text[1] == '*' && text[2] >= 'a' && text[2] <= 'z';
+}
+
 const regex *regex_push(lua_State *L, int pattern_index, int flags_index) {
     size_t count, size = 0;
     const char *pattern = luaL_checklstring(L, pattern_index, &count);
@@ -128,6 +133,11 @@ const regex *regex_push(lua_State *L, int pattern_index, int flags_index) {
     pcre2_pattern_info(code, PCRE2_INFO_CAPTURECOUNT, &groups);
     if (groups > MAX_REGEX_GROUPS) {
         lua_pushfstring(L, "the pattern captures more than %d groups", MAX_REGEX_GROUPS);
+        return NULL;
+    }
+    // The callouts do not count all the work of these groups. The useful ones have other spellings.
+    if (pcre2_callout_enumerate(code, find_named_group, (void *)pattern)) {
+        lua_pushliteral(L, "groups of the form (*name:...) are not supported");
         return NULL;
     }
     regex *re = lua_newuserdatauv(L, sizeof *re, 1);

@@ -48,6 +48,11 @@ int scripts_prepare_call(lua_State *L) {
     lua_pushcfunction(L, json_decode);
     lua_insert(L, 2);
     lua_call(L, 1, 2);
+    if (lua_islightuserdata(L, 2)) {
+        // Clients send `null` for no arguments.
+        lua_newtable(L);
+        lua_replace(L, 2);
+    }
     if (!lua_isnil(L, 2)) {
         lua_settop(L, 2);
         return 1;

@@ -8,15 +8,8 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-// Locks held through leases.
-//
-// Names, numbers and types are those of etcd, so that its clients need no change.
+/// Procedures: functions that plugins export, and that read and write atomically (docs/plugins/scripts.md).
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 import SwiftProtobuf
 
 // If the compiler emits an error on this type, it is because this file
@@ -34,8 +27,10 @@ package nonisolated struct Moonraftpb_CallRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// `PLUGIN/PROCEDURE`, where PLUGIN is the id of a binding.
   package var name: String = String()
 
+  /// JSON text. If it is empty, the procedure gets an empty table.
   package var arguments: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -48,6 +43,7 @@ package nonisolated struct Moonraftpb_CallResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Its revision is that of the procedure's writes. Without writes, it is the revision that the procedure has read.
   package var header: Etcdserverpb_ResponseHeader {
     get {_header ?? Etcdserverpb_ResponseHeader()}
     set {_header = newValue}
@@ -57,6 +53,7 @@ package nonisolated struct Moonraftpb_CallResponse: Sendable {
   /// Clears the value of `header`. Subsequent reads from it will return its default value.
   package mutating func clearHeader() {self._header = nil}
 
+  /// JSON text.
   package var result: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -82,6 +82,12 @@ def test_a_unique_field(cluster):
     assert client.get(b"/emails/twice@a").value == b"/logins/x"
     client.put(b"/logins/x", b'{"email": "other@a"}')
     client.put(b"/logins/y", same)
+    other = b'{"email": "other@a"}'
+    client.txn([], [put_op(b"/logins/x", same), put_op(b"/logins/y", other)])
+    assert not client.txn([compare(b"/logins/x", "VERSION", "EQUAL", 0)], [put_op(b"/logins/z", same)]).succeeded
+    client.txn([], [delete_op(b"/logins/x"), put_op(b"/logins/z", same), delete_op(b"/logins/x")])
+    assert client.get(b"/emails/twice@a").value == b"/logins/z"
+    assert "JSON" in outcome(client.put, b"/logins/w", b'{"email": "twice@a", "a": 1, "a": 1}')
 
 
 def test_a_counter(cluster):

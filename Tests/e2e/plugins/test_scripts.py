@@ -59,7 +59,17 @@ local function add(key)
 end
 function M.procedures.add(args) return add("/tools/" .. args.name) end
 function M.procedures.echo(args, id) return { args = args, user = id.user } end
-function M.procedures.put(args) kv.put(args.key, args.value) return nil, args.refusal end
+function M.procedures.put(args) kv.put(args.key, args.value) return nil, args.refusal, args.code end
+function M.procedures.sizes(args)
+  local pairs, more = kv.range{ prefix = args.prefix }
+  return { #kv.get(pairs[1].key).value, #pairs, more }
+end
+function M.procedures.fields(args)
+  local count = 0
+  for _ in next, kv.get(args.key) do count = count + 1 end
+  kv.put(args.key, count)
+  return count
+end
 function M.procedures.pair(args) return kv.get(args.key) end
 function M.procedures.versioned()
   local old = kv.get("/tools/versioned")
@@ -83,7 +93,7 @@ TOOLS_MANIFEST = """
 capabilities = ["kv.read", "store"]
 writes = ["/tools/", "/ticks/", "/from/", "/copy/"]
 budget = { time = "1s", instructions = 20000000 }
-procedures = { add = {}, echo = {}, put = {}, pair = {}, versioned = {}, slow = {}, broken = {} }
+procedures = { add = { help = "Adds one." }, echo = {}, put = {}, pair = {}, versioned = {}, slow = {}, broken = {}, sizes = {}, fields = {} }
 timers.tick.cron = "0 0 29 2 *"
 """
 FEED = """
@@ -301,10 +311,35 @@ def test_a_call_that_goes_wrong_says_why_and_writes_nothing(follower):
     assert failure(call, client, "tools/put", {"key": "/tools/k", "value": "", "refusal": "no"}) == (
         "INVALID_ARGUMENT", "plugin tools: no")
     assert failure(call, client, "tools/broken") == ("FAILED_PRECONDITION", "plugin tools: procedure broken has failed")
+    assert failure(call, client, "tools/put", {"key": "/tools/k", "value": "", "refusal": "no", "code": "not_found"}) == (
+        "NOT_FOUND", "plugin tools: no")
     assert failure(call, client, "tools/tick") == ("NOT_FOUND", 'moonraft: there is no procedure "tools/tick"')
     assert failure(client.put, b"moonraft:call/tools/echo", b"{")[1].startswith("plugin tools: the arguments are not JSON")
     assert failure(client.txn, [], [put_op(b"moonraft:call/tools/echo")])[0] == "INVALID_ARGUMENT"
     assert client.revision() == before
+
+
+def test_a_result_that_is_not_json_is_named_as_the_cause(follower):
+    follower.client.put(b"/binary", b"\xff")
+    assert "not JSON; a string is not UTF-8" in failure(call, follower.client, "tools/pair", {"key": "/binary"})[1]
+
+
+def test_a_value_of_more_than_a_mebibyte_is_not_taken_for_a_missing_key(follower):
+    for key in (b"/large/1", b"/large/2"):
+        follower.client.put(key, b"x" * 1_100_000)
+    assert call(follower.client, "tools/sizes", {"prefix": "/large/"}) == [1_100_000, 1, True]
+
+
+def test_next_sees_all_fields_of_a_key_that_is_being_written(cluster):
+    cluster.serving()[0].client.put(b"/tools/fields", b"")
+    assert set(concurrently(cluster, lambda client, _: call(client, "tools/fields", {"key": "/tools/fields"}))) == {6}
+
+
+def test_the_status_lists_procedures_and_timers(cluster):
+    def status():
+        return ctl(cluster, "plugin", "status", tool=moonctl_binary()).stdout
+    eventually(lambda: "timer tools/tick: Due 20" in status())
+    assert status().count("procedure tools/add: Adds one.\n") == 1
 
 
 # Faults
@@ -368,6 +403,10 @@ def test_roles_decide_who_may_call_in_production(tmp_path, binary):
             assert failure(call, owner, "bank/transfer", transfer)[0] == "PERMISSION_DENIED"
             # The key shares its lease with one that this user may not write.
             teller.put(b"/cache/teller")
+            with member.client() as root:
+                lease = root.get(b"/cache/root").lease
+            teller.put(b"/cache/teller", lease=lease)
+            assert teller.keep_alive(lease)[0].TTL > 0
 
         def calls():
             return [record for record in lines(member, "audit*.jsonl") if record["rpc"] == "call" and record.get("revision")]

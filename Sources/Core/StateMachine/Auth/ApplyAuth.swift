@@ -39,8 +39,11 @@ extension StateMachine {
     package func mayUse(lease id: Int64, by user: AuthName) -> Bool {
         guard auth.isEnabled else { return true }
         guard let permissions = auth.permissions(of: user) else { return false }
-        return mayUse(id, AuthorizedUser(name: user, permissions: permissions))
+        return isShared(id) || mayUse(id, AuthorizedUser(name: user, permissions: permissions))
     }
+
+    /// Neither a renewal nor a further key affects the other keys of a shared lease, and the user has not chosen them.
+    private func isShared(_ id: Int64) -> Bool { sharedLease(id) != nil || lessor.lease(id)?.isShared == true }
 
     private func mayUse(_ id: Int64, _ requester: AuthorizedUser) -> Bool {
         if id == 0 || requester.permissions.isRoot { return true }
@@ -67,8 +70,7 @@ extension StateMachine {
     /// - Throws: `permissionDenied`.
     func checkLease(of put: PutRequestView, _ requester: AuthorizedUser?) throws(ApplyError) {
         if put.lease == 0 || !auth.isEnabled { return }
-        // A plugin has chosen a shared lease, not the user.
-        if sharedLease(put.lease) == nil { try checkLease(put.lease, requester) }
+        if !isShared(put.lease) { try checkLease(put.lease, requester) }
         // The new key may be one that the other user may not write.
         if let lease = lessor.lease(put.lease), lease.writer?.user != requester?.name { lease.writer = nil }
     }

@@ -308,6 +308,10 @@ extension HostFunction {
             Definition(
                 ":op", "require", [.admitMutate, .admitValidate], [.init("requirement", "moonraft.requirement")],
                 "Sets a condition that counts only if this op runs, and that sees the writes before it.")
+        case .opWillRun:
+            Definition(
+                ":op", "will_run", [.admitMutate, .admitValidate], [], returns: ["boolean"], needs: .kvRead,
+                "Whether the compares of its transaction lead to this op. It reads their keys.")
         case .opPut:
             Definition(
                 ":op", "put", [.admitMutate], Self.putParameters, needs: .kvWrite,

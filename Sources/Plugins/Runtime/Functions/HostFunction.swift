@@ -24,7 +24,7 @@ package enum HostFunction: Int32, CaseIterable {
     case filePath, fileRead
     case requestWarn, requestAnnotate, requestRequire
     case opSetValue, opSetLease, opSetKey, opSetRangeEnd, opSetLimit, opSetTTL
-    case opPut, opDelete, opRequire
+    case opPut, opDelete, opRequire, opWillRun
     case credentialMetadata
     case recordDecisions, recordJSON, recordCount
     // Only in the driver VM of a test file.
@@ -79,7 +79,7 @@ package enum HostFunction: Int32, CaseIterable {
     /// side effect that would be repeated if the hook ran again.
     var waitsForReadIndex: Bool {
         switch self {
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .leaseGet: true
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun, .leaseGet: true
         default: hasEffect
         }
     }

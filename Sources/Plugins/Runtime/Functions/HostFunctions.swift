@@ -104,7 +104,7 @@ final class HostFunctions {
         case .secretVerifyBcrypt: try tokens.verifyBcrypt(context.secret(call, 0), call)
         case .storeGet, .storeSet, .storeDelete, .storeIncrement: try StoreFunctions.store(function, call, context)
         case .limitTake: try StoreFunctions.take(call, context)
-        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision:
+        case .kvGet, .kvRange, .kvCount, .kvStats, .kvFirst, .kvAge, .kvRevision, .opWillRun:
             try StoreFunctions.kv(function, call, context)
         case .leaseGet: try LeaseFunctions.get(call, context)
         case .stateGet, .stateSet, .stateIncrement: try StateFunctions.run(function, call, context)

@@ -5,7 +5,6 @@ import MoonraftStateMachine
 /// `store.*`, the table that the VMs of a binding share, and `kv.*`, the node's keys.
 enum StoreFunctions {
     static let maximumRangeKeys = TrackedStore.maximumRangeKeys
-    static let maximumRangeBytes = TrackedStore.maximumRangeBytes
     static let maximumCount = 100_000
 
     static func store(_ function: HostFunction, _ call: HostCall, _ context: VMContext) throws(HostError) {
@@ -77,7 +76,7 @@ enum StoreFunctions {
                 throw context.scope.refuse("it reads more than \(Additions.maximumReads) keys and ranges")
             case .rangeTooWide: throw HostError("the range has more than \(maximumCount) keys")
             case .compareTooWide:
-                throw HostError("an added write depends on a compare of more than \(maximumRangeKeys) keys")
+                throw HostError("the branch depends on a compare of more than \(maximumRangeKeys) keys")
             }
         }
         // A hook must not take a damaged key for a missing one.
@@ -92,10 +91,13 @@ enum StoreFunctions {
         if function != .kvRevision && function != .kvAge { call.charge(50 + context.scope.added.count / 8) }
         switch function {
         case .kvRevision: return { call.push($0.revision) }
+        case .opWillRun:
+            let path = context.scope.request.ops[try RequestFunctions.position(call, context.scope)].path
+            return { store throws(TrackedStore.Failure) in call.push(try store.runs(path)) }
         case .kvGet:
             let key = try call.array(0, "key")
             return { store throws(TrackedStore.Failure) in
-                guard let kv = try store.get(key), kv.value.count <= maximumRangeBytes else { return call.pushNil() }
+                guard let kv = try store.get(key) else { return call.pushNil() }
                 call.push(encoded: encode(kv, keysOnly: false, context))
             }
         case .kvStats:

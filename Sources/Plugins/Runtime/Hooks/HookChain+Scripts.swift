@@ -73,7 +73,7 @@ extension HookChain {
             return nil
         }
         let text =
-            "\(script.function) would make \(discarded) writes, but the plugin is in mode \(plugin.mode.rawValue)"
+            "\(script.function) would make \(Self.writes(discarded)), but the plugin is in mode \(plugin.mode.rawValue)"
         if script.hook == .procedure {
             // A client that does not read warnings would believe that the call had taken effect.
             return RPCStatus(.failedPrecondition, "plugin \(plugin.id): \(text)")

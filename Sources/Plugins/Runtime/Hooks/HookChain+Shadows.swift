@@ -19,13 +19,24 @@ extension HookChain {
             kind != other.kind || kind == .agrees && (ops != other.ops || result != other.result)
         }
 
-        /// `rejects (the key is too long)`
+        /// `rejects (the key is too long)`, or the first operation that differs.
         func described(besides other: VersionResult) -> String {
-            if kind == .agrees && other.kind == .agrees {
-                return ops == other.ops ? "returns another result" : "makes other changes"
+            guard kind == .agrees && other.kind == .agrees else {
+                return reason.isEmpty ? kind.rawValue : "\(kind.rawValue) (\(reason))"
             }
-            return reason.isEmpty ? kind.rawValue : "\(kind.rawValue) (\(reason))"
+            if ops == other.ops { return "returns " + (result.map(Self.summary) ?? "nothing") }
+            let first = zip(ops, other.ops).prefix { $0 == $1 }.count(where: { _ in true })
+            guard first < ops.count else { return first == 0 ? "writes nothing" : "adds nothing more" }
+            let op = ops[first]
+            var text = "\(op.author == nil ? "has" : "adds") \(op.kind.name) \"\(HookScope.shown(op.key))\""
+            if !op.rangeEnd.isEmpty { text += " to \"\(HookScope.shown(op.rangeEnd))\"" }
+            if op.kind == .put { text += " of \(Self.summary(op.value))" }
+            if op.ttl != 0 { text += " for \(op.ttl) s" } else if op.lease != 0 { text += " with a lease" }
+            return text
         }
+
+        /// The readers of a difference may not be allowed to see values.
+        private static func summary(_ value: [UInt8]) -> String { value.count == 1 ? "1 byte" : "\(value.count) bytes" }
     }
 
     /// Runs the shadows of a link, then the link, and compares. Returns nil if the chain continues.
@@ -66,9 +77,10 @@ extension HookChain {
         for (shadow, result) in responses {
             guard let result, result.differs(from: own) else { continue }
             shadow.vm.counters.differed(hook)
+            let (original, text) = (own.described(besides: result), result.described(besides: own))
             shadow.plugin.differed(
-                hook, request: scope.described(hook, ""), original: own.described(besides: result),
-                own: result.described(besides: own))
+                hook, request: scope.described(hook, ""), original: original,
+                own: text == original ? "\(text), but with other content" : text)
         }
         return decision
     }

@@ -373,11 +373,13 @@ package final class HookChain {
     /// Appends the writes that a hook has added. The hook itself never sees them as operations, so it cannot trigger
     /// itself.
     private func keepAddedWrites(of plugin: LoadedPlugin, _ warnings: inout [String]) {
-        if plugin.mode == .warn { warnings.append("\(plugin.id): would add \(scope.added.count) writes") }
+        if plugin.mode == .warn { warnings.append("\(plugin.id): would add \(Self.writes(scope.added.count))") }
         scope.request.ops += scope.added
         scope.isChanged = true
         scope.showOps()
     }
+
+    static func writes(_ count: Int) -> String { count == 1 ? "1 write" : "\(count) writes" }
 
     /// Whether a rejection or failure may be due to a write that never takes effect.
     private func restsOnPendingWrites(_ plugin: LoadedPlugin) -> Bool {
@@ -393,6 +395,7 @@ package final class HookChain {
     private func shown(_ failure: PluginVM.Failure, _ hook: PluginHook, _ plugin: LoadedPlugin) -> String {
         let summary = scope.script.map { "\(hook.name) \($0.function) has failed" } ?? "policy could not be evaluated"
         if let refusal = scope.refusal, failure.message.contains(refusal) { return "\(summary): \(refusal)" }
+        if scope.script != nil && failure.kind == .result { return "\(summary): \(failure.message)" }
         guard plugin.trackedHooks.contains(hook), failure.kind != .lua, failure.kind != .result else { return summary }
         return "\(summary): its budget of \(failure.kind.name) is spent"
     }
@@ -404,7 +407,8 @@ package final class HookChain {
         var code = RPCCode.invalidArgument
         if hook != .authz && !vm.rejectionCode.isEmpty {
             let name = String(decoding: vm.rejectionCode, as: UTF8.self)
-            guard let known = RPCCode.ofAdmissionHooks.first(where: { $0.luaName == name }) else {
+            let codes = hook == .procedure ? RPCCode.ofProcedures : RPCCode.ofAdmissionHooks
+            guard let known = codes.first(where: { $0.luaName == name }) else {
                 throw PluginVM.Failure(
                     kind: .result, message: "\"\(name)\" is not a code that a hook may use", isRejection: true)
             }

@@ -259,9 +259,12 @@ final class PluginVM {
             plugin.shared.rebuilt()
         case .lua, .result: break
         }
+        let name = scope.script.map { [("name", $0.name)] } ?? []
         plugin.logBounded(
             .error, "hook failed",
-            [("hook", hook.name), ("reason", failure.kind.name), ("error", scope.withoutValues(failure.message))])
+            [("hook", hook.name)] + name + [
+                ("reason", failure.kind.name), ("error", scope.withoutValues(failure.message)),
+            ])
         throw failure
     }
 

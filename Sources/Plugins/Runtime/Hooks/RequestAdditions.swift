@@ -4,20 +4,22 @@ extension PluginRequest {
     /// The additions for the request's entry, after the last hook; nil if it needs none. Puts with a lifetime get their
     /// lease.
     ///
-    /// - Parameter lease: chooses the lease for a lifetime in seconds.
+    /// - Parameter lease: chooses the lease for a lifetime in seconds and a number of keys. It is asked once for each
+    ///   lifetime, so a key and its index entry expire in the same revision.
     package mutating func additions(
-        reads: ReadSet?, requirements: RequestRequirements?, lease: (Int64) -> SharedLease
+        reads: ReadSet?, requirements: RequestRequirements?, lease: (Int64, _ keys: Int) -> SharedLease
     ) -> Additions? {
         let reads = reads?.reads ?? []
         let isExtended = ops.contains { $0.author != nil || $0.ttl != 0 }
         guard isExtended || !reads.isEmpty || requirements?.namesOperations == true else { return nil }
         var additions = Additions()
         additions.reads = reads
-        for i in ops.indices where ops[i].ttl != 0 {
-            let shared = lease(ops[i].ttl)
-            ops[i].lease = shared.id
+        let byLifetime = Dictionary(grouping: ops.indices.filter { ops[$0].ttl != 0 }) { ops[$0].ttl }
+        for (seconds, positions) in byLifetime.sorted(by: { $0.key < $1.key }) {
+            let shared = lease(seconds, positions.count)
+            for i in positions { ops[i].lease = shared.id }
             if let known = additions.leases.firstIndex(where: { $0.id == shared.id }) {
-                additions.leases[known].lifetimeSeconds = max(additions.leases[known].lifetimeSeconds, ops[i].ttl)
+                additions.leases[known].lifetimeSeconds = seconds
             } else {
                 additions.leases.append(shared)
             }
@@ -48,15 +50,16 @@ package struct LeasePool {
 
     /// - Parameters:
     ///   - seconds: the lifetime, from 1.
+    ///   - keys: how many keys get the lease.
     ///   - now: seconds on a monotonic clock.
     ///   - newID: returns an id that no lease has.
-    package mutating func lease(for seconds: Int64, now: Double, newID: () -> Int64) -> SharedLease {
+    package mutating func lease(for seconds: Int64, keys: Int = 1, now: Double, newID: () -> Int64) -> SharedLease {
         // A power of two, so lifetimes of about the same length share their ends too.
         let step = Int64(1) << (Int64.bitWidth - 1 - max(1, seconds / 100).leadingZeroBitCount)
         let end = (Int64(now.rounded(.up)) + seconds + step - 1) / step * step
         if open.count >= Self.maximumLeases { open.removeAll() }
-        var lease = open[end].flatMap { $0.keys < Self.maximumKeys ? $0 : nil } ?? (id: newID(), keys: 0)
-        lease.keys += 1
+        var lease = open[end].flatMap { $0.keys + keys <= Self.maximumKeys ? $0 : nil } ?? (id: newID(), keys: 0)
+        lease.keys += keys
         open[end] = lease
         return SharedLease(id: lease.id, ttlSeconds: end - Int64(now.rounded(.down)), lifetimeSeconds: seconds)
     }

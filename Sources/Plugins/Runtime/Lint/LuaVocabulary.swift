@@ -295,7 +295,7 @@ struct LuaVocabulary {
     /// - Parameter isHook: whether the value certainly goes to the host.
     func returned(_ values: [LuaShape], isHook: Bool) -> String? {
         guard values.count == 3, case .rejection = values[0], case .literal(let code) = values[2] else { return nil }
-        let codes = RPCCode.ofAdmissionHooks.map(\.luaName)
+        let codes = (isHook ? RPCCode.ofAdmissionHooks : RPCCode.ofProcedures).map(\.luaName)
         if codes.contains(code) { return nil }
         let near = suggestion(code, codes) { "\"\($0)\"" }
         if near.isEmpty && !isHook { return nil }

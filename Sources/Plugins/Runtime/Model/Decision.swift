@@ -41,11 +41,15 @@ package enum Decision: Sendable, Equatable {
 extension RPCCode {
     /// The codes that admission hooks may return. `permissionDenied` belongs to `authz`.
     package static let ofAdmissionHooks: [RPCCode] = [.invalidArgument, .resourceExhausted, .failedPrecondition]
+    /// No etcd client gives these codes of a call a meaning of its own, or repeats the call because of them.
+    package static let ofProcedures = ofAdmissionHooks + [.notFound, .alreadyExists, .permissionDenied]
 
     /// The name in Lua, for example `invalid_argument`.
     package var luaName: String {
         switch self {
         case .invalidArgument: "invalid_argument"
+        case .notFound: "not_found"
+        case .alreadyExists: "already_exists"
         case .permissionDenied: "permission_denied"
         case .resourceExhausted: "resource_exhausted"
         case .failedPrecondition: "failed_precondition"

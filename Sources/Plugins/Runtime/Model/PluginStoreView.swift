@@ -32,7 +32,8 @@ package protocol PluginStoreView: AnyObject {
     /// Reads below this revision find nothing.
     var compactRevision: Int64 { get }
     func get(_ key: [UInt8]) -> PluginKeyValue?
-    /// At most `limit` keys in order, with at most `maximumBytes` of keys and values. `more` is true if there are more.
+    /// At most `limit` keys in order, with at most `maximumBytes` of keys and values unless it is a single pair. `more`
+    /// is true if there are more.
     func range(
         _ key: [UInt8], _ rangeEnd: [UInt8], limit: Int, maximumBytes: Int, keysOnly: Bool
     ) -> (keys: [PluginKeyValue], more: Bool)

@@ -48,7 +48,7 @@ package class PolicyStoreView: PluginStoreView {
         return (found.keys, found.more || result.more)
     }
 
-    /// Decodes pairs until they have too many bytes.
+    /// Decodes pairs until they have too many bytes. The first pair always counts, or a reader could never get past it.
     private static func pairs(_ encoded: [UInt8], maximumBytes: Int) -> (keys: [PluginKeyValue], more: Bool) {
         var keys: [PluginKeyValue] = []
         var bytes = 0
@@ -59,7 +59,7 @@ package class PolicyStoreView: PluginStoreView {
                 let view = try? KeyValueView(record)
             {
                 bytes += view.key.count + view.value.count
-                if bytes > maximumBytes {
+                if bytes > maximumBytes && !keys.isEmpty {
                     more = true
                     return
                 }

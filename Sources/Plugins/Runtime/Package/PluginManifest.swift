@@ -47,6 +47,8 @@ package struct PluginManifest: Sendable {
     /// Whether the reads of its admission hooks must still hold at apply. Those of procedures and timers always must.
     package let tracksReads: Bool
     package let procedures: [String]
+    /// What the procedures and timers do, for people. By `procedures.NAME` or `timers.NAME`.
+    package let help: [String: String]
     package let timers: [String: TimerSchedule]
     /// One line for each procedure and timer, with its `help`.
     package let scriptDescriptions: [(kind: String, text: String)]
@@ -93,7 +95,13 @@ package struct PluginManifest: Sendable {
         guard package.file(entry) != nil else { throw reader.error("entry", "the package has no file \(entry)") }
         procedures = try Self.scriptNames(reader, "procedures")
         for name in procedures { try reader.table("procedures")?.table(name)?.allow(["help"]) }
-        _ = try Self.scriptNames(reader, "timers")
+        var help: [String: String] = [:]
+        for kind in ["procedures", "timers"] {
+            for name in try Self.scriptNames(reader, kind) {
+                help["\(kind).\(name)"] = try reader.table(kind)?.table(name)?.string("help")
+            }
+        }
+        self.help = help
         timers = try TimerSchedule.all(in: try reader.table("timers"))
         scriptDescriptions = try Self.descriptions(reader, "procedure") + Self.descriptions(reader, "timer")
         hooks = try Self.hooks(reader, besides: [procedures.isEmpty ? [] : .procedure, timers.isEmpty ? [] : .timer])

@@ -60,6 +60,9 @@ package enum TimerSchedule: Sendable {
     /// A run that began so much later than now was timed by a wrong clock, and must not stop the timer until then.
     static let longestSkewMilliseconds: Int64 = 3_600_000
 
+    /// The year 10,000.
+    private static let endOfTime: Int64 = 253_402_300_800_000
+
     /// All times that were missed since the last run cause one run.
     ///
     /// - Parameters:
@@ -77,6 +80,11 @@ package enum TimerSchedule: Sendable {
         let due = next(after: last.startedAt)
         state.steps = 1
         return due <= now ? .run(state, cursor: nil) : .wait(until: due)
+    }
+
+    /// When the run after this state is due, in milliseconds since 1970; nil if its time is none that a clock shows.
+    package func due(after last: TimerState) -> Int64? {
+        (0..<Self.endOfTime).contains(last.startedAt) ? next(after: last.startedAt) : nil
     }
 
     /// The first time of the schedule after `time`. Both are milliseconds since 1970.

@@ -119,7 +119,7 @@ struct TrackedStore {
     // MARK: Branches
 
     /// Whether the operation with this path runs. The compares on its way become reads of the script.
-    private func runs(_ path: String) throws(Failure) -> Bool {
+    func runs(_ path: String) throws(Failure) -> Bool {
         var start = ""
         for part in path.split(separator: ".") {
             if part == "success" || part == "failure" {

@@ -13,7 +13,7 @@ struct RequestCommand {
     /// - Parameter lease: chooses the lease for a lifetime in seconds.
     init(_ original: PluginRequest, _ requirements: RequestRequirements?, lease: (Int64) -> SharedLease) {
         var request = original
-        additions = request.additions(reads: nil, requirements: requirements, lease: lease)
+        additions = request.additions(reads: nil, requirements: requirements) { seconds, _ in lease(seconds) }
         let own = request.ops.filter { $0.author == nil && $0.kind != .leaseKey && $0.kind != .watch }
         if request.rpc != .txn, own.count == 1, own[0].isWrite {
             kind = own[0].kind == .put ? .put : .deleteRange

@@ -43,6 +43,7 @@ enum TestPrelude {
 
         local function show(v, depth)
           if type(v) == "string" then return (string.format("%q", v):gsub("\\\\\\n", "\\\\n")) end
+          if v == json.null then return "json.null" end
           if type(v) ~= "table" or (depth or 0) > 4 then return tostring(v) end
           local parts = {}
           for i, item in ipairs(v) do parts[#parts + 1] = show(item, (depth or 0) + 1) end

@@ -39,7 +39,8 @@ struct PluginCommands: AsyncParsableCommand {
 
     struct Status: ClientCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Prints the decisions of each plugin, and where shadows differ.",
+            commandName: "status",
+            abstract: "Prints the decisions, procedures and timers of plugins, and where shadows differ.",
             discussion: """
                 EXAMPLES:
                   # What they have decided
@@ -157,9 +158,11 @@ struct PluginEntry: Sendable {
         /// Nil unless it is a shadow.
         let shadowOf: String?
         let differences: ShadowComparison?
+        /// Procedures and timers: `kind`, `name` and `help`; for a timer also `last_run` and `due`, if they are known.
+        let scripts: [[String: String]]?
 
         private enum CodingKeys: String, CodingKey {
-            case id, name, version, digest, mode, hooks, calls, denies, errors, differences
+            case id, name, version, digest, mode, hooks, calls, denies, errors, differences, scripts
             case shadowOf = "shadow_of"
         }
     }
@@ -182,6 +185,7 @@ struct PluginEntry: Sendable {
         object.set("errors", .unsigned(plugin.errors))
         if let original = plugin.shadowOf { object.set("shadow_of", .string(original)) }
         if let differences = plugin.differences { object.set("differences", differences.json) }
+        if let scripts = plugin.scripts { object.set("scripts", .array(scripts.map(JSONValue.init(texts:)))) }
         return .object(object)
     }
 
@@ -228,11 +232,28 @@ extension PluginReport {
         }
     }
 
+    /// Each procedure and timer, as the first member that has it reports it.
+    private static func scriptLines(_ entries: [PluginEntry]) -> [String] {
+        var seen: Set<String> = []
+        let lines = entries.flatMap { entry in
+            (entry.plugin.scripts ?? []).flatMap { script -> [String] in
+                let title = "\(script["kind"] ?? "") \(entry.plugin.id)/\(script["name"] ?? "")"
+                let details = [
+                    script["help"], script["last_run"].map { "Last run \($0)." }, script["due"].map { "Due \($0)." },
+                ]
+                let text = details.compactMap(\.self).filter { !$0.isEmpty }.joined(separator: " ")
+                guard seen.insert(title).inserted else { return [] }
+                return TerminalText.wrap(text.isEmpty ? title : "\(title): \(text)", indent: 0, hanging: 2)
+            }
+        }
+        return lines.isEmpty ? [] : [""] + lines
+    }
+
     /// The plugins' counters since they were loaded.
     static func status(_ entries: [PluginEntry]) -> PluginReport {
         PluginReport(
             entries: entries, headings: ["mode", "hooks", "calls", "denies", "errors"],
-            notes: ShadowReport.lines(entries)
+            notes: scriptLines(entries) + ShadowReport.lines(entries)
         ) {
             [$0.mode, $0.hooks.joined(separator: " "), "\($0.calls)", "\($0.denies)", "\($0.errors)"]
         }

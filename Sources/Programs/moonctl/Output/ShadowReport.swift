@@ -8,16 +8,22 @@ struct ShadowComparison: Decodable, Sendable {
     var total: UInt64 { counts.values.reduce(0, &+) }
 
     var json: JSONValue {
-        func object(_ fields: [String: JSONValue]) -> JSONValue {
-            var object = JSONObject()
-            for (name, value) in fields.sorted(by: { $0.key < $1.key }) { object.set(name, value) }
-            return .object(object)
-        }
-        return object([
-            "counts": object(counts.mapValues { .unsigned($0) }),
-            "recent": .array(recent.map { object($0.mapValues { .string($0) }) }),
+        JSONValue(sorted: [
+            "counts": JSONValue(sorted: counts.mapValues { .unsigned($0) }),
+            "recent": .array(recent.map(JSONValue.init(texts:))),
         ])
     }
+}
+
+extension JSONValue {
+    fileprivate init(sorted fields: [String: JSONValue]) {
+        var object = JSONObject()
+        for (name, value) in fields.sorted(by: { $0.key < $1.key }) { object.set(name, value) }
+        self = .object(object)
+    }
+
+    /// An object with its fields in the order of their names.
+    init(texts: [String: String]) { self.init(sorted: texts.mapValues { .string($0) }) }
 }
 
 /// The part of `plugin status` that shows where shadows differ, on all members together.

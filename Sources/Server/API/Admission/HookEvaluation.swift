@@ -148,7 +148,7 @@ final class HookEvaluation {
         }
         let now = Double(monotonicNanoseconds()) / 1e9
         draft = request.additions(reads: isEmptyScript ? nil : chain.reads, requirements: chain.requestRequirements) {
-            gate.leasePool.lease(for: $0, now: now) { Int64.random(in: 1 ... .max) }
+            gate.leasePool.lease(for: $0, keys: $1, now: now) { Int64.random(in: 1 ... .max) }
         }
         if let step = script?.timerStep {
             draft = draft ?? Additions()
@@ -175,7 +175,9 @@ final class HookEvaluation {
                 attempts.reader = reads.plugins[0]
                 return run { .wait(for: .turn) }
             }
-            (draft.claimMilliseconds, draft.isRetry) = (attempts.claimMilliseconds, attempts.losses > 0)
+            (draft.claimMilliseconds, draft.isRetry) = (
+                attempts.claimMilliseconds(roundTrip: queue.roundTrip), attempts.losses > 0
+            )
         }
         draft.proposer = queue.proposer
         let changer = chain.records.last { $0.verdict == .changed } ?? chain.records.last

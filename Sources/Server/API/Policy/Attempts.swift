@@ -9,8 +9,7 @@ final class Attempts {
     static let defaultTimeout = TimeAmount.seconds(30)
     /// How much earlier than its client's deadline a request gives up at most, so the client still gets the reason.
     private static let longestMargin = TimeAmount.milliseconds(250)
-    /// The first claim is enough for a member next to the leader. Each loss doubles it, for members that are far away.
-    private static let firstClaimMilliseconds: UInt64 = 20
+    private static let shortestClaim = TimeAmount.milliseconds(20)
     private static let maximumDoublings: UInt64 = 6
 
     let deadline: NIODeadline
@@ -31,7 +30,12 @@ final class Attempts {
             ?? .now() + Self.defaultTimeout
     }
 
-    var claimMilliseconds: UInt64 { Self.firstClaimMilliseconds << min(losses, Self.maximumDoublings) }
+    /// How long the other members wait for its next entry if this one loses. Each loss doubles the time.
+    ///
+    /// - Parameter roundTrip: how long an entry of this member takes, which depends on its distance from the leader.
+    func claimMilliseconds(roundTrip: TimeAmount) -> UInt64 {
+        UInt64(max(Self.shortestClaim, roundTrip * 2).nanoseconds / 1_000_000) << min(losses, Self.maximumDoublings)
+    }
 
     /// Records that its entry at this index has had a conflict.
     func lost(at index: UInt64, readBy plugin: String) {
@@ -57,7 +61,7 @@ final class ProposedAdditions {
     let plugin: String
     /// The id of the plugin that made each tracked read.
     private let readers: [String]
-    private var ticket: (queue: ConflictQueue, ticket: PendingWrites.Ticket)?
+    private var ticket: (queue: ConflictQueue, ticket: PendingWrites.Ticket, since: NIODeadline)?
     /// Set if the entry has tracked reads. `again` starts the next evaluation.
     var retry: (attempts: Attempts, again: () -> Void)?
 
@@ -70,12 +74,12 @@ final class ProposedAdditions {
 
     /// Lets later requests of this loop read the writes.
     func publish(_ ops: [PluginOp], after reads: ReadSet, in queue: ConflictQueue) {
-        ticket = (queue, queue.pending.add(ops, after: reads))
+        ticket = (queue, queue.pending.add(ops, after: reads), .now())
     }
 
     /// Must be called when the request ends, however it ends.
     func finish(isApplied: Bool) {
-        if let (queue, ticket) = ticket.take() { queue.finish(ticket, isApplied: isApplied) }
+        if let (queue, ticket, since) = ticket.take() { queue.finish(ticket, isApplied: isApplied, since: since) }
         retry = nil
     }
 

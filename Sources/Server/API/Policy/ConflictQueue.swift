@@ -34,6 +34,7 @@ final class ConflictQueue {
     private var waiters: [Waiter] = []
     /// The ranges for which waiters wait. Younger writes to them wait too, or the ranges might never settle.
     private var barriers: Set<KeyInterval> = []
+    private var roundTrips = (before: TimeAmount.zero, last: TimeAmount.zero)
     private var alarm: (time: NIODeadline, task: Scheduled<Void>)?
     /// When the last check found the end of the claims that block a request.
     private var claimsEnd: NIODeadline?
@@ -43,6 +44,9 @@ final class ConflictQueue {
     }()
 
     init(_ context: LoopContext) { self.context = context }
+
+    /// The time from the proposal of an entry to its result. One slow entry, as during an election, does not count.
+    var roundTrip: TimeAmount { min(roundTrips.before, roundTrips.last) }
 
     /// Whether a request must not be proposed yet.
     ///
@@ -70,7 +74,8 @@ final class ConflictQueue {
     }
 
     /// Ends the pending writes of a request.
-    func finish(_ ticket: PendingWrites.Ticket, isApplied: Bool) {
+    func finish(_ ticket: PendingWrites.Ticket, isApplied: Bool, since proposed: NIODeadline) {
+        roundTrips = (roundTrips.last, .now() - proposed)
         pending.remove(ticket, isApplied: isApplied)
         checkSoon()
     }
