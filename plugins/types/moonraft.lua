@@ -12,9 +12,12 @@
 ---@field on_event? fun(batch: moonraft.event[]): boolean?, string?
 ---@field metrics_collect? fun()
 ---@field health? fun(): boolean?, string?
+---@field procedures? table<string, fun(args: any, id: moonraft.id): any, string?, moonraft.procedure_code?>
+---@field timers? table<string, fun(run: {time: number, step: integer, cursor: string?}): string?>
 
 ---@alias moonraft.code "invalid_argument"|"resource_exhausted"|"failed_precondition"
----@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"import"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_reload"|"plugin_switch"|"summary"
+---@alias moonraft.procedure_code "invalid_argument"|"resource_exhausted"|"failed_precondition"|"not_found"|"already_exists"|"permission_denied"
+---@alias moonraft.rpc "range"|"put"|"delete_range"|"txn"|"compact"|"watch"|"lease_grant"|"lease_revoke"|"lease_keep_alive"|"lease_time_to_live"|"lease_leases"|"alarm"|"status"|"defragment"|"hash"|"hash_kv"|"snapshot"|"move_leader"|"member_add"|"member_remove"|"member_update"|"member_list"|"member_promote"|"authenticate"|"auth_status"|"auth_enable"|"auth_disable"|"user_add"|"user_get"|"user_list"|"user_delete"|"user_change_password"|"user_grant_role"|"user_revoke_role"|"role_add"|"role_get"|"role_list"|"role_delete"|"role_grant_permission"|"role_revoke_permission"|"call"|"timer"|"import"|"plugin_upload"|"plugin_push"|"plugin_activate"|"plugin_rollback"|"plugin_deactivate"|"plugin_list"|"plugin_download"|"plugin_reload"|"plugin_switch"|"summary"
 ---@alias moonraft.kind "put"|"range"|"delete_range"|"compare"|"watch"|"lease_key"
 ---@alias moonraft.identity {user: string, roles: string[]?, expires: number?, cache: number?}
 ---@alias moonraft.range {key: string?, range_end: string?, prefix: string?, limit: integer?, keys_only: boolean?}
@@ -37,7 +40,7 @@
 ---@alias moonraft.record_rule {level: moonraft.level, rpcs: moonraft.rpc[]?, prefixes: string[]?, users: string[]?, roles: string[]?, denied: boolean?}
 ---@alias moonraft.record_options {level: moonraft.level?, rules: moonraft.record_rule[]?, hash_key: moonraft.secret?, key_hash: string[]?, extra: table?, max_bytes: integer?}
 ---@alias moonraft.decision {id: string, version: string, hook: string, verdict: string, text: string, us: integer}
----@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, fields: table?}
+---@alias moonraft.event {type: string, id: string, revision: integer, sub: integer, time: number, source: string, key: string?, value: string?, create_revision: integer?, mod_revision: integer?, version: integer?, lease: integer?, reason: string?, author: string?, fields: table?}
 
 ---@class moonraft.keys
 
@@ -72,6 +75,10 @@
 ---@field sink fun(self: self, path: string): string[]
 ---@field fail_sink fun(self: self, path: string, text: string?)
 ---@field logs fun(self: self): {level: string, message: string, fields: table<string, string>}[]
+---@field write fun(self: self, req: table, id: table?): table
+---@field call fun(self: self, name: string, args: any, id: table?): table
+---@field timer fun(self: self, name: string): table
+---@field kv_get fun(self: self, key: string): string?
 ---@field kv_put fun(self: self, key: string, value: string, lease: integer?)
 ---@field kv_delete fun(self: self, key: string)
 ---@field advance fun(self: self, seconds: number)
@@ -462,14 +469,14 @@ kv = {}
 
 ---A key of the store.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@param key string
 ---@return moonraft.kv?
 function kv.get(key) end
 
 ---At most 100 keys and 1 MiB; true when there are more.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@return moonraft.kv[]
 ---@return boolean
@@ -477,21 +484,21 @@ function kv.range(query) end
 
 ---The number of keys, counted up to the limit.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@return integer
 function kv.count(query) end
 
 ---The number of keys below a prefix, and the bytes of these keys and their values.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@param prefix string
 ---@return {keys: integer, bytes: integer}
 function kv.stats(prefix) end
 
 ---The pair with the lowest revision or version, or the highest, without its value.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@param query moonraft.range
 ---@param order moonraft.order
 ---@param descending? boolean
@@ -500,7 +507,7 @@ function kv.first(query, order, descending) end
 
 ---Seconds since a revision was written: at least the first number, at most the second one.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@param revision integer
 ---@return number
 ---@return number?
@@ -508,16 +515,30 @@ function kv.age(revision) end
 
 ---Revision of the store.
 ---
----May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health. Needs the capability `kv.read`.
+---May be called in authn, authz, admit_mutate, admit_validate, audit, on_event, metrics_collect, health, procedure, timer. Needs the capability `kv.read`.
 ---@return integer
 function kv.revision() end
+
+---Adds a put, which commits with the request or not at all.
+---
+---May be called in admit_mutate, procedure, timer. Needs the capability `kv.write`.
+---@param key string
+---@param value string|integer
+---@param options? {lease?: integer, ttl?: integer}
+function kv.put(key, value, options) end
+
+---Adds a delete, which commits with the request or not at all.
+---
+---May be called in admit_mutate, procedure, timer. Needs the capability `kv.write`.
+---@param keys string|moonraft.range
+function kv.delete(keys) end
 
 ---@class leaselib
 lease = {}
 
 ---Granted and remaining time of a lease, and its keys; nil if it does not exist.
 ---
----May be called in authz, admit_mutate, admit_validate. Needs the capability `kv.read`.
+---May be called in authz, admit_mutate, admit_validate, procedure, timer. Needs the capability `kv.read`.
 ---@param id integer
 ---@return moonraft.lease?
 function lease.get(id) end
@@ -560,7 +581,7 @@ function jwt.keys(source, options) end
 
 ---The claims, or nil and the reason.
 ---
----May be called in authn, authz, admit_mutate, admit_validate. Needs the capability `jwt`.
+---May be called in authn, authz, admit_mutate, admit_validate, procedure. Needs the capability `jwt`.
 ---@param token moonraft.secret|string
 ---@param keys moonraft.keys
 ---@param options? moonraft.jwt_options
@@ -738,6 +759,8 @@ function req:require(requirement) end
 ---@field target string?
 ---@field result string?
 ---@field number integer?
+---@field ttl integer?
+---@field author string?
 local op = {}
 
 ---Every key of the op lies below the prefix.
@@ -786,6 +809,38 @@ function op:set_range_end(key) end
 ---@param n integer
 function op:set_limit(n) end
 
+---Gives a put's key a lifetime.
+---
+---May be called in admit_mutate.
+---@param seconds integer
+function op:set_ttl(seconds) end
+
+---Adds a put that runs only if this op runs.
+---
+---May be called in admit_mutate. Needs the capability `kv.write`.
+---@param key string
+---@param value string|integer
+---@param options? {lease?: integer, ttl?: integer}
+function op:put(key, value, options) end
+
+---Adds a delete that runs only if this op runs.
+---
+---May be called in admit_mutate. Needs the capability `kv.write`.
+---@param keys string|moonraft.range
+function op:delete(keys) end
+
+---Sets a condition that counts only if this op runs, and that sees the writes before it.
+---
+---May be called in admit_mutate, admit_validate.
+---@param requirement moonraft.requirement
+function op:require(requirement) end
+
+---Whether the compares of its transaction lead to this op. It reads their keys.
+---
+---May be called in admit_mutate, admit_validate. Needs the capability `kv.read`.
+---@return boolean
+function op:will_run() end
+
 ---@class moonraft.cred
 ---@field kind "password"|"token"
 ---@field user string?
@@ -815,7 +870,7 @@ function cred:metadata(name) end
 ---@field user string?
 ---@field roles string[]
 ---@field peer string?
----@field source "none"|"plugin"
+---@field source "none"|"plugin"|"core"|"timer"
 ---@field id string
 ---@field stage "decided"|"completed"
 ---@field time number
@@ -878,7 +933,7 @@ function test(name, fn) end
 ---@field user string?
 ---@field roles string[]
 ---@field peer string?
----@field source "none"|"plugin"
+---@field source "none"|"plugin"|"core"|"timer"
 local id = {}
 
 ---@param name string

@@ -280,7 +280,7 @@ static void take_script_results(lua_State *L, moonraft_vm *vm) {
         lua_pushcfunction(L, json_encode);
         lua_insert(L, 1);
         vm_pcall(L);
-        if (!lua_toboolean(L, 1)) return bad_result(vm, "a value that is not JSON", lua_tostring(L, 2));
+        if (!lua_toboolean(L, -2)) return bad_result(vm, "a value that is not JSON", lua_tostring(L, -1));
         lua_remove(L, 1);
     } else if (lua_isnil(L, 1) || (lua_isboolean(L, 1) && lua_toboolean(L, 1))) {
         return;
