@@ -154,7 +154,7 @@ import Testing
             :metric.set :metric.observe state.set state.incr
             """
         #expect(names { $0.hasEffect && $0.waitsForReadIndex } == effects)
-        let reads = "kv.get kv.range kv.count kv.stats kv.first kv.age kv.revision lease.get"
+        let reads = "kv.get kv.range kv.count kv.stats kv.first kv.age kv.revision lease.get :op.will_run"
         #expect(names { !$0.hasEffect && $0.waitsForReadIndex } == reads)
     }
 
