@@ -129,7 +129,8 @@ let package = Package(
             dependencies: [
                 "MoonraftKVCodec", "MoonraftLogging", "MoonraftMVCC", "MoonraftMetrics",
                 "MoonraftNode", "MoonraftPluginRuntime", "MoonraftPluginSinks", "MoonraftPluginTools", "MoonraftRPC",
-                "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque, logging, nio,
+                "MoonraftReplica", "MoonraftSettings", "MoonraftStateMachine", "MoonraftText", "MoonraftWire", deque,
+                logging, nio,
             ],
             path: "Sources/Plugins/Host",
             swiftSettings: hotPathSettings),

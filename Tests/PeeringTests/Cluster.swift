@@ -59,6 +59,7 @@ final class RecordingInbox: PeerInbox {
     func report(_ event: NodeLogEvent) { seen.withLockedValue { $0.notes.append("\(event)") } }
 
     func note(_ level: PeerNoteLevel, _ text: String) { seen.withLockedValue { $0.notes.append(text) } }
+    func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { cluster }
 
     func hasNote(_ text: String) -> Bool { now.notes.contains { $0.contains(text) } }

@@ -35,6 +35,7 @@ private final class Host: PeerInbox {
     }
     func peerReachable(_ id: NodeID) { seen.withLockedValue { $0.reachable.append(id) } }
     func removedFromCluster(_ text: String) { seen.withLockedValue { $0.removals += 1 } }
+    func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: clusterID, members: [], version: "") }
     func received(_ messages: [PeerMessage], from: NodeID) {}
     func receiving(from id: NodeID) {}

@@ -210,7 +210,9 @@ import Testing
             30: "this member continues without member 3 (m3), which did not respond for 3000 ms "
                 + "(cluster.founding-wait)",
         ]
-        #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait)"] : limited))
+        let advice =
+            "They may have the data; start them, or see \"A member that lost its disk\" in docs/operating/cluster.md"
+        #expect(complaints == (limit == 0 ? [10: waits + " (cluster.founding-wait). " + advice] : limited))
         #expect(try cluster.replica(1).peerInfo.isWaiting == (limit == 0))
     }
 

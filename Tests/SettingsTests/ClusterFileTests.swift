@@ -77,11 +77,28 @@ import Testing
         #expect(failure(file, ["--member", "n1"], environment: ["MOONRAFT_MEMBER": "n1"]).contains("shadowed"))
     }
 
+    @Test func aSharedValueCanUseTheNameAndATableOverridesIt() throws {
+        let shared = """
+            [member]
+            data-dir = "/data/{name}"
+            [metrics]
+            listen = ["http://127.0.0.1:900{index}"]
+            [clients]
+            listen = ["http://0.0.0.0:7"]
+
+            """
+        let (one, two) = (try load(shared + file, ["--member=n1"]), try load(shared + file, ["--member=n2"]))
+        #expect([one, two].map(\.configuration.member.dataDirectory) == ["/data/n1", "/d2"])
+        #expect([one, two].flatMap(\.configuration.metrics.listen).map(\.port) == [9001, 9002])
+        #expect([one, two].flatMap(\.configuration.clients.listen).map(\.port) == [7, 5])
+        #expect(
+            try load(shared + file, ["--member=n1", "--data-dir=/flag"]).configuration.member.dataDirectory == "/flag")
+    }
+
     @Test func whatDiffersCannotBeShared() {
         for (section, key, value) in [
-            ("member", "name", "\"x\""), ("member", "data-dir", "\"/d\""),
-            ("clients", "listen", "[\"http://127.0.0.1:7\"]"), ("clients", "advertise", "[\"http://127.0.0.1:7\"]"),
-            ("peers", "listen", "[\"http://127.0.0.1:7\"]"), ("peers", "advertise", "[\"http://127.0.0.1:7\"]"),
+            ("member", "name", "\"x\""), ("clients", "advertise", "[\"http://127.0.0.1:7\"]"),
+            ("peers", "advertise", "[\"http://127.0.0.1:7\"]"),
         ] {
             let found = failure("[\(section)]\n\(key) = \(value)\n" + file, ["--member", "n1"])
             #expect(

@@ -30,7 +30,8 @@ import Testing
     /// Checks that each setting changes the configuration. Then counts the properties by reflection, to find those
     /// that no setting reaches.
     @Test func everyPropertyHasASetting() {
-        let filledByLoading = 3  // plugins.bindings, cluster.initialMembers, compaction.automatic
+        // plugins.bindings, cluster.initialMembers, cluster.candidates, compaction.automatic
+        let filledByLoading = 4
         var properties = 0
         for section in Mirror(reflecting: NodeConfiguration()).children {
             for property in Mirror(reflecting: section.value).children {

@@ -57,6 +57,7 @@ private final class AgreeingInbox: PeerInbox {
     func verifySnapshot(_ message: Message, file: String) -> String? { nil }
     func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
     func snapshotArrived(_ message: Message, file: String, from: NodeID) { unlink(file) }
+    func received(_ request: JoinRequest) {}
     func lookup() -> ClusterDescription { ClusterDescription(clusterID: 1, members: [], version: "1.2.3") }
     func received(_ messages: [PeerMessage], from: NodeID) {}
     func peerReachable(_ id: NodeID) {}

@@ -114,6 +114,11 @@ extension RaftCore {
         }
     }
 
+    /// Whether this leader knows that a member has an entry, and has not halted.
+    package func hasReplicated(_ index: LogIndex, to member: NodeID) -> Bool {
+        member == id || position(of: member).map { progress[$0].match >= index && !progress[$0].isHalted } ?? false
+    }
+
     /// Rejects the promotion of a learner while it is far behind. Until it catches up, it could not contribute to
     /// any quorum.
     private func checkCaughtUp(_ change: ConfigChange) throws(ConfigChangeError) {

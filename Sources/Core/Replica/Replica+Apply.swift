@@ -154,7 +154,10 @@ extension Replica {
         if let tag, tag.run == run, case .changes(_, let waiter)? = waiting.take(tag.number)?.kind {
             requester = waiter
         }
-        if isInForce, let list { report(list.changes, by: requester) }
+        if isInForce, let list {
+            let client = requester?.requester.map(Requester.client) ?? .remoteClient
+            report(list.changes, by: tag == .managed ? .automatic : client)
+        }
         guard let waiter = requester else { return }
         if let error = result.error {
             respond(waiter, .rejected(NodeError(error)))

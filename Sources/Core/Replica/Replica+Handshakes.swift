@@ -3,9 +3,9 @@
 //
 // At the very first start, a majority cannot tell whether a member is new or has lost its disk, because the members
 // that know may be down. An initial member with an empty log therefore neither votes nor campaigns until all initial
-// members have sent it their Hello, or until `bootstrapWaitMilliseconds` have passed. The same applies to a member that
-// was added as a voter. A member that was added as a learner need not wait, because commits do not depend on its
-// acknowledgements.
+// members have sent it their Hello. By default only a member of the running cluster can shorten this wait, because a
+// majority of empty members would otherwise begin an empty cluster. A member that was added as a voter waits too.
+// A member that was added as a learner need not wait, because commits do not depend on its acknowledgements.
 
 import MoonraftRaftCore
 import MoonraftStateMachine
@@ -19,6 +19,7 @@ extension Replica {
 
     /// Makes an initial member that has never voted wait for the others.
     func beginBootstrapWait() {
+        handshakes.beganEmpty = holdsNothing
         guard holdsNothing, raft.term <= RaftLog.bootstrap.snapshotTerm, raft.vote == 0,
             raft.confState.isVoter(raft.id)
         else { return }
@@ -28,6 +29,7 @@ extension Replica {
     /// Gives a joining member the list of the cluster's members. Call it before the first input.
     package func join(_ members: [Member]) {
         guard holdsNothing, members.contains(where: { $0.id == raft.id && !$0.isLearner }) else { return }
+        handshakes.hasMetCluster = true
         wait(for: members)
     }
 
@@ -37,6 +39,8 @@ extension Replica {
     }
 
     func receivedHello(_ hello: PeerHello, now: UInt64) {
+        if isClaimed(by: hello) { noteClaim(hello, now) }
+        if hello.isOfOtherCluster { return meetStranger(hello) }
         let rejection = mismatch(with: hello) ?? meet(hello, now)
         guard let handshake = hello.handshake else { return }
         effects.handshakes.append(.response(handshake: handshake, rejection))
@@ -48,7 +52,9 @@ extension Replica {
     private func mismatch(with hello: PeerHello) -> HandshakeRejection? {
         let (peer, own, theirs) = (hello.peer, handshakes.peerInfo, hello.peerInfo)
         if let known = theirs.incarnations[raft.id], known != own.incarnation {
-            if holdsNothing { effects.handshakes.append(.leave(farewell(reportedBy: peer))) }
+            // The list of a cluster's first member names only itself, so it has elected itself without a wait.
+            let isNew = holdsNothing || isSoleVoter && (handshakes.beganEmpty || machine.isUnused)
+            if isNew { effects.handshakes.append(.leave(farewell(reportedBy: peer))) }
             return HandshakeRejection(
                 reason: .otherDirectory,
                 message: """
@@ -110,7 +116,7 @@ extension Replica {
         }
     }
 
-    private func describe(_ id: NodeID) -> String {
+    func describe(_ id: NodeID) -> String {
         let name = machine.member(id)?.name ?? (id == raft.id ? member.name : "")
         return "member \(String(id, radix: 16))" + (name.isEmpty ? "" : " (\(name))")
     }
@@ -131,6 +137,33 @@ extension Replica {
         --initial-cluster-state=existing. To start a new cluster instead, empty the data directories of all members
         """
     }
+
+    // MARK: Two clusters
+
+    /// Whether the sender's cluster counts this sole voter as a member, and is the better one of the two. This happens when
+    /// only one member of a cluster is emptied or restored.
+    private func isClaimed(by hello: PeerHello) -> Bool {
+        guard isSoleVoter, hello.hasLeader || machine.isUnused else { return false }
+        // Any cluster may dial an address that one of its members once had.
+        if hello.isOfOtherCluster { return management.wanted?.allURLs.contains(where: hello.peerURLs.contains) == true }
+        return hello.peerInfo.incarnations[raft.id].map { $0 != handshakes.peerInfo.incarnation } ?? false
+    }
+
+    private func noteClaim(_ hello: PeerHello, _ now: UInt64) {
+        if !isClaimed {
+            effects.complaint = """
+                \(hello.peerURLs.joined(separator: ",")) belongs to another cluster that counts this member as its own, \
+                so this one serves no clients. To keep the data of the others, empty this data directory. To keep the \
+                data of this member, stop the others and empty theirs
+                """
+        }
+        handshakes.claimedAt = now
+    }
+
+    /// A member dials again within two seconds, so a claim ends soon after its cluster has stopped.
+    var isClaimed: Bool { handshakes.claimedAt.map { lastTick < $0 &+ Self.claimNanoseconds } ?? false }
+
+    private static let claimNanoseconds: UInt64 = 10_000_000_000
 
     // MARK: Releases
 
@@ -154,7 +187,8 @@ extension Replica {
     /// reported in its last handshake. With an older release it can no longer rejoin.
     func newestCommand(of id: NodeID) -> UInt8 {
         if id == raft.id { return Command.Kind.newest }
-        return handshakes.newestCommands[id] ?? peerInfo.incarnations.entries.first { $0.id == id }?.newestCommand ?? 0
+        return handshakes.reported[id]?.newestCommand
+            ?? peerInfo.incarnations.entries.first { $0.id == id }?.newestCommand ?? 0
     }
 
     // MARK: Meeting
@@ -163,11 +197,16 @@ extension Replica {
     private func meet(_ hello: PeerHello, _ now: UInt64) -> HandshakeRejection? {
         let theirs = hello.peerInfo
         // A joining member hears from the others before it knows that they are members.
-        if handshakes.newestCommands.count >= IncarnationTable.maxEntries {
-            handshakes.newestCommands = handshakes.newestCommands.filter { machine.member($0.key) != nil }
+        if handshakes.reported.count >= IncarnationTable.maxEntries {
+            handshakes.reported = handshakes.reported.filter { machine.member($0.key) != nil }
         }
-        handshakes.newestCommands[hello.peer] = theirs.newestCommand
+        handshakes.reported[hello.peer] = theirs
         if !handshakes.awaited.isEmpty {
+            if handshakes.stranger == hello.peer { handshakes.stranger = nil }
+            if !theirs.isWaiting, !handshakes.hasMetCluster {
+                handshakes.hasMetCluster = true
+                if configuration.bootstrapWaitMilliseconds == 0 { handshakes.waitingSince = now }
+            }
             handshakes.awaited.removeAll { $0 == hello.peer }
             if handshakes.awaited.isEmpty { takePart(now) }
         }
@@ -213,11 +252,30 @@ extension Replica {
 
     // MARK: The wait
 
+    /// The list of initial members has probably grown, and the stranger has the data.
+    private func meetStranger(_ hello: PeerHello) {
+        guard handshakes.awaited.contains(hello.peer), !hello.peerInfo.isWaiting, handshakes.stranger == nil else {
+            return
+        }
+        handshakes.stranger = hello.peer
+        effects.complaint = """
+            \(describe(hello.peer)) already belongs to another cluster, so this member does not begin a new one. To join \
+            that cluster, empty this data directory and see "Add a member" in docs/operating/cluster.md
+            """
+    }
+
+    /// In nanoseconds; 0 for no limit.
+    private var waitLimit: UInt64 {
+        let configured = configuration.bootstrapWaitMilliseconds
+        guard handshakes.hasMetCluster else { return handshakes.stranger == nil ? configured &* 1_000_000 : 0 }
+        return (configured > 0 ? configured : configuration.joinWaitMilliseconds) &* 1_000_000
+    }
+
     /// Runs at each tick while this member waits.
     func wait(_ now: UInt64) {
         let waited = now &- min(now, handshakes.waitingSince)
         let names = handshakes.awaited.map(describe).joined(separator: ", ")
-        let limit = configuration.bootstrapWaitMilliseconds &* 1_000_000
+        let limit = waitLimit
         if limit > 0, waited >= limit {
             effects.complaint = """
                 this member continues without \(names), which did not respond for \(limit / 1_000_000) ms \
@@ -228,7 +286,8 @@ extension Replica {
             handshakes.hasReportedWait = true
             effects.complaint = """
                 this member is new: it neither votes nor stands for election until it has heard from \(names)\
-                \(limit == 0 ? "" : ", or until \(limit / 1_000_000) ms have passed") (cluster.founding-wait)
+                \(limit == 0 ? "" : ", or until \(limit / 1_000_000) ms have passed") (cluster.founding-wait)\
+                \(limit == 0 ? ". They may have the data; start them, or \(Self.advice)" : "")
                 """
         }
     }

@@ -56,8 +56,7 @@ extension Replica {
     }
 
     /// Reports a membership change that has taken effect.
-    func report(_ changes: [MembershipChange], by waiter: (any ResponseWaiter)?) {
-        let by = waiter?.requester.map(Requester.client) ?? .remoteClient
+    func report(_ changes: [MembershipChange], by: Requester) {
         for change in changes {
             let id = change.memberID
             let known =

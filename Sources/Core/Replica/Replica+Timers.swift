@@ -155,6 +155,7 @@ extension Replica {
         }
         if !backend.isCompacting { compactForQuota(now) }
         watchActivation(now)
+        manageMembers(now)
     }
 
     private func compactForQuota(_ now: UInt64) {

@@ -5,10 +5,11 @@
 // run the same code.
 //
 // Files: +Apply (log to state), +Proposals (commands into the log), +Forwarded (requests of followers), +Reads (read
-// index and lease renewals), +Leases (expiry), +Handshakes (who may participate), +Membership, +Snapshots, +Backend
-// (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Timers (everything triggered by time),
+// index and lease renewals), +Leases (expiry), +Handshakes (who may participate), +Membership, +Managed, +Snapshots,
+// +Backend (commits, log release, compaction), +Defragmentation, +Plugins (activations), +Timers (everything triggered by time),
 // +Divergence and +Repair (damaged data), +Lag and +LogEvents (reports for the operator). Interface holds the inputs, responses and effects, State
-// the parts of the replica's state, Peers the messages to other members, and Disk what is needed to start.
+// the parts of the replica's state, Peers the messages to other members, Managed the rules of managed
+// membership, and Disk what is needed to start.
 
 import MoonraftMVCC
 import MoonraftRaftCore
@@ -49,6 +50,7 @@ package final class Replica {
     var lastHeard: [(id: NodeID, at: UInt64)] = []
     var transfer: PendingTransfer?
     var handshakes: Handshakes
+    var management = Management()
     var logRepair: LogRepair?
     /// The leader of the last soft state. Needed to count leader changes as etcd does.
     private var seenLeader: NodeID?
@@ -119,6 +121,8 @@ package final class Replica {
         var peerInfo = peerInfo
         peerInfo.newestCommand = Command.Kind.newest
         peerInfo.membershipIndex = raft.appliedIndex
+        management.wanted = configuration.wantedMembers
+        if let wanted = configuration.wantedMembers { peerInfo.wanted = wanted.summary }
         handshakes = Handshakes(peerInfo: peerInfo, waitingSince: now)
         nextTick = now &+ configuration.tickNanoseconds
         lastTick = now
@@ -200,6 +204,9 @@ package final class Replica {
         case .historyHashed(let round, let hash): historyHashed(round: round, hash: hash, now: now)
         case .damaged(let damage): found(damage, now: now)
         case .scrubbed: foundNoDamage()
+        case .wantedMembers(let wanted): want(wanted)
+        case .joinRequest(let request): take(request, now: now)
+        case .announceStop: announceStop(now)
         case .stop: beginStop(now)
         }
     }
@@ -325,6 +332,7 @@ package final class Replica {
         if let leader = soft.leader, leader != seenLeader { statistics.leaderChanges &+= 1 }
         seenLeader = soft.leader
         pace = CommitPacer()
+        management.roleChangedAt = now
         if soft.role == .leader {
             divergence.restart()
         } else {

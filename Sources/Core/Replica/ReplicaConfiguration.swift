@@ -69,7 +69,13 @@ package struct ReplicaConfiguration: Sendable {
     package var lateNanoseconds = UInt64.max
     /// How long a new initial member waits for the other members' Hello messages, in milliseconds; 0: until all have
     /// arrived (`cluster.founding-wait`).
-    package var bootstrapWaitMilliseconds: UInt64 = 10_000
+    package var bootstrapWaitMilliseconds: UInt64 = 0
+    /// The same limit once a member of the running cluster has admitted it, if the other limit is 0.
+    package var joinWaitMilliseconds: UInt64 = 10_000
+    /// The wanted members at the start; nil if the operator changes the membership (`cluster.size`).
+    package var wantedMembers: WantedMembers?
+    /// Whether an unused cluster serves no clients until an import has ended (`cluster.await-migration`).
+    package var awaitsMigration = false
     /// An activation of plugins fails when a member that can be reached has not responded after this time.
     package var activationTimeoutMilliseconds: UInt64 = 60_000
     /// The cluster version that a leader proposes.

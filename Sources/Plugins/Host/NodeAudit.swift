@@ -1,15 +1,16 @@
-// Audit records that the node creates itself: about changes of its plugins, and summaries.
+// Audit records that the node creates itself: about changes of its plugins and members, and summaries.
 
 import MoonraftNode
 import MoonraftPluginRuntime
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftStateMachine
 import MoonraftText
 import Synchronization
 
 /// Why the plugins of this member are replaced.
 package enum PolicyChange: Sendable {
-    /// The member reads its configuration file again. `how` is "SIGHUP" or "HTTP".
+    /// The member reads its configuration file again. `how` is "SIGHUP", "HTTP" or "volume".
     case reload(how: String, by: PluginIdentity)
     /// A set of the cluster takes effect.
     case activation
@@ -70,6 +71,21 @@ package final class NodeAudit: Sendable {
         let lost = dropped &- reportedLosses.exchange(dropped, ordering: .relaxed)
         if lost > 0 { records.append(record(.summary, "lost records", [("count", .integer(Int64(clamping: lost)))])) }
         return records
+    }
+
+    // MARK: Changes of members
+
+    /// The record of a step of managed membership; nil for any other event. The calls of clients have their own records.
+    func record(of event: NodeLogEvent) -> AuditRecord? {
+        let (rpc, member): (RPCKind, Member)
+        switch event {
+        case .memberAdded(let added, by: .automatic): (rpc, member) = (.memberAdd, added)
+        case .memberPromoted(let promoted, by: .automatic): (rpc, member) = (.memberPromote, promoted)
+        case .memberRemoved(let removed, by: .automatic): (rpc, member) = (.memberRemove, removed)
+        default: return nil
+        }
+        let urls = JSONValue.array(member.peerURLs.map { .string($0) })
+        return record(rpc, member.name, [("member", .id(member.id)), ("peer_urls", urls), ("managed", .boolean(true))])
     }
 
     // MARK: Changes of plugins

@@ -4,6 +4,7 @@ import Logging
 import MoonraftMVCC
 import MoonraftNode
 import MoonraftPluginRuntime
+import MoonraftReplica
 import MoonraftRPC
 import MoonraftSettings
 import MoonraftText
@@ -42,7 +43,8 @@ package final class PolicyEngine: Sendable {
     /// Identifies this run of the process in audit records.
     package let startID: String
     private let environment: PluginEnvironment
-    private let directory: String
+    /// The folder of plugins.
+    package let directory: String
     private let logger: Logger
     private let node: Node
 
@@ -125,6 +127,11 @@ package final class PolicyEngine: Sendable {
     /// Records a reload that failed before its plugins were started.
     package func recordFailedReload(_ how: String, by identity: PluginIdentity, _ problem: String) {
         thread.audit(own: thread.nodeAudit.record(ofFailedReload: how, by: identity, problem))
+    }
+
+    /// Records a change that the cluster has made by itself. Does not block.
+    package func record(_ event: NodeLogEvent) {
+        if let record = thread.nodeAudit.record(of: event) { thread.audit(own: record) }
     }
 
     /// A checked set that is not in use yet. Its VMs have run `init`, so the switch keeps no request waiting.
@@ -231,6 +238,9 @@ package final class PolicyEngine: Sendable {
 
     /// Whether this member binds plugins in its own configuration.
     package var hasOwnBindings: Bool { !holder.current.own.isEmpty }
+
+    /// The packages of those plugins.
+    package var ownPackages: [PluginPackage] { holder.current.own.map(\.package) }
 
     /// Why requests that need an audit record are rejected; nil if they are not.
     package var auditProblem: String? { holder.current.holdsRequestsForRecords ? thread.watchdog.auditProblem : nil }

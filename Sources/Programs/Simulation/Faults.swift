@@ -49,7 +49,7 @@ extension Simulation {
         case .breakTransfers:
             breaksTransfers = true
             schedule(.endFault(.transfersWork), after: faultDuration())
-        case .stopGracefully: post(.stop, to: faultRandom.pick(running))
+        case .stopGracefully: post(pods.isEmpty ? .stop : .announceStop, to: faultRandom.pick(running))
         case .failDisk where knobs.breaksDisks: failDisk(faultRandom.pick(running))
         case .flipBit where knobs.breaksDisks: flipBit()
         case .damageLastWrite: commitWithBareMajority()
@@ -111,7 +111,8 @@ extension Simulation {
     private var mayLoseData: Bool {
         let lost = members.filter { $0.isDamaged || $0.isEmptied || $0.backend.state.needsRepair }
         let memberships = running.compactMap { $0.process?.replica.raft.confState }.filter { !$0.voters.isEmpty }
-        return running.count >= 3 && lost.count < 2 && !isChangingMembership
+        // A managed cluster may shrink at any time, and loses its volumes in its own way.
+        return pods.isEmpty && running.count >= 3 && lost.count < 2 && !isChangingMembership
             && memberships.allSatisfy { membership in
                 membership.voters.count >= 3 && !lost.contains { membership.contains($0.id) }
             }

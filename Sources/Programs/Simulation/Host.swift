@@ -99,12 +99,15 @@ extension Simulation {
         replica.clusterVersion = "3.6.0"
         replica.activationTimeoutMilliseconds = 3_000
         // Longer than any fault, so members that know more are always heard in time.
-        replica.bootstrapWaitMilliseconds = 40_000
+        replica.joinWaitMilliseconds = 40_000
+        let pod = pod(of: member)
+        replica.wantedMembers = pod?.wanted
         var options = RecoveryOptions(
             beginning: member.initialMembers.isEmpty ? .join : .found(member.initialMembers), clusterID: 1,
             memberID: member.id,
             member: Member(
-                id: member.id, name: "m\(member.id)", peerURLs: ["http://m\(member.id)"],
+                id: member.id, name: pod?.entry.name ?? "m\(member.id)",
+                peerURLs: pod?.entry.peerURLs ?? ["http://m\(member.id)"],
                 clientURLs: ["http://c\(member.id)"]),
             walDirectory: Self.walDirectory, raft: raft, salt: hostRandom.next(),
             randomSeed: hostRandom.next(), run: hostRandom.next(), now: now)

@@ -42,7 +42,8 @@ extension Simulation {
     private func run() {
         for member in members { start(member) }
         for client in 0..<knobs.clients { schedule(.client(client), after: workRandom.within(knobs.thinkTime)) }
-        schedule(.operatorTurn, after: second)
+        for pod in pods { schedule(.podTurn(pod), after: 0) }
+        schedule(pods.isEmpty ? .operatorTurn : .resize, after: second)
         schedule(.compareStates, after: second)
         if usesUsers { schedule(.administratorTurn, after: 0) }
         if usesScripts { schedule(.scriptTurn, after: 0) }
@@ -53,7 +54,9 @@ extension Simulation {
         scheduleFault()
         // This limit also applies when no request ever gets a response.
         let limit = 120 * second
-        while issued < knobs.operations, now < limit {
+        // Managed members change slowly, so their faults last longer than the clients.
+        let minimum = pods.isEmpty ? 0 : 60 * knobs.electionTimeout
+        while issued < knobs.operations || now < minimum, now < limit {
             guard step() else { return }
         }
         trace.write(now, "the faults end")
@@ -68,7 +71,7 @@ extension Simulation {
             guard step() else { return }
             if isAtRest { break }
             // A late membership change may have left too few members with data.
-            if now > limit, !hasQuorum { return trace.write(now, "too many members are lost") }
+            if now > limit, !members.isEmpty, !hasQuorum { return trace.write(now, "too many members are lost") }
             if now > limit { return checker.fail("no rest after \(restLimit / second) s: \(restReport)") }
         }
         checker.require(
@@ -107,7 +110,7 @@ extension Simulation {
         let newest = members.compactMap(\.process).max {
             $0.replica.machine.appliedIndex < $1.replica.machine.appliedIndex
         }
-        guard let conf = newest?.replica.raft.confState else { return false }
+        guard let conf = newest?.replica.raft.confState, !conf.voters.isEmpty else { return false }
         func isQuorum(_ voters: [NodeID]) -> Bool {
             voters.isEmpty || voters.count(where: canVote) > voters.count / 2
         }
@@ -130,7 +133,7 @@ extension Simulation {
         guard active.isEmpty, checker.failure == nil else { return false }
         let voters = voters
         guard let first = voters.first?.process else { return false }
-        guard let leader = first.replica.leader else { return false }
+        guard let leader = first.replica.leader, hasWantedMembers(first.replica) else { return false }
         var leaders = 0
         for member in voters {
             guard let process = member.process else { return false }

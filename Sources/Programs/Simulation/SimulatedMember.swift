@@ -128,7 +128,7 @@ final class SimulatedMember {
     }
 
     var isRunning: Bool { process != nil }
-    var servesClients: Bool { process?.replica.isRepairing == false }
+    var servesClients: Bool { process.map { !$0.replica.isRepairing && $0.replica.clientHold == nil } ?? false }
 
     /// Deletes all of the member's data. Its process must not be running.
     func emptyDisk() {

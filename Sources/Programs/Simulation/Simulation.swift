@@ -1,8 +1,8 @@
 // One run: a cluster of real replicas, with time, network and disks simulated from a seed.
 //
 // All events happen on one thread, one after the other, and every choice comes from the seed. The same seed
-// therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Run
-// (the two phases and the result).
+// therefore gives the same run in every process. Files: Host (a member's process), Workload (clients), Faults, Pods
+// (managed membership), Run (the two phases and the result).
 
 import MoonraftRaftCore
 import MoonraftReplica
@@ -28,6 +28,10 @@ enum SimulationEvent {
     case client(Int)
     case clientTimeout(UInt64)
     case operatorTurn
+    /// With managed membership: a pod reads its configuration, or asks to join.
+    case podTurn(SimulatedPod)
+    case joinRequest(JoinRequest, to: NodeID)
+    case resize
     case administratorTurn
     /// The operator pushes or activates plugins.
     case pluginTurn
@@ -64,6 +68,10 @@ package final class Simulation {
     var network: SimulatedNetwork
     /// In the order in which they were created.
     var members: [SimulatedMember] = []
+    /// Empty unless this run has managed membership.
+    var pods: [SimulatedPod] = []
+    /// The size that the configuration of every pod will have.
+    var wantedSize = 3
 
     var hostRandom: SimulationRandom
     var workRandom: SimulationRandom
@@ -116,6 +124,10 @@ package final class Simulation {
         usesPlugins = pluginRandom.chance(500)
         trace = Trace(isOn: isTraced)
         trace.write(0, "seed \(seed): \(knobs.summary)")
+        if seed % 7 == 6 {
+            pods = (0..<SimulatedPod.count).map { SimulatedPod(index: $0, size: wantedSize) }
+            return
+        }
         let ids = (1...NodeID(knobs.initialMembers)).map { $0 }
         let initialMembers = ids.map { Self.describe($0) }
         members = ids.map { SimulatedMember(id: $0, initialMembers: initialMembers) }
@@ -164,6 +176,9 @@ package final class Simulation {
         case .client(let client): clientTurn(client)
         case .clientTimeout(let number): clientTimeout(number)
         case .operatorTurn: operatorTurn()
+        case .podTurn(let pod): podTurn(pod)
+        case .joinRequest(let request, let id): if let member = member(id) { post(.joinRequest(request), to: member) }
+        case .resize: resizeOrLoseVolume()
         case .administratorTurn: administratorTurn()
         case .pluginTurn: pluginTurn()
         case .voteTurn: voteTurn()

@@ -19,7 +19,7 @@ struct AutomaticCertificate {
         if Self.isUsable(certificate, key) { return }
         let urls =
             use == .client
-            ? settings.clients.listen + settings.clients.listenHTTP + settings.clients.advertise
+            ? settings.clients.listeners + settings.clients.advertise
             : settings.peers.listen + settings.peers.advertise
         var hosts = ["localhost", "127.0.0.1"]
         for url in urls where !url.isUnixSocket && !url.isUnspecified && !hosts.contains(url.host) {

@@ -15,6 +15,7 @@ struct CheckCommand: ParsableCommand {
     func run() throws {
         let configurations = try file.loadMembers(settings)
         for loaded in configurations {
+            let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
             for warning in loaded.warnings { print("warning: \(warning)") }
             for note in loaded.notes { print("note: \(note)") }
             let plugins = try LoadedPlugins(loaded) { line in
@@ -22,9 +23,14 @@ struct CheckCommand: ParsableCommand {
                 let fields = line.fields.map { " \($0.name)=\($0.value)" }.joined()
                 warn("plugin \(line.plugin): \(line.message)\(fields)")
             }
-            let peers = try PeerTLS(loaded, logger: nil).problems(at: loaded.configuration.peers.advertise)
-            for problem in try ClientTLS.check(loaded) + peers { print("warning: \(problem)") }
-            let whose = configurations.count > 1 ? "\(loaded.configuration.member.name): " : ""
+            do {
+                let peers = try PeerTLS(loaded, logger: nil).problems(at: loaded.configuration.peers.advertise)
+                for problem in try ClientTLS.check(loaded) + peers { print("warning: \(problem)") }
+            } catch {
+                if whose.isEmpty { throw error }
+                throw ConfigurationError(
+                    message: "\(whose)\(error). On a machine that has the keys of one member only, add --member NAME")
+            }
             print("\(whose)configuration ok, \(plugins.set.plugins.count) plugins ok")
         }
     }

@@ -47,7 +47,7 @@ final class ClientTLS: Sendable {
         _ loaded: LoadedConfiguration, _ logger: Logger?
     ) throws(ConfigurationError) -> TLSCredentials? {
         let settings = loaded.configuration
-        let urls = settings.clients.listen + settings.clients.listenHTTP + settings.metrics.listen
+        let urls = settings.clients.listeners + settings.metrics.listen
         guard urls.contains(where: \.isSecure) else { return nil }
         // As in etcd, these files must be valid, although they are never presented.
         if !settings.clientTLS.clientCertificate.isEmpty {

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import MoonraftPeering
 import MoonraftRPC
 import MoonraftSettings
 import NIOCore
@@ -8,7 +9,7 @@ import NIOCore
 enum Listeners {
     /// - Parameter bind: binds one host and port.
     /// - Throws: what failed, with the address and the flag, variable or line of the file that set it.
-    static func start(
+    private static func start(
         on key: String, _ urls: [EndpointURL], of loaded: LoadedConfiguration,
         bind: (_ host: String, _ port: Int) throws -> Void
     ) throws {
@@ -42,6 +43,14 @@ enum Listeners {
                 try start(on: key, [url], of: loaded) { host, port in
                     try server.bind(host: host, port: port, transport: transport)
                 }
+            }
+        }
+    }
+
+    static func servePeers(of loaded: LoadedConfiguration, _ transport: PeerTransport) throws {
+        for url in EndpointURL.listeners(loaded.configuration.peers.listen) {
+            try start(on: "peers.listen", [url], of: loaded) { host, port in
+                try transport.listen(on: [(host: host, port: port, isSecure: url.isSecure)])
             }
         }
     }

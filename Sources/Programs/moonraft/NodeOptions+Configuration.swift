@@ -23,7 +23,10 @@ extension NodeOptions {
         replica.strictReconfiguration = settings.cluster.strictReconfigurationCheck
         replica.maximumLearners = settings.cluster.maximumLearners
         replica.bootstrapWaitMilliseconds = settings.cluster.bootstrapWait.milliseconds
-        joinsExisting = settings.cluster.initialState == .existing
+        replica.wantedMembers = settings.cluster.wantedMembers
+        replica.awaitsMigration = settings.cluster.awaitsMigration
+        // With managed membership, only a formation may found a cluster.
+        joinsExisting = settings.cluster.initialState == .existing || settings.cluster.isManaged
         clusterToken = settings.cluster.initialToken
         let heartbeat = max(1, settings.raft.heartbeatInterval.milliseconds)
         replica.electionTicks = Int(settings.raft.electionTimeout.milliseconds / heartbeat)
@@ -71,6 +74,19 @@ extension NodeOptions {
     }
 }
 
+extension NodeConfiguration.Cluster {
+    /// Nil without managed membership.
+    var wantedMembers: WantedMembers? {
+        isManaged
+            ? WantedMembers(candidates.prefix(size).map(Self.entry), spares: candidates.dropFirst(size).map(Self.entry))
+            : nil
+    }
+
+    private static func entry(_ member: InitialMember) -> WantedMembers.Entry {
+        WantedMembers.Entry(name: member.name, peerURLs: member.peerURLs.map(\.description))
+    }
+}
+
 extension BackupOptions {
     init(_ settings: NodeConfiguration) {
         self.init()
@@ -100,7 +116,7 @@ extension APIOptions {
         passwordChangeEndsWatches = settings.auth.passwordChangeEndsWatches
         asksForClientCertificates =
             settings.clientTLS.asksForCertificates
-            && (settings.clients.listen + settings.clients.listenHTTP).contains(where: \.isSecure)
+            && settings.clients.listeners.contains(where: \.isSecure)
         http.hasGateway = settings.clients.hasGateway
         http.hasConsole = settings.clients.hasConsole
         http.origins = Set(settings.clients.origins)

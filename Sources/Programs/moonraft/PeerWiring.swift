@@ -51,7 +51,8 @@ final class PeerWiring: PeerLinks, PeerInbox {
         agreement = PluginAgreement(plugins, logger: logger)
         rates = plugins.environment.rates
         rates.setMembers(node.members.count)
-        var identity = Self.identity(settings, plugins: plugins)
+        var identity = Self.identity(settings)
+        (identity.plugins, identity.pluginDigest) = (plugins.fingerprints, Self.digest(of: plugins))
         identity.clusterID = node.clusterID
         identity.memberID = node.memberID
         identity.peerInfo = node.peerInfo
@@ -60,24 +61,19 @@ final class PeerWiring: PeerLinks, PeerInbox {
             identity: identity, members: node.members, configuration: PeerConfiguration(settings, tls),
             snapshotDirectory: node.snapshotDirectory, inbox: self, group: group)
         self.transport.withLock { $0 = transport }
-        for url in EndpointURL.listeners(settings.peers.listen) {
-            try Listeners.start(on: "peers.listen", [url], of: loaded) { host, port in
-                try transport.listen(on: [(host: host, port: port, isSecure: url.isSecure)])
-            }
-        }
+        try Listeners.servePeers(of: loaded, transport)
         feeds.send { [weak self] in self?.current?.setFeeds($0) }
         rates.send { [weak self] in self?.current?.setRates($0) }
         backups.send { [weak self] in self?.current?.setBackups($0) }
         tls.watchFiles(on: group.next())
     }
 
-    static func identity(_ settings: NodeConfiguration, plugins: PluginSet) -> PeerIdentity {
+    static func identity(_ settings: NodeConfiguration) -> PeerIdentity {
         PeerIdentity(
             clusterID: 0, memberID: 0, name: settings.member.name,
             peerURLs: settings.peers.advertise.map(\.description),
             productVersion: ProductVersion.moonraft, lowestVersion: ProductVersion.lowestPeer,
-            clusterToken: settings.cluster.initialToken, pluginDigest: digest(of: plugins),
-            plugins: plugins.fingerprints)
+            clusterToken: settings.cluster.initialToken)
     }
 
     /// The ids of the plugins, each with the start of its package's digest. Only members before 0.3.0 use this.
@@ -193,16 +189,19 @@ final class PeerWiring: PeerLinks, PeerInbox {
     func report(_ event: NodeLogEvent) { node.report(event) }
 
     func lookup() -> ClusterDescription {
-        ClusterDescription(
-            clusterID: node.clusterID, members: members.withLock { $0 },
-            version: ProductVersion.moonraft)
+        var cluster = ClusterDescription(
+            clusterID: node.clusterID, members: members.withLock { $0 }, version: ProductVersion.moonraft)
+        cluster.hasLeader = node.status.hasLeader
+        return cluster
     }
+
+    func received(_ request: JoinRequest) { node.received(request) }
 }
 
 extension NodeOptions {
     /// Lets a joining member ask the other members of its initial cluster.
-    mutating func askOthers(_ settings: NodeConfiguration, plugins: PluginSet, tls: PeerTLS) {
-        let identity = PeerWiring.identity(settings, plugins: plugins)
+    mutating func askOthers(_ settings: NodeConfiguration, tls: PeerTLS) {
+        let identity = PeerWiring.identity(settings)
         let configuration = PeerConfiguration(settings, tls)
         let urls = initialMembers.filter { $0.name != name }.flatMap(\.peerURLs)
         lookup = {

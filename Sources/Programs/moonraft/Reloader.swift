@@ -19,15 +19,21 @@ final class Reloader: Sendable {
     private let reloaded: @Sendable (PluginSet) -> Void
     /// Serializes reloads.
     private let turn = Mutex(())
+    /// The packages that were last read, even in vain, with the versions of their Kubernetes volumes.
+    private let tried: Mutex<[(directory: String, version: String?)]>
+    /// The volume of the file, and the bindings in it, at the last check.
+    private let checkedFile: Mutex<(volume: ProjectedVolume?, bindings: [TOMLTable])>
 
     /// - Parameter reloaded: called with each new set that is in use.
     init(
-        _ engine: PolicyEngine, file: String?, logger: Logger, bus: EventBus,
+        _ engine: PolicyEngine, _ loaded: LoadedConfiguration, logger: Logger, bus: EventBus,
         reloaded: @escaping @Sendable (PluginSet) -> Void
     ) {
         self.reloaded = reloaded
         self.engine = engine
-        self.file = file
+        file = loaded.file
+        tried = Mutex(engine.ownPackages.map { ($0.directory, $0.volume?.version) })
+        checkedFile = Mutex((nil, loaded.configuration.plugins.bindings))
         self.logger = logger
         self.bus = bus
     }
@@ -41,7 +47,7 @@ final class Reloader: Sendable {
 
     /// Nil when the new set is in use; otherwise the reason why the old set stays.
     ///
-    /// - Parameter how: "SIGHUP" or "HTTP", for the audit record.
+    /// - Parameter how: "SIGHUP", "HTTP" or "volume", for the audit record.
     func reload(_ how: String, by caller: PluginIdentity = PluginIdentity()) -> String? {
         turn.withLock { _ in
             do {
@@ -52,6 +58,8 @@ final class Reloader: Sendable {
                 let root = try TOMLDocument.parse(text: text, file: file)
                 let tables = (root["plugin"]?.array ?? []).compactMap(\.table)
                 let bindings = try PluginBinding.parse(tables)
+                let directories = bindings.map { $0.directory(in: engine.directory) }
+                tried.withLock { $0 = directories.map { ($0, Self.version(of: $0)) } }
                 // An editor may have just truncated the file, so only an explicit `plugin = []` removes the last policy.
                 guard !bindings.isEmpty || root["plugin"]?.array != nil else {
                     throw ConfigurationError(
@@ -68,6 +76,29 @@ final class Reloader: Sendable {
                 bus.publish([.plugin(PluginEvent(kind: .failed, id: ""))])
                 return "\(error)"
             }
+        }
+    }
+
+    /// Reloads after Kubernetes has updated a package or the bindings. Such an update is atomic, unlike the edits of a
+    /// person, and comes without a signal.
+    func followVolumes() {
+        let hasNewPackage = tried.withLock { tried in
+            let current = tried.map { (directory: $0.directory, version: Self.version(of: $0.directory)) }
+            return exchange(&tried, with: current).map(\.version) != current.map(\.version)
+        }
+        if hasNewBindings() || hasNewPackage { _ = reload("volume") }
+    }
+
+    private static func version(of package: String) -> String? { ProjectedVolume.holding(package)?.volume.version }
+
+    private func hasNewBindings() -> Bool {
+        guard let file, let volume = ProjectedVolume(directory: LoadedPlugins.directory(of: file)) else { return false }
+        return checkedFile.withLock { checked in
+            guard volume != checked.volume,
+                let root = try? TOMLDocument.parse(text: ConfigurationFile.read(file), file: file)
+            else { return false }
+            let bindings = (root["plugin"]?.array ?? []).compactMap(\.table)
+            return exchange(&checked, with: (volume, bindings)).bindings != bindings
         }
     }
 

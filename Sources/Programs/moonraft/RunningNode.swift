@@ -9,6 +9,7 @@ import MoonraftLogging
 import MoonraftNode
 import MoonraftPluginHost
 import MoonraftRPC
+import MoonraftReplica
 import MoonraftSettings
 import MoonraftStorage
 import Synchronization
@@ -30,9 +31,14 @@ final class RunningNode {
     private let evicted: Eviction
     private let backups: ScheduledBackups?
     private var hasCaughtUp = false
+    /// The addresses of `clients.take-over` that are not open yet.
+    private var takeOver: [EndpointURL]
+    private var hasReportedTakeOver = false
 
+    /// - Parameter formed: the place of a member without data in a cluster with managed membership.
     init(
-        _ loaded: LoadedConfiguration, logger: Logger, output: LogOutput, eventLogger: EventLogger,
+        _ loaded: LoadedConfiguration, formed: FormedPlace?, logger: Logger, output: LogOutput,
+        eventLogger: EventLogger,
         fatal: @escaping FatalHandler
     ) throws {
         self.loaded = loaded
@@ -40,6 +46,7 @@ final class RunningNode {
         self.logger = logger
         evicted = Eviction()
         let settings = loaded.configuration
+        takeOver = EndpointURL.listeners(settings.clients.takeOver)
         plugins = try LoadedPlugins(loaded) { entry in Self.log(entry, to: logger) }
         let cores = settings.transport.eventLoops
         // One core is left for the log, the database and the peers. They delay every write if they have to wait for a
@@ -49,7 +56,8 @@ final class RunningNode {
         tls = try ClientTLS(loaded, threadCount: max(1, loops / 2), logger: logger)
         peerTLS = try PeerTLS(loaded, logger: logger)
         var options = NodeOptions(settings)
-        options.askOthers(settings, plugins: plugins.set, tls: peerTLS)
+        options.formed = formed
+        options.askOthers(settings, tls: peerTLS)
         node = try Node(options: options, report: eventLogger.report, fatal: fatal)
         peers = try PeerWiring(
             node: node, loaded: loaded, plugins: plugins.set, tls: peerTLS, logger: logger
@@ -61,7 +69,7 @@ final class RunningNode {
             set: plugins.set, directory: plugins.directory, environment: plugins.environment,
             node: node, sharedFeeds: wiring.feeds, logger: logger, fatal: fatal)
         try policy.start()
-        reloader = Reloader(policy, file: loaded.file, logger: logger, bus: node.bus) { set in
+        reloader = Reloader(policy, loaded, logger: logger, bus: node.bus) { set in
             wiring.setPlugins(set)
         }
         sharedPlugins = SharedPlugins(policy, node, logger: logger) { wiring.setPlugins($0) }
@@ -83,7 +91,7 @@ final class RunningNode {
             agreement: wiring.agreement, logger: logger, fatal: fatal)
         node.start(
             sinks: server.sinks, peers: peers, loops: TurnLoops(clients: server.onlyLoop, peers: peers.turns),
-            pluginsChanged: sharedPlugins.follow,
+            pluginsChanged: sharedPlugins.follow, observer: policy.record,
             evicted: { [evicted] reason in evicted.leave(reason, logger) })
         if node.isSoleVoter, !node.waitUntilReady(seconds: 60) {
             logger.warning("still applying the log; requests will wait")
@@ -112,6 +120,60 @@ final class RunningNode {
             try Listeners.serve(on: "metrics.listen", settings.metrics.listen, of: loaded, metrics, tls)
         }
         backups?.start()
+        if node.status.clientHold == .migration {
+            logger.info("this member serves no clients until `moonctl migrate --cut-over` has finished")
+        }
+    }
+
+    var clusterID: UInt64 { node.clusterID }
+
+    /// Whether `takeOverAddresses` has work left.
+    var awaitsAddresses: Bool { !takeOver.isEmpty }
+
+    /// Opens those addresses of `clients.take-over` that are free. Until the member serves clients it leaves them alone,
+    /// because etcd may only be restarting.
+    func takeOverAddresses() {
+        guard awaitsAddresses, node.status.clientHold == nil, !node.store.isSealed else { return }
+        defer { hasReportedTakeOver = true }
+        takeOver.removeAll { url in
+            do {
+                try Listeners.serve(on: "clients.take-over", [url], of: loaded, server.rpc, tls)
+                logger.info("took over a client address", metadata: ["url": "\(url)"])
+                return true
+            } catch {
+                if !hasReportedTakeOver {
+                    logger.info("waiting for a client address", metadata: ["reason": "\(error)"])
+                }
+                return false
+            }
+        }
+    }
+
+    /// Applies what has changed in the configuration file and in the volumes of plugins.
+    func follow(_ watch: inout ConfigurationWatch) {
+        if watch.update(isMember: true) { node.setWantedMembers(watch.loaded.configuration.cluster.wantedMembers) }
+        if loaded.configuration.cluster.isManaged {
+            ForceRequest(watch.loaded, logger).follow(hasLeader: node.status.hasLeader)
+        }
+        reloader.followVolumes()
+    }
+
+    /// Keeps this member running while the quorum needs it, for `cluster.stop-wait` at most. A signal to stop ends the wait.
+    func waitUntilDispensable(_ watch: inout ConfigurationWatch, _ signals: SignalWaiter) {
+        let (limit, begin) = (loaded.configuration.cluster.stopWait.nanoseconds, monotonicNanoseconds())
+        guard limit > 0 else { return }
+        node.announceStop()
+        var hasReported = false
+        while eviction == nil, !node.status.mayStop.load(ordering: .relaxed) {
+            let waited = monotonicNanoseconds() &- begin
+            if waited >= limit { return logger.warning("stopping although the quorum needs this member") }
+            if !hasReported, waited > node.options.replica.electionNanoseconds {
+                hasReported = true
+                logger.info("the quorum needs this member, so it keeps running for cluster.stop-wait at most")
+            }
+            if signals.isAskedToStop(within: SignalWaiter.shortWait) { return }
+            follow(&watch)
+        }
     }
 
     /// Why this member no longer belongs to its cluster; nil when it does.
@@ -119,9 +181,11 @@ final class RunningNode {
 
     /// Whether the member can serve every request now. Blocks for up to a second.
     func checkReadiness() -> Bool {
-        guard evicted.reason == nil, node.status.hasLeader, node.status.isPublished.load(ordering: .acquiring) else {
-            return false
-        }
+        guard evicted.reason == nil, node.status.hasLeader, node.status.isPublished.load(ordering: .acquiring),
+            node.status.clientHold == nil
+        else { return false }
+        // A learner of a managed cluster will soon be a voter, and serves clients only then.
+        if loaded.configuration.cluster.isManaged, node.status.isLearner.load(ordering: .relaxed) { return false }
         if !hasCaughtUp { hasCaughtUp = server.waitUntilCaughtUp(seconds: 1) }
         return hasCaughtUp && sharedPlugins.waitUntilLoaded(seconds: 0)
     }
@@ -186,8 +250,7 @@ final class RunningNode {
     }
 }
 
-/// Stops the node once, as if it had received SIGTERM. Another thread sets the reason; it is read after the node
-/// has stopped.
+/// The first reason why the member must stop. Another thread sets it, and wakes the main thread.
 private final class Eviction: Sendable {
     private let text = Mutex<String?>(nil)
     var reason: String? { text.withLock { $0 } }
@@ -199,6 +262,6 @@ private final class Eviction: Sendable {
         }
         guard isFirst else { return }
         logger.error("\(reason)")
-        kill(getpid(), SIGTERM)
+        kill(getpid(), SignalWaiter.wakeUp)
     }
 }

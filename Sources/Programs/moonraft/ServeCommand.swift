@@ -17,7 +17,6 @@ struct ServeCommand: ParsableCommand {
 
     /// As in etcd.
     private static let nameWaitSeconds = 30
-    private static let readinessIntervalNanoseconds = 20_000_000
 
     @OptionGroup var file: ConfigurationOptions
 
@@ -39,7 +38,7 @@ struct ServeCommand: ParsableCommand {
         let loaded = try LoadedConfiguration(flags, names: .system(patience: Self.nameWaitSeconds))
         let settings = loaded.configuration
         // Block the signals before any thread starts. A thread that does not block them would end the process.
-        let signals = SignalWaiter([SIGTERM, SIGINT, SIGHUP])
+        let signals = SignalWaiter([SIGTERM, SIGINT, SIGHUP, SignalWaiter.wakeUp])
         let output = try LogOutput(outputs: settings.log.outputs)
         let logger = Logger(label: "moonraft") { label in
             let handler = StructuredLogHandler(
@@ -68,33 +67,81 @@ struct ServeCommand: ParsableCommand {
         }
         try PosixDisk().protect(["member", "fixtures", "sinks", "plugin-tests"], in: settings.member.dataDirectory)
         try importEtcdData(settings, logger)
-        if settings.cluster.forcesNewCluster { try forceNewCluster(loaded, logger) }
-        let running = try RunningNode(loaded, logger: logger, output: output, eventLogger: eventLogger, fatal: fatal)
+        try ForceRequest(loaded, logger).carryOut()
+        var watch = ConfigurationWatch(loaded, flags: flags, logger: logger)
+        var formed: FormedPlace?
+        if WaitingMember.isNeeded(settings) {
+            formed = try WaitingMember(logger: logger).run(&watch, signals) { manager.report(.ready) }
+            guard formed != nil else { return logger.info("stopped") }
+        }
+        let running: RunningNode
+        do {
+            running = try RunningNode(
+                watch.loaded, formed: formed, logger: logger, output: output, eventLogger: eventLogger, fatal: fatal)
+        } catch let error as NodeStartError {
+            guard settings.cluster.isManaged, let cluster = error.formerCluster else { throw error }
+            try restartAsRemoved(loaded, logger, from: cluster)
+        }
         warnOfReaders(settings.member.dataDirectory, logger)
         // A member that its cluster has rejected is about to stop. Start scripts must not treat it as ready.
         // The service manager does not wait for a quorum, so members can be started one after the other.
         if running.eviction == nil { manager.report(.ready) }
         running.endStart()
+        let number = supervise(running, &watch, signals)
+        // An evicted member has just logged why.
+        logger.info("stopping", metadata: number.map { ["signal": "\($0)"] })
+        let waitsAgain = number == nil && settings.cluster.isManaged
+        if !waitsAgain { manager.report(.stopping) }
+        running.waitUntilDispensable(&watch, signals)
+        try running.stop()
+        eventLogger.finish(atMost: 1_000)
+        if waitsAgain { try restartAsRemoved(loaded, logger, from: running.clusterID) }
+        logger.info("stopped")
+        guard let reason = running.eviction else { return }
+        guard settings.cluster.isManaged else { throw Evicted(description: reason) }
+        try RemovedMember.mark(in: settings.member.dataDirectory, clusterID: running.clusterID)
+    }
+
+    /// Does the work of the main thread while the member runs.
+    ///
+    /// - Returns: the signal that asks the member to stop; nil if it no longer belongs to its cluster.
+    private func supervise(_ running: RunningNode, _ watch: inout ConfigurationWatch, _ signals: SignalWaiter) -> Int32?
+    {
         var isReady = false
-        while true {
+        while running.eviction == nil {
+            running.takeOverAddresses()
             if !isReady, running.checkReadiness() {
                 isReady = true
                 running.announce()
             }
-            switch signals.wait(atMost: isReady ? nil : Self.readinessIntervalNanoseconds) {
-            case nil: continue
+            running.follow(&watch)
+            let isSettled = isReady && !running.awaitsAddresses
+            switch signals.wait(atMost: isSettled ? SignalWaiter.longWait : SignalWaiter.shortWait) {
+            case nil, SignalWaiter.wakeUp: continue
             case SIGHUP: running.reload()
-            case let number?:
-                // An evicted member sends itself the signal, and has just logged why.
-                logger.info("stopping", metadata: running.eviction == nil ? ["signal": "\(number)"] : nil)
-                manager.report(.stopping)
-                try running.stop()
-                eventLogger.finish(atMost: 1_000)
-                logger.info("stopped")
-                if let reason = running.eviction { throw Evicted(description: reason) }
-                return
+            case let number?: return number
             }
         }
+        return nil
+    }
+
+    /// Starts this program again in the same process, where it waits to join. A service manager would take an exit for a
+    /// failure, and delay each further start.
+    private func restartAsRemoved(_ loaded: LoadedConfiguration, _ logger: Logger, from clusterID: UInt64) throws
+        -> Never
+    {
+        try ForceRequest(loaded, logger).useUp()
+        try RemovedMember.mark(in: loaded.configuration.member.dataDirectory, clusterID: clusterID)
+        // LMDB leaves its file open across exec, which would keep the space of the deleted database.
+        for descriptor in try PosixDisk().list("/proc/self/fd").compactMap({ Int32($0) }) where descriptor > 2 {
+            _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
+        }
+        // Under its own path the process keeps its name. That path is gone after an upgrade of the package.
+        let link = "/proc/self/exe"
+        for program in [try FileManager.default.destinationOfSymbolicLink(atPath: link), link] {
+            execv(program, moonraft_arguments())
+        }
+        throw Evicted(description: "cannot restart after the removal: \(String(cString: strerror(errno)))")
     }
 
     /// Container platforms often mount volumes with mode 0755 or 0777. As in etcd, this is only a warning.
@@ -119,34 +166,6 @@ struct ServeCommand: ParsableCommand {
                 "later-entries": "\(outcome.laterEntries)",
             ])
     }
-
-    /// Separates the member from its cluster before its data directory is opened.
-    private func forceNewCluster(_ loaded: LoadedConfiguration, _ logger: Logger) throws {
-        // A file or a variable tends to stay. At every start it would drop the members that were added since.
-        let marker = DataDirectory.forcedMarker(in: loaded.configuration.member.dataDirectory)
-        let isFlag = if case .flag = loaded.origin(of: "cluster.force-new-cluster") { true } else { false }
-        guard isFlag || access(marker, F_OK) != 0 else {
-            return logger.warning(
-                "force-new-cluster is ignored: it has been used on this data directory. Remove it; to use it again, give it as a flag"
-            )
-        }
-        let outcome = try ForceNewCluster.run(NodeOptions(loaded.configuration))
-        if !isFlag { try PosixDisk().replaceFile(marker, with: [], syncing: .fileAndDirectory) }
-        guard let done = outcome else {
-            return logger.warning("--force-new-cluster has no effect: the data directory contains no member yet")
-        }
-        if let loss = done.logLoss {
-            logger.error("discarded a damaged part of the log", metadata: ["reason": "\(loss)"])
-        }
-        logger.warning(
-            "this member continues alone; from now on, start it without --force-new-cluster",
-            metadata: [
-                "member": "\(String(done.memberID, radix: 16))",
-                "cluster": "\(String(done.clusterID, radix: 16))",
-                "dropped": "\(done.dropped.map { String($0, radix: 16) }.joined(separator: ","))",
-                "last_entry": "\(done.lastIndex)",
-            ])
-    }
 }
 
 /// Raises the soft limit of open files to the hard limit. The soft limit is usually 1024, and each client connection
@@ -164,27 +183,6 @@ private func freeBytes(_ path: String) -> UInt64 {
     var statistics = statvfs()
     guard statvfs(path, &statistics) == 0 else { return 0 }
     return UInt64(statistics.f_bavail) &* UInt64(statistics.f_frsize)
-}
-
-/// Blocks signals in all threads that start later and returns them one by one.
-struct SignalWaiter {
-    private var set = sigset_t()
-
-    init(_ signals: [Int32]) {
-        sigemptyset(&set)
-        for number in signals { sigaddset(&set, number) }
-        pthread_sigmask(SIG_BLOCK, &set, nil)
-    }
-
-    /// Nil if no signal has arrived.
-    ///
-    /// - Parameter limit: in nanoseconds, less than a second.
-    func wait(atMost limit: Int?) -> Int32? {
-        var set = set
-        var timeout = timespec(tv_sec: 0, tv_nsec: limit ?? 0)
-        let number = limit == nil ? sigwaitinfo(&set, nil) : sigtimedwait(&set, nil, &timeout)
-        return number < 0 ? nil : number
-    }
 }
 
 /// This member no longer belongs to its cluster. The process ends with code 1, and so will every later start.

@@ -84,6 +84,11 @@ struct SnapshotRestoreCommand: ParsableCommand {
         guard let path = flags.operands.first, flags.operands.count == 1 else {
             throw ConfigurationError(message: "snapshot restore requires exactly one argument")
         }
+        if let first = settings.cluster.candidates.first, first.name != settings.member.name {
+            // Each restored member would be a cluster of its own.
+            throw ConfigurationError(
+                message: "with cluster.size, restore only \(first.name); the other members start empty and join it")
+        }
         var bump = bumpRevision
         guard markCompacted ?? (bump != 0) == (bump != 0) else {
             // With only one of the two, a watcher could miss events without an error.
@@ -103,6 +108,7 @@ struct SnapshotRestoreCommand: ParsableCommand {
             cluster  \(String(outcome.clusterID, radix: 16)), \(options.initialMembers.count) members
             revision \(revision), \(outcome.totalKeys) keys
             """)
+        if settings.cluster.size > 1 { print("Empty the data directories of the other members before you start them") }
         if outcome.laterEntries > 0 {
             print("log      \(outcome.laterEntries) later entries of etcd's log; the first start applies them")
         } else if outcome.isFromEtcd, bump == nil, EtcdDataDirectory(path) == nil {

@@ -49,7 +49,9 @@ package enum ForceNewCluster {
             defer { try? directory.close() }
             guard try WAL.exists(disk: disk, directory: directory.wal) else { return nil }
             let backend = try Backend(path: directory.database, configuration: options.backend)
-            return try apply(to: backend, disk: disk, directory, options)
+            let outcome = try apply(to: backend, disk: disk, directory, options)
+            try RemovedMember(in: directory).unmark()
+            return outcome
         } catch {
             throw NodeStartError(description: "--force-new-cluster: \(error)")
         }

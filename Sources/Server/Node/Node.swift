@@ -104,6 +104,7 @@ package final class Node: Sendable {
             members = opened.machine.members.isEmpty ? opened.knownPeers : opened.machine.members
             usesSavedIndex = opened.usesSavedIndex
             status.publishIntegrity(opened.recovered.replica)
+            status.publishHold(opened.recovered.replica)
             disk = OpenDirectory(opened)
             files = opened.files
             let slow = options.slowDiskNanoseconds
@@ -153,7 +154,7 @@ package final class Node: Sendable {
                         took: took, entries: replayedEntries, revision: store.currentRevision))
             }
         } catch {
-            throw NodeStartError(description: "\(error)")
+            throw error as? NodeStartError ?? NodeStartError(description: "\(error)")
         }
     }
 
@@ -164,10 +165,11 @@ package final class Node: Sendable {
     ///   - peers: sends messages to the other members.
     ///   - loops: run the turns that follow a sync.
     ///   - pluginsChanged: gets the cluster's plugins whenever they change.
+    ///   - observer: gets the replica's log events too, within its turn.
     ///   - evicted: called once with the reason when this member no longer belongs to the cluster.
     package func start(
         sinks: [any ResponseSink], peers: any PeerLinks = NoPeers(), loops: TurnLoops = TurnLoops(),
-        pluginsChanged: @escaping PluginsHandler = { _ in },
+        pluginsChanged: @escaping PluginsHandler = { _ in }, observer: @escaping LogEventHandler = { _ in },
         evicted: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         guard let opened = opened.withLock({ $0.take() }) else {
@@ -187,7 +189,7 @@ package final class Node: Sendable {
                 files: files, loops: loops, peers: peers, status: status, bus: bus, tokens: tokens, sinks: sinks,
                 slowApplyNanoseconds: options.slowApplyNanoseconds, report: report, fatal: fatal,
                 incarnations: opened.incarnations, membership: opened.membership, evicted: evicted,
-                pluginsChanged: pluginsChanged)
+                pluginsChanged: pluginsChanged, observer: observer)
             turns.run(ReplicaDriver(replica: opened.replica, parts: parts))
         }
         self.thread.withLock { $0 = thread }
@@ -218,6 +220,12 @@ package final class Node: Sendable {
         return true
     }
 
+    /// Sets the members that the configuration now asks for; nil ends managed membership.
+    package func setWantedMembers(_ wanted: WantedMembers?) { mailbox.post(.wantedMembers(wanted)) }
+
+    /// Tells the other members that this one will stop. `status.mayStop` says when they can do without it.
+    package func announceStop() { mailbox.post(.announceStop) }
+
     /// Transfers leadership, rejects the requests that still wait, makes everything applied durable and closes the
     /// files.
     package func stop() {
@@ -247,6 +255,9 @@ package final class Node: Sendable {
 
     /// Handles a peer's Hello. The replica's decision goes to `PeerLinks.respond`.
     package func receivedHello(_ hello: PeerHello) { mailbox.post(.receivedHello(hello)) }
+
+    /// A process asks to become a member. If the mailbox is full, the request is dropped; the process repeats it.
+    package func received(_ request: JoinRequest) { _ = mailbox.offer(.joinRequest(request)) }
 
     /// A peer can be reached again.
     package func peerReachable(_ id: NodeID) { mailbox.post(.reachable(id)) }

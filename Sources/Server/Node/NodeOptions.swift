@@ -14,6 +14,8 @@ package struct NodeOptions: Sendable {
     package var clientURLs: [String] = []
     /// `initial-cluster-state existing`: a member without data joins a running cluster.
     package var joinsExisting = false
+    /// The ids that managed membership has found for a member without data. They take the place of the initial members.
+    package var formed: FormedPlace?
     /// Asks a running member about its cluster. A joining member uses this.
     package var lookup: (@Sendable () throws -> (clusterID: UInt64, members: [Member], incarnations: IncarnationTable))?
     package var clusterToken = "etcd-cluster"
@@ -40,9 +42,17 @@ package struct NodeOptions: Sendable {
     package init() { replica.clusterVersion = ProductVersion.cluster }
 }
 
+/// The result of a `Formation`.
+package enum FormedPlace: Sendable {
+    case founder(clusterID: UInt64, memberID: UInt64)
+    case learner(clusterID: UInt64, memberID: UInt64, members: [Member])
+}
+
 /// Why a node could not be opened. The message names the file and the position where there is one.
 package struct NodeStartError: Error, CustomStringConvertible {
     package let description: String
+    /// The cluster of a member that must join again under a new id, if that is the reason.
+    package var formerCluster: UInt64?
 }
 
 extension NodeOptions {

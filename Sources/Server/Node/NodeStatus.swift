@@ -95,6 +95,10 @@ import Synchronization
     package let defragmentations = DurationHistogram(HistogramBuckets(start: 0.1, factor: 2, count: 13))
     /// Whether the cluster's state lists its version and this member's name and client URLs.
     package let isPublished = Atomic<Bool>(false)
+    /// See `Replica.mayStop`.
+    package let mayStop = Atomic<Bool>(false)
+    /// The raw value of `clientHold`; 0 for none.
+    private let hold = Atomic<UInt8>(0)
     /// The plugins that all members share, at least as new as every response that this member has given.
     package let plugins = Mutex(PluginState())
     /// The timers of plugins, just as new.
@@ -135,8 +139,15 @@ import Synchronization
         snapshotsInstalled.store(statistics.snapshotsInstalled, ordering: .relaxed)
         stallResignations.store(statistics.stallResignations, ordering: .relaxed)
         readsNeedNoRound.store(replica.canReadWithoutRound, ordering: .releasing)
+        mayStop.store(replica.mayStop, ordering: .relaxed)
         publishIntegrity(replica)
+        publishHold(replica)
     }
+
+    func publishHold(_ replica: Replica) { hold.store(replica.clientHold?.rawValue ?? 0, ordering: .releasing) }
+
+    /// Why this member serves no clients; nil if it does.
+    package var clientHold: ClientHold? { ClientHold(rawValue: hold.load(ordering: .acquiring)) }
 
     func publishIntegrity(_ replica: Replica) {
         let statistics = replica.statistics

@@ -60,7 +60,7 @@ struct OpenedData {
                 description: """
                     the member has been permanently removed from the cluster, and cannot return with the id \
                     \(String(recovered.wal.metadata.memberID, radix: 16)); remove "\(options.dataDirectory)" and add the member again
-                    """)
+                    """, formerCluster: clusterID)
         }
     }
 
@@ -71,9 +71,13 @@ struct OpenedData {
     ) throws -> [Member] {
         if !machine.members.isEmpty || recovered.replica.isSoleVoter { return [] }
         if let found { return found }
+        let clusterID = recovered.wal.metadata.clusterID
+        guard options.replica.wantedMembers == nil else {
+            // It has never voted, so it can begin again.
+            throw NodeStartError(description: "this member stopped before it had joined", formerCluster: clusterID)
+        }
         guard let lookup = options.lookup else { return [] }
         let response = try lookup()
-        let clusterID = recovered.wal.metadata.clusterID
         guard response.clusterID == clusterID else {
             throw NodeStartError(
                 description: """
@@ -158,7 +162,22 @@ private struct Place {
         self.memberID = memberID
     }
 
+    private init(_ formed: FormedPlace, _ options: NodeOptions) {
+        switch formed {
+        case .founder(let clusterID, let memberID):
+            let own = Member(id: memberID, name: options.name, peerURLs: options.ownPeerURLs, clientURLs: [])
+            self.init(beginning: .found([own]), clusterID: clusterID, memberID: memberID)
+        case .learner(let clusterID, let memberID, let members):
+            self.init(beginning: .join, clusterID: clusterID, memberID: memberID)
+            others = members
+        }
+    }
+
     init(_ options: NodeOptions) throws {
+        if let formed = options.formed {
+            self.init(formed, options)
+            return
+        }
         if options.joinsExisting {
             try self.init(joining: options)
             return

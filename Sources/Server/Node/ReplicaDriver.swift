@@ -37,6 +37,7 @@ struct ReplicaParts {
     /// Called once with the reason when this member no longer belongs to the cluster.
     let evicted: @Sendable (String) -> Void
     let pluginsChanged: PluginsHandler
+    let observer: LogEventHandler
 }
 
 /// The replica and what its turns need. `ReplicaTurns` lets one thread at a time use it.
@@ -188,6 +189,7 @@ final class ReplicaDriver {
             parts.status.maintenance.lastCompactionSeconds.store(time(nil), ordering: .relaxed)
         }
         parts.report(event)
+        parts.observer(event)
     }
 
     private func perform(_ effect: HandshakeEffect) {

@@ -1,5 +1,5 @@
 // `[[cluster.member]]`: one file for all members of a cluster. Each table holds the settings of one member, and
-// `--member NAME` selects the table of this process. Everything else in the file is shared.
+// `--member NAME` selects the table of this process. Everything else in the file is shared; a table overrides it.
 
 extension Setting {
     /// A key of a member's table, and the setting that it sets for that member.
@@ -54,7 +54,23 @@ extension Setting {
                 The member's data directory, when it is not NAME.moonraft.
                 """),
             standsFor: "member.data-dir", isRequired: false),
+        MemberKey(
+            setting: .urls(
+                "cluster.member.listen-metrics-urls", \.metrics.listen, "Addresses for metrics, as in metrics.listen."),
+            standsFor: "metrics.listen", isRequired: false),
+        file("cert-file", \.clientTLS.certificate, "client-tls.cert-file"),
+        file("key-file", \.clientTLS.key, "client-tls.key-file"),
+        file("peer-cert-file", \.peerTLS.certificate, "peer-tls.cert-file"),
+        file("peer-key-file", \.peerTLS.key, "peer-tls.key-file"),
+        file("peer-client-cert-file", \.peerTLS.clientCertificate, "peer-tls.client-cert-file"),
+        file("peer-client-key-file", \.peerTLS.clientKey, "peer-tls.client-key-file"),
     ]
+
+    private static func file(_ name: String, _ path: Path<String>, _ key: String) -> MemberKey {
+        MemberKey(
+            setting: .string("cluster.member.\(name)", path, "The member's own \(key)."), standsFor: key,
+            isRequired: false)
+    }
 }
 
 /// One `[[cluster.member]]` table.
@@ -64,7 +80,11 @@ struct ClusterMember {
     /// Where the table starts.
     let location: TOMLLocation
     /// The values, each with its setting and its key in the table.
-    private(set) var values: [(setting: Setting, key: String, value: Setting.Value, location: TOMLLocation)] = []
+    private(set) var values: [Entry] = []
+    /// The same for the addresses to listen on, which apply unless the table or the shared sections have others.
+    private(set) var implied: [Entry] = []
+
+    typealias Entry = (setting: Setting, key: String, value: Setting.Value, location: TOMLLocation)
 
     /// The maximum number of members in one file; the same as in a cluster.
     static let maximumCount = 64
@@ -119,7 +139,7 @@ struct ClusterMember {
                 throw ConfigurationError(
                     location: table.keyLocation(name), message: "unknown key \"cluster.member.\(name)\"" + hint)
             }
-            let read = try key.setting.value(value)
+            let read = try key.setting.value(Placeholders(name: table["name"]?.string ?? "").fill(value))
             if read == .urls([]) {
                 throw ConfigurationError(
                     location: value.location, message: "\(key.setting.key): needs at least one URL")
@@ -134,12 +154,11 @@ struct ClusterMember {
         }
         name = scratch.member.name
         peerURLs = scratch.peers.advertise
-        for (listen, advertise) in [("peers.listen", "peers.advertise"), ("clients.listen", "clients.advertise")]
-        where !values.contains(where: { $0.key == listen }) {
+        for (listen, advertise) in [("peers.listen", "peers.advertise"), ("clients.listen", "clients.advertise")] {
             guard let source = values.first(where: { $0.key == advertise }),
                 let target = Setting.memberKeys.first(where: { $0.standsFor == listen })
             else { continue }
-            values.append((target.setting, listen, source.value, source.location))
+            implied.append((target.setting, listen, source.value, source.location))
         }
     }
 

@@ -10,6 +10,10 @@ extension LoadedConfiguration {
 
     mutating func resolveCluster(_ names: NameService) throws(ConfigurationError) {
         let alone = [InitialMember(name: configuration.member.name, peerURLs: configuration.peers.advertise)]
+        if configuration.cluster.isManaged {
+            configuration.cluster.initialMembers = alone
+            return try resolveManaged()
+        }
         var members = alone
         if DataDirectory.hasData(configuration.member.dataDirectory, disk: PosixDisk()) {
             notes += unsupportedDiscovery.map { "\($0.source): ignored, since this member has data" }
@@ -36,7 +40,7 @@ extension LoadedConfiguration {
     // MARK: - A list
 
     /// Nil if there is no list.
-    private func listedMembers() throws(ConfigurationError) -> [InitialMember]? {
+    func listedMembers() throws(ConfigurationError) -> [InitialMember]? {
         guard !configuration.cluster.initial.isEmpty else { return nil }
         let (name, members): (String, [InitialMember])
         do {
@@ -61,18 +65,14 @@ extension LoadedConfiguration {
         let (name, advertised) = (configuration.member.name, configuration.peers.advertise)
         let listed = members.first { $0.name == name }?.peerURLs ?? []
         let unadvertised = listed.filter { !$0.isAmong(advertised, names) }
-        guard unadvertised.isEmpty else {
-            let missing = InitialMember.text([InitialMember(name: name, peerURLs: unadvertised)])
-            throw failure(
-                Self.key,
-                "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(advertised.text)")
-        }
         let unlisted = advertised.filter { !$0.isAmong(listed, names) }
-        guard unlisted.isEmpty else {
-            let own = InitialMember.text([InitialMember(name: name, peerURLs: listed)])
-            throw failure(
-                Self.key,
-                "--initial-advertise-peer-urls has \(unlisted.text) but missing from --initial-cluster=\(own)")
+        func entry(_ urls: [EndpointURL]) -> String { InitialMember.text([InitialMember(name: name, peerURLs: urls)]) }
+        let (list, flag) = ("--initial-cluster", "--initial-advertise-peer-urls")
+        if !unadvertised.isEmpty {
+            throw failure(Self.key, "\(list) has \(entry(unadvertised)) but missing from \(flag)=\(advertised.text)")
+        }
+        if !unlisted.isEmpty {
+            throw failure(Self.key, "\(flag) has \(unlisted.text) but missing from \(list)=\(entry(listed))")
         }
     }
 

@@ -8,8 +8,10 @@ import MoonraftText
 extension LoadedConfiguration {
     /// Fills dependent defaults and checks rules between settings.
     mutating func resolve(_ names: NameService) throws(ConfigurationError) {
+        try resolvePlaceholders()
         try resolveMember()
         try checkListeners()
+        try resolvePeerPattern()
         try resolveAdvertised()
         try resolveCluster(names)
         try checkTiming()
@@ -39,6 +41,7 @@ extension LoadedConfiguration {
         let groups = [
             ("clients.listen", configuration.clients.listen), ("peers.listen", configuration.peers.listen),
             ("clients.listen-http", configuration.clients.listenHTTP), ("metrics.listen", configuration.metrics.listen),
+            ("clients.take-over", configuration.clients.takeOver),
         ]
         if configuration.clients.hasConsole && !configuration.clients.hasGateway {
             throw failure("clients.console", "needs clients.json-gateway")

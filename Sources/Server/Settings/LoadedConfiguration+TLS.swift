@@ -9,7 +9,7 @@ extension LoadedConfiguration {
         }
         configuration.tls.cipherSuites.removeAll(where: Self.brokenSuites.contains)
         let clients = configuration.clients
-        try checkFiles("client-tls", configuration.clientTLS, clients.listen + clients.listenHTTP)
+        try checkFiles("client-tls", configuration.clientTLS, clients.listeners)
         try checkMetrics()
         try checkFiles("peer-tls", configuration.peerTLS, configuration.peers.listen)
         for (key, urls) in [

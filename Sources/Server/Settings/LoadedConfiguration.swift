@@ -34,6 +34,8 @@ package struct LoadedConfiguration: Sendable {
     private var origins: [String: Origin] = [:]
     /// The `[[cluster.member]]` tables, in file order.
     private var clusterMembers: [ClusterMember] = []
+    /// Values of the file that wait for the member's name.
+    private var templates: [(setting: Setting, value: TOMLValue)] = []
 
     /// Where the value of the setting with this key came from.
     package func origin(of key: String) -> Origin { origins[key] ?? .standard }
@@ -178,7 +180,8 @@ package struct LoadedConfiguration: Sendable {
             return
         }
         let known = memberNames.joined(separator: ", ")
-        for key in Setting.memberKeys.map(\.standsFor) + ["cluster.initial"] where origins[key] != nil {
+        for key in Setting.memberKeys.filter(\.isRequired).map(\.standsFor) + ["cluster.initial"]
+        where origins[key] != nil {
             throw failure(key, "differs between members; say it in [[cluster.member]]")
         }
         guard let name else {
@@ -196,7 +199,7 @@ package struct LoadedConfiguration: Sendable {
         where environment[variable]?.isEmpty == false {
             throw ConfigurationError(message: "\(variable): the name comes from --member \(name)")
         }
-        for entry in own.values {
+        for entry in own.implied.filter({ origins[$0.key] == nil }) + own.values {
             entry.setting.write(&configuration, entry.value)
             origins[entry.key] = .file(entry.location)
         }
@@ -249,7 +252,23 @@ package struct LoadedConfiguration: Sendable {
             guard let setting = Self.settingsByKey["\(section).\(name)"] else {
                 throw Self.unknownKey("\(section).\(name)", table.keyLocation(name))
             }
-            set(setting, try setting.value(value), .file(value.location))
+            if Placeholders.occur(in: value), !["member.name", "cluster.peer-pattern"].contains(setting.key) {
+                templates.append((setting, value))
+                origins[setting.key] = .file(value.location)
+            } else {
+                set(setting, try setting.value(value), .file(value.location))
+            }
+        }
+    }
+
+    /// Settles the member's name, and fills it into the values of the file that nothing has overridden.
+    mutating func resolvePlaceholders() throws(ConfigurationError) {
+        if !configuration.cluster.peerPattern.isEmpty, origins["member.name"] == nil {
+            configuration.member.name = Self.hostName
+        }
+        let placeholders = Placeholders(name: configuration.member.name)
+        for (setting, value) in templates where origins[setting.key] == .file(value.location) {
+            setting.write(&configuration, try setting.value(placeholders.fill(value)))
         }
     }
 

@@ -43,6 +43,8 @@ package struct NodeConfiguration: Equatable, Sendable {
     package struct Clients: Equatable, Sendable {
         package var listen = [EndpointURL(host: "localhost", port: 2379)]
         package var listenHTTP: [EndpointURL] = []
+        /// Opened as soon as they are free.
+        package var takeOver: [EndpointURL] = []
         /// Never empty after loading; sorted.
         package var advertise: [EndpointURL] = []
         /// Path of a Unix socket; empty for none.
@@ -53,6 +55,9 @@ package struct NodeConfiguration: Equatable, Sendable {
         package var origins = ["*"]
         /// Names of this server in HTTP requests without TLS; `*` allows all.
         package var hosts = ["*"]
+
+        /// The URLs of all listeners for clients.
+        package var listeners: [EndpointURL] { listen + listenHTTP + takeOver }
     }
 
     /// Where other members connect.
@@ -84,19 +89,30 @@ package struct NodeConfiguration: Equatable, Sendable {
             case new, existing
         }
 
-        /// The text of the setting; never empty after loading.
+        /// The text of the setting; after loading, only empty with a peer pattern.
         package var initial = ""
-        /// The members that `initial` names, in byte order of their names; filled by loading.
+        /// The members that `initial` names, in byte order of their names; with a size, this member alone. Filled by loading.
         package var initialMembers: [InitialMember] = []
         package var initialState = InitialState.new
         package var initialToken = "etcd-cluster"
         package var discoveryDomain = ""
         package var discoveryService = ""
+        /// Zero: the operator changes the membership.
+        package var size = 0
+        package var peerPattern = ""
+        package var firstIndex = 0
+        /// With a size: the members in the order in which the cluster grows, also some beyond the size. Filled by loading.
+        package var candidates: [InitialMember] = []
+        package var stopWait = Duration.zero
+        package var awaitsMigration = false
         package var forcesNewCluster = false
+        package var forcedMember = ""
         package var strictReconfigurationCheck = true
         package var maximumLearners = 1
         /// Zero: wait until all initial members have connected.
-        package var bootstrapWait = Duration.seconds(10)
+        package var bootstrapWait = Duration.zero
+
+        package var isManaged: Bool { size > 0 }
     }
 
     /// Raft timing and log retention.

@@ -42,6 +42,13 @@ extension Setting {
             serves both.
             """),
         .urls(
+            "clients.take-over", \.clients.takeOver,
+            """
+            More addresses to accept clients on, which another process still uses. The member opens each as soon as it \
+            is free, but not before the migration that cluster.await-migration waits for. Clients of etcd then keep \
+            their endpoints.
+            """),
+        .urls(
             "clients.advertise", \.clients.advertise, flag: "advertise-client-urls",
             """
             Client URLs that the member list advertises. Empty means those of clients.listen. Required if \
@@ -142,7 +149,7 @@ extension Setting {
             "cluster.initial-state", \.cluster.initialState, flag: "initial-cluster-state",
             """
             Whether the first start bootstraps a new cluster or joins an existing one. Ignored once the data directory \
-            exists.
+            exists. With cluster.size, members find that out themselves, and "existing" only forbids a new cluster.
             """),
         .string(
             "cluster.initial-token", \.cluster.initialToken, flag: "initial-cluster-token",
@@ -159,11 +166,46 @@ extension Setting {
         .string(
             "cluster.discovery-srv-name", \.cluster.discoveryService, flag: "discovery-srv-name",
             "NAME for the records _etcd-server-NAME._tcp, if one domain has several clusters."),
+        .integer(
+            "cluster.size", \.cluster.size, in: 0...ClusterMember.maximumCount, unit: "members",
+            """
+            Turns managed membership on: the cluster adds, promotes, replaces and removes members until it has the \
+            first SIZE of cluster.peer-pattern, [[cluster.member]] or cluster.initial. A running member notices when \
+            its file changes this. 0 leaves the membership to the operator.
+            """),
+        .string(
+            "cluster.peer-pattern", \.cluster.peerPattern,
+            """
+            The peer URL of every member, with {name} or {index} in it, such as https://{name}.store:2380. Names end \
+            with their index, as store-0 does. The name of this member defaults to that of its host. Needs cluster.size.
+            """),
+        .integer(
+            "cluster.first-index", \.cluster.firstIndex, in: 0...1_000_000, unit: "members",
+            "The index of the first member of cluster.peer-pattern. A StatefulSet counts from 0, Compose from 1."),
+        .duration(
+            "cluster.stop-wait", \.cluster.stopWait, in: .zero...(.seconds(3600)),
+            """
+            How long a member keeps voting after SIGTERM if the quorum needs it. It stops earlier when it is removed, \
+            when all members stop, or at a second signal. Kubernetes stops surplus pods before the others learn the \
+            new size.
+            """),
+        .boolean(
+            "cluster.await-migration", \.cluster.awaitsMigration,
+            """
+            While the cluster has no data, it serves only `moonctl migrate`, and is not ready. No client can then \
+            mistake it for the etcd that it will replace.
+            """),
+        .string(
+            "cluster.force-new-cluster-on", \.cluster.forcedMember,
+            """
+            Like cluster.force-new-cluster, but only on the member with this name, so all members can keep the same \
+            configuration. It works once, until the member has started without it.
+            """),
         .boolean(
             "cluster.force-new-cluster", \.cluster.forcesNewCluster, flag: "force-new-cluster",
             """
             Makes this member the only one of its cluster, after the others are lost for good. As a flag it works at \
-            every start; in a file or a variable, only once for each data directory.
+            every start; in a file or a variable, only once, until the member has started without it.
             """),
         .boolean(
             "cluster.strict-reconfig-check", \.cluster.strictReconfigurationCheck, flag: "strict-reconfig-check",
@@ -182,7 +224,8 @@ extension Setting {
             """
             How long an initial member with an empty data directory waits to hear from all other members before it \
             votes. They report whether it has lost its data, which a member that is down cannot do. 0s waits until all \
-            have connected.
+            have connected, or for 10 s after a member of the running cluster has. With any other value, a majority of \
+            empty members can begin an empty cluster.
             """),
     ]
 

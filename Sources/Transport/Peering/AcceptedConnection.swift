@@ -139,18 +139,25 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             }
             return
         }
+        let asksToJoin = hello.purpose == .lookup && hello.sender.asksToJoin
         do throws(Rejection) {
             try PeerAdmission.acceptor(hello, own: own, directory: context.directory)
-            if let certificate {
+            if let certificate, asksToJoin {
+                try PeerAdmission.certificate(ofJoining: hello.sender, permits: certificate.permits)
+            } else if let certificate {
                 try PeerAdmission.certificate(
                     hello, at: connection.remoteHost, directory: context.directory, permits: certificate.permits)
             }
         } catch {
-            if error.code == .otherCertificate { return admitIfResolved(hello, connection, otherwise: error) }
-            if error.code == .unknownMember {
-                // A member that joined later may know whether this member is still valid.
-                context.inbox.introduced(
-                    PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil))
+            if error.code == .otherCertificate, !asksToJoin {
+                return admitIfResolved(hello, connection, otherwise: error)
+            }
+            if error.code == .unknownMember || error.code == .clusterMismatch {
+                // A member that joined later, or one of another cluster, may know whether this member is still valid.
+                var stranger = PeerHello(peer: hello.sender.memberID, peerInfo: hello.sender.peerInfo, handshake: nil)
+                stranger.isOfOtherCluster = error.code == .clusterMismatch
+                (stranger.hasLeader, stranger.peerURLs) = (hello.hasLeader, hello.sender.asMember.peerURLs)
+                context.inbox.introduced(stranger)
             }
             return reject(error, purpose: hello.purpose, hello.sender.memberID)
         }
@@ -214,6 +221,10 @@ final class AcceptedConnection: PeerConnectionOwner, @unchecked Sendable {
             let cluster = context.inbox.lookup()
             welcome.sender.clusterID = cluster.clusterID
             welcome.members = cluster.members
+            welcome.hasLeader = cluster.hasLeader
+            if hello.sender.asksToJoin, [0, own.clusterID].contains(hello.sender.clusterID) {
+                context.inbox.received(JoinRequest(id: sender, peerURLs: hello.sender.peerURLs))
+            }
             state = .ending(since: .now())
             connection.sendLast(.welcome, welcome.encoded(), reason: "cluster looked up")
         case .messages:

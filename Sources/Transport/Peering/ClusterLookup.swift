@@ -2,6 +2,7 @@
 
 import MoonraftDNS
 import MoonraftRaftCore
+import MoonraftReplica
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
@@ -40,24 +41,77 @@ package func lookupCluster(
     defer { resolver.cancel() }
     for next in resolveAll(urls, with: resolver, loop: loop) {
         guard let (url, resolved) = try? next.wait() else { continue }
-        let dialog = LookupExchange(identity: identity, result: loop.makePromise())
-        let connected = resolved.flatMap { dialPeer($0, loop: loop, configuration: configuration) }
-        connected.whenComplete { result in
-            switch result {
-            case .success(let connection): dialog.begin(connection)
-            case .failure(let error): dialog.end(.failure(error))
-            }
-        }
-        let timer = loop.scheduleTask(in: timeout) { dialog.endWithoutResponse("timed out") }
-        defer { timer.cancel() }
         do {
-            return try dialog.result.futureResult.wait()
+            let welcome = try lookup(resolved, as: identity, configuration, timeout: timeout).wait()
+            if welcome.sender.asksToJoin { throw LookupFailure(message: "it is not a member yet") }
+            var cluster = ClusterDescription(
+                clusterID: welcome.sender.clusterID, members: welcome.members, version: welcome.sender.productVersion)
+            cluster.incarnations = welcome.sender.peerInfo.incarnations
+            cluster.hasLeader = welcome.hasLeader
+            return cluster
         } catch {
             failure.attempts.append("\(url): \(error)")
             if (error as? LookupFailure)?.isOtherServer == true { failure.hasMetOtherServer = true }
         }
     }
     throw failure
+}
+
+/// Sends the join requests of a process that waits to become a member (`Formation`).
+package final class JoinRequester {
+    private let loop: any EventLoop
+    private let configuration: PeerConfiguration
+    /// Lives for all rounds, so a slow lookup of a name serves the next one.
+    private let resolver: HostResolver
+
+    package init(_ configuration: PeerConfiguration, loop: any EventLoop) {
+        self.loop = loop
+        self.configuration = configuration
+        resolver = HostResolver(configuration.names) { _ in }
+    }
+
+    deinit { resolver.cancel() }
+
+    /// Asks all URLs at once. The future succeeds within the dial timeout, with a response for each.
+    package func ask(_ urls: [String], as identity: PeerIdentity) -> EventLoopFuture<[String: Formation.Response]> {
+        let responses = urls.map { url in
+            lookup(
+                resolvePeer(url, with: resolver, loop: loop), as: identity, configuration,
+                timeout: configuration.connectTimeout
+            )
+            .map(Formation.Response.init).recover { .failed("\($0)") }.map { (url, $0) }
+        }
+        return EventLoopFuture.whenAllSucceed(responses, on: loop).map { Dictionary($0) { first, _ in first } }
+    }
+}
+
+extension Formation.Response {
+    fileprivate init(_ welcome: Hello) {
+        let (sender, wanted) = (welcome.sender, welcome.sender.peerInfo.wanted)
+        if !sender.asksToJoin {
+            self = .member(
+                clusterID: sender.clusterID, members: welcome.members, hasLeader: welcome.hasLeader, wanted: wanted)
+        } else {
+            self = sender.clusterID == 0 ? .empty(id: sender.memberID, wanted: wanted) : .removed
+        }
+    }
+}
+
+/// Connects to a peer and returns its welcome.
+private func lookup(
+    _ peer: EventLoopFuture<ResolvedPeer>, as identity: PeerIdentity, _ configuration: PeerConfiguration,
+    timeout: TimeAmount
+) -> EventLoopFuture<Hello> {
+    let loop = peer.eventLoop
+    let dialog = LookupExchange(identity: identity, result: loop.makePromise())
+    peer.flatMap { dialPeer($0, loop: loop, configuration: configuration) }.whenComplete { result in
+        switch result {
+        case .success(let connection): dialog.begin(connection)
+        case .failure(let error): dialog.end(.failure(error))
+        }
+    }
+    let timer = loop.scheduleTask(in: timeout) { dialog.endWithoutResponse("timed out") }
+    return dialog.result.futureResult.always { _ in timer.cancel() }
 }
 
 /// How long a lookup waits for a name. Nothing else can be done meanwhile, and the system needs 5 s to pass over a name
@@ -85,12 +139,12 @@ private struct LookupFailure: Error, CustomStringConvertible {
 
 /// One request and its response. Used only on the event loop.
 private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
-    let result: EventLoopPromise<ClusterDescription>
+    let result: EventLoopPromise<Hello>
     private let identity: PeerIdentity
     private var connection: PeerConnection?
     private var isEnded = false
 
-    init(identity: PeerIdentity, result: EventLoopPromise<ClusterDescription>) {
+    init(identity: PeerIdentity, result: EventLoopPromise<Hello>) {
         self.identity = identity
         self.result = result
     }
@@ -110,13 +164,7 @@ private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
     ) {
         do throws(HelloError) {
             switch kind {
-            case .welcome:
-                let welcome = try Hello(decoding: payload, isRejection: false)
-                var cluster = ClusterDescription(
-                    clusterID: welcome.sender.clusterID, members: welcome.members,
-                    version: welcome.sender.productVersion)
-                cluster.incarnations = welcome.sender.peerInfo.incarnations
-                end(.success(cluster))
+            case .welcome: end(.success(try Hello(decoding: payload, isRejection: false)))
             case .rejection:
                 let response = try Hello(decoding: payload, isRejection: true)
                 end(.failure(LookupFailure(message: "rejected: \(printable(response.rejection?.message ?? ""))")))
@@ -140,7 +188,7 @@ private final class LookupExchange: PeerConnectionOwner, @unchecked Sendable {
         end(.failure(LookupFailure(message: reason, isOtherServer: connection != nil && !reason.hasPrefix("TLS"))))
     }
 
-    func end(_ outcome: Result<ClusterDescription, any Error>) {
+    func end(_ outcome: Result<Hello, any Error>) {
         guard !isEnded else { return }
         isEnded = true
         connection?.close("looked up")

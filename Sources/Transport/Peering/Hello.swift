@@ -14,7 +14,8 @@
 //              20 plugins*, a line each (PeerIdentity.plugins)   21 change feeds*, a line each (PeerIdentity.feeds)
 //              22 rates*, a line each (PeerIdentity.rates)   23 backups*, a line each (PeerIdentity.backups)
 //              welcome to messages: 24 accepts a control connection
-//              26 resumes snapshots
+//              26 resumes snapshots   27 wanted size   28 digest of the wanted members   29 is stopping
+//              lookup: 30 waits to become a member   hello, welcome to a lookup: 31 knows a leader
 
 import MoonraftKVCodec
 import MoonraftRaftCore
@@ -101,6 +102,8 @@ struct Hello: Equatable {
     var acceptsControl = false
     /// On a snapshot connection: whether the sender knows the frames that resume a transfer (`SnapshotBlock`).
     var resumesSnapshots = false
+    /// In a hello, and in the welcome to a lookup.
+    var hasLeader = false
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 256)
@@ -129,6 +132,11 @@ struct Hello: Equatable {
         for backup in sender.backups { writer.string(23, backup) }
         writer.bool(24, acceptsControl)
         writer.bool(26, resumesSnapshots)
+        writer.uint64(27, UInt64(sender.peerInfo.wanted.size))
+        writer.uint64(28, sender.peerInfo.wanted.digest)
+        writer.bool(29, sender.peerInfo.isStopping)
+        writer.bool(30, sender.asksToJoin)
+        writer.bool(31, hasLeader)
         if let rejection {
             writer.uint64(12, rejection.code?.rawValue ?? 0)
             writer.string(13, rejection.message)
@@ -171,6 +179,7 @@ extension Hello {
         var text = ""
         var acceptsControl = false
         var resumesSnapshots = false
+        var hasLeader = false
         var reader = ProtoReader(fields)
         while let tag = try reader.next() {
             switch tag.field {
@@ -210,6 +219,11 @@ extension Hello {
                 guard sender.backups.count < Self.maxPlugins else { throw Malformed() }
                 sender.backups.append(try Self.text(&reader, tag))
             case 26: resumesSnapshots = try reader.bool(tag)
+            case 27: sender.peerInfo.wanted.size = Int(clamping: try reader.uint64(tag))
+            case 28: sender.peerInfo.wanted.digest = try reader.uint64(tag)
+            case 29: sender.peerInfo.isStopping = try reader.bool(tag)
+            case 30: sender.asksToJoin = try reader.bool(tag)
+            case 31: hasLeader = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }
@@ -219,6 +233,7 @@ extension Hello {
             rejection: isRejection ? Rejection(code: RejectionCode(rawValue: code), message: text) : nil)
         self.acceptsControl = acceptsControl
         self.resumesSnapshots = resumesSnapshots
+        self.hasLeader = hasLeader
     }
 
     private static func text(_ reader: inout ProtoReader, _ tag: ProtoTag) throws -> String {

@@ -36,16 +36,16 @@ enum PeerAdmission {
         try versions(peer, own)
         // A joining member knows neither the cluster id nor its own id.
         if hello.purpose == .lookup { return }
+        if own.asksToJoin { throw Rejection(code: .waiting, message: "\(own.name) is not a member yet") }
         try cluster(peer, own)
+        // All members that the peer knew may have been replaced, so their successors tell it too.
+        if directory.removed.contains(peer.memberID) {
+            throw Rejection(code: .removed, message: removalText(peer.description, own))
+        }
         guard hello.targetID == own.memberID else {
             throw Rejection(
                 code: .targetMismatch,
                 message: "\(peer.description) wants to reach member \(hex(hello.targetID)), this is \(own.description)")
-        }
-        if directory.removed.contains(peer.memberID) {
-            throw Rejection(
-                code: .removed,
-                message: removalText(peer.description, own))
         }
         // This member may have been offline while the peer was added. The peer may then be the only member that can
         // send it the entry that says so, so the peer must be admitted. Raft needs no list of senders: the log decides
@@ -81,6 +81,15 @@ enum PeerAdmission {
                 the certificate of \(hello.sender.description) is valid neither for its address \(remote) nor for \
                 \(isLookup ? "a host of this cluster" : "a host in its peer URLs (\(hosts.joined(separator: ", ")))")
                 """)
+    }
+
+    /// Checks the certificate of a process that asks to join. The leader may replace the member at its URLs, so the
+    /// certificate must name all their hosts; the address that it comes from is not enough.
+    static func certificate(ofJoining peer: PeerIdentity, permits: (_ host: String) -> Bool) throws(Rejection) {
+        guard let host = PeerDirectory.hosts(in: peer.peerURLs).first(where: { !permits($0) }) else { return }
+        throw Rejection(
+            code: .otherCertificate,
+            message: "\(peer.description) asks to join, but its certificate is not valid for \(printable(host))")
     }
 
     /// The message for a removed member.

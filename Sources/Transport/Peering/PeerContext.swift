@@ -62,6 +62,7 @@ final class PeerContext: @unchecked Sendable {
     func sendHello(_ connection: PeerConnection, _ purpose: PeerPurpose, target: NodeID) {
         var hello = Hello(purpose: purpose, sender: identity, targetID: target)
         hello.resumesSnapshots = purpose == .snapshot
+        hello.hasLeader = inbox.lookup().hasLeader
         connection.send(.hello, hello.encoded())
     }
 

@@ -31,6 +31,9 @@ package struct PeerIdentity: Sendable, Equatable {
     package var run: UInt64 = 0
     /// Identifies its own data directory and those of the members that it knows.
     package var peerInfo = PeerInfo()
+    /// Whether the process waits to become a member under `memberID`. Its `clusterID` is 0, or that of the cluster from
+    /// which it was removed.
+    package var asksToJoin = false
 
     package init(
         clusterID: UInt64, memberID: NodeID, name: String, peerURLs: [String],
@@ -78,6 +81,7 @@ package struct ClusterDescription: Sendable, Equatable {
     package var version: String
     /// The members that have run with a data directory, as far as the queried member knows.
     package var incarnations = IncarnationTable()
+    package var hasLeader = false
 
     package init(clusterID: UInt64, members: [Member], version: String) {
         self.clusterID = clusterID

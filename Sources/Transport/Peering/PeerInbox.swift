@@ -38,4 +38,6 @@ package protocol PeerInbox: AnyObject, Sendable {
     func note(_ level: PeerNoteLevel, _ text: String)
     /// The response for a joining member.
     func lookup() -> ClusterDescription
+    /// A process asks to become a member of this cluster. Its certificate, if one is needed, is valid for its URLs.
+    func received(_ request: JoinRequest)
 }

@@ -235,16 +235,20 @@ final class PeerLink: PeerConnectionOwner, @unchecked Sendable {
         guard let response = try? Hello(decoding: payload, isRejection: true),
             let rejection = response.rejection
         else { return connection.close("malformed rejection") }
-        // Only the member that was dialled may tell this member to stop. For any other sender, try again.
-        let isOurs = response.sender.clusterID == context.identity.clusterID && response.sender.memberID == id
-        if isOurs, context.identity.memberID == response.targetID {
-            // A member that continued alone with another history of the cluster may not do so either.
-            if rejection.code == .removed, !context.identity.contradicts(response.sender) {
+        let (own, peer) = (context.identity, response.sender)
+        var hello = PeerHello(peer: id, peerInfo: peer.peerInfo, handshake: nil)
+        if rejection.code == .clusterMismatch {
+            hello.isOfOtherCluster = true
+            context.inbox.introduced(hello)
+        } else if peer.clusterID == own.clusterID, own.memberID == response.targetID, !peer.asksToJoin {
+            // Only the member that was dialled, or its successor, may tell this member to stop. A member that continued
+            // alone with another history of the cluster may not.
+            let mayKnow = peer.memberID == id || peer.peerInfo.knowsLaterMembership(than: own.peerInfo)
+            if rejection.code == .removed, mayKnow, !own.contradicts(peer) {
                 stop("this member was removed")
                 return context.wasRemoved(printable(rejection.message))
             }
-            context.inbox.introduced(
-                PeerHello(peer: id, peerInfo: response.sender.peerInfo, handshake: nil))
+            if peer.memberID == id { context.inbox.introduced(hello) }
         }
         let text = "refused by \(response.sender.description): \(printable(rejection.message))"
         self.rejection = Rejection(code: rejection.code, message: text)

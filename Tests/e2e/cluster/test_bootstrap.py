@@ -4,10 +4,12 @@ Method: members on loopback, started as scripts for etcd start them. The first o
 """
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
+import swapping
 from harness import ETCDCTL_35, SERVER_BINARY, Server, eventually, moonctl_binary, run, run_to_end
 
 pytestmark = pytest.mark.moonraft
@@ -91,3 +93,29 @@ def test_a_member_that_tries_to_join_etcd_is_told_to_migrate(tmp_path, binary):
     status, output = run_to_end(add(etcd, tmp_path / "second"), timeout=30)
     etcd.kill()
     assert status == 1 and "moonctl migrate" in output, output
+
+
+def test_a_grown_list_does_not_split_the_cluster_even_with_a_limited_wait(tmp_path):
+    first, *new = group = swapping.members(tmp_path, 3)
+    first.cluster = [first]
+    first.start()
+    for member in new:
+        member.flags = ["--cluster.founding-wait", "3s"]
+        member.spawn()
+    for member in new:
+        member.says("already belongs to another cluster")
+    for member in new:
+        # The port opens after the wait would have ended.
+        member.says("no leader yet", 30)
+    assert not any('"leader elected"' in member.log_text() for member in group[1:])
+
+
+def test_the_emptied_first_member_of_a_grown_cluster_stops_although_its_list_names_only_itself(tmp_path):
+    (tmp_path / "first").mkdir()
+    first = Server(tmp_path / "first").start()
+    second = add(first, tmp_path / "second").spawn()
+    eventually(lambda: '"ready"' in second.log_text(), 20)
+    first.kill()
+    shutil.rmtree(first.data)
+    assert first.spawn().process.wait(15) == 1
+    assert "another data directory" in first.tail()

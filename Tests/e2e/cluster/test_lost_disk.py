@@ -97,7 +97,7 @@ def test_an_initial_member_without_data_waits_for_those_that_know_better(cluster
     two.kill()
     two.wipe()
 
-    two.flags = three.flags = ["--cluster.founding-wait", "0s"]
+    two.flags = []
     two.spawn()
     three.spawn()
     wait_for_log(three, "neither votes nor stands for election")
@@ -107,6 +107,22 @@ def test_an_initial_member_without_data_waits_for_those_that_know_better(cluster
     assert status == 1 and "another data directory" in words
     cluster.wait_leader()
     assert written(three) == 20
+
+
+def test_two_emptied_members_wait_for_the_third_however_late_it_is(cluster):
+    one, two, three = cluster.start().list()
+    write(one)
+    one.terminate()
+    for member in (two, three):
+        member.kill()
+        member.wipe()
+    two.spawn()
+    three.spawn()
+    for member in (two, three):
+        wait_for_log(member, "They may have the data")
+    assert not cluster.leader()
+    one.spawn()
+    assert last_words(two)[0] == 1 and last_words(three)[0] == 1
 
 
 def test_two_histories_of_one_cluster_stay_apart(cluster):

@@ -18,10 +18,11 @@ import pytest
 import accounts
 import clusters
 import gateway
+import swapping
 import test_etcd_snapshots
 from certificates import HOSTS, Authority, SecureClient
 from cluster import Cluster
-from harness import ROOT, Client, Server, eventually, moonctl_binary, put_op, range_op, refused, run
+from harness import ROOT, Client, Server, _etcd_distro, eventually, moonctl_binary, put_op, range_op, refused, run
 from terminals import Terminal
 from test_etcd_snapshots import check_people, etcd, everything, fill, flags_for, hashes, moonraft, offline, people, save
 
@@ -634,3 +635,23 @@ def test_as_operators_do_it(tmp_path):
         assert "has already been imported" in migrate(target, *source).stdout
     for member in members[1:]:
         member.stop()
+
+
+def test_a_member_that_awaits_a_migration_serves_nobody_before_it_and_then_takes_over_the_address_of_etcd(tmp_path):
+    old = swapping.Member(tmp_path / "old", "old", _etcd_distro("etcd")).start()
+    new = swapping.Member(tmp_path / "new", "new")
+    new.flags = ["--cluster.await-migration", "--clients.take-over", old.url]
+    new.spawn().says("serves no clients until")
+    with new.client() as early, pytest.raises(grpc.RpcError, match="waits for a migration"):
+        early.range(b"key")
+    assert clusters.http_status(new.url + "/readyz")[0] == 503
+    assert "empty, and waits" in migrate(new.address, old.address, "--dry-run").stdout
+    # The address stays etcd's while it restarts.
+    old.stop()
+    with old.start().client() as client:
+        client.put(b"key", b"before")
+        migrate(new.address, old.address, "--cut-over")
+        old.kill()
+        new.says("took over a client address", 3)
+    with old.client() as client:
+        assert client.put(b"key", b"after", prev_kv=True).prev_kv.value == b"before"

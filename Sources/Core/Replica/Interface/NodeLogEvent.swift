@@ -182,7 +182,7 @@ package enum Requester: Sendable, Equatable {
     case client(String)
     /// A client of another member.
     case remoteClient
-    /// The cluster itself: the quota, automatic compaction, the comparison of hashes.
+    /// The cluster itself: the quota, automatic compaction, the comparison of hashes, managed membership.
     case automatic
     case plugin
 }

@@ -60,6 +60,11 @@ package enum ReplicaInput: Sendable {
     case damaged(Damage)
     /// The host has verified the whole backend and found no damage.
     case scrubbed
+    /// The configuration has changed; nil ends managed membership.
+    case wantedMembers(WantedMembers?)
+    case joinRequest(JoinRequest)
+    /// Tell the other members that this one will stop. `Replica.mayStop` says when they can do without it.
+    case announceStop
     /// Transfer leadership, then report `Effects.isStopped`.
     case stop
 }

@@ -10,6 +10,8 @@ import MoonraftStateMachine
 /// The requester of an entry: request `number` of run `run`.
 package struct EntryTag: Sendable, Hashable {
     package static let size = 16
+    /// Marks a change of managed membership. Requests count from 1, so none has this tag.
+    static let managed = EntryTag(run: 0, number: 0)
     package var run: UInt64
     package var number: UInt64
 

@@ -99,6 +99,10 @@ package struct PeerInfo: Equatable, Sendable {
     /// The log index up to which the member knows the membership; 0 before it has received the log, and for versions
     /// before 0.4.
     package var membershipIndex: LogIndex = 0
+    /// The members that its configuration asks for.
+    package var wanted = WantedMembers.Summary()
+    /// Whether it will stop as soon as the quorum can do without it.
+    package var isStopping = false
 
     package init() {}
 
@@ -121,6 +125,11 @@ package struct PeerHello: Equatable, Sendable {
     package var peerInfo: PeerInfo
     /// Identifies the handshake that waits for a response; nil when this is a response to this member's own Hello.
     package var handshake: UInt64?
+    /// Whether the process has another cluster id.
+    package var isOfOtherCluster = false
+    /// In the Hello of a peer that is not a known member: whether it has a leader, and its peer URLs.
+    package var hasLeader = false
+    package var peerURLs: [String] = []
 
     package init(peer: NodeID, peerInfo: PeerInfo, handshake: UInt64?) {
         self.peer = peer

@@ -7,6 +7,14 @@ import MoonraftKVCodec
 import MoonraftMVCC
 
 extension StateMachine {
+    private var isEmpty: Bool {
+        store.currentRevision == 1 && store.compactRevision <= 0 && lessor.count == 0 && !auth.isEnabled
+            && auth.users.isEmpty && auth.roles.isEmpty
+    }
+
+    /// Whether the cluster has no data, and has not imported any.
+    package var isUnused: Bool { isEmpty && importedFrom == 0 }
+
     /// - Throws: without changing anything.
     func applyImport(_ body: UnsafeRawBufferPointer, now: LeaseTime) throws(ApplyError) -> ApplyResult {
         let step = try ImportStep(body)
@@ -53,9 +61,6 @@ extension StateMachine {
             importing?.run = step.run
             return
         }
-        let isEmpty =
-            store.currentRevision == 1 && store.compactRevision <= 0 && lessor.count == 0 && !auth.isEnabled
-            && auth.users.isEmpty && auth.roles.isEmpty
         guard isEmpty else { throw step.source == importedFrom ? .importOver : .notEmpty }
         newestCommand = max(newestCommand, Command.Kind.importData.rawValue)
         importing = ImportState(source: step.source, run: step.run, last: Revision(main: 1, sub: 0))

@@ -12,7 +12,9 @@
 /// DATA/member/term      a bound for the terms in the log, and whether the log has lost anything
 /// DATA/member/roster    identifies the other members' data directories
 /// DATA/member/forced    exists once a file or a variable has forced a new cluster
+/// DATA/member/removed   exists once managed membership has removed this member; holds the id of its cluster
 /// DATA/member/restoring exists while a backup is being restored into this directory
+/// DATA/member.removed/  such a member, after the process has joined again
 /// DATA/import/          exists while a directory of etcd is being imported
 /// DATA/member.etcd/     etcd's files, after that import
 /// ```

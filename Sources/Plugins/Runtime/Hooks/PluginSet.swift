@@ -59,7 +59,7 @@ package final class PluginSet: Sendable {
         var packages: [String: (PluginPackage, PluginManifest)] = [:]
         var plugins: [LoadedPlugin] = []
         for binding in bindings {
-            let path = binding.isShared ? "" : binding.path ?? "\(directory)/\(binding.name)"
+            let path = binding.isShared ? "" : binding.directory(in: directory)
             let old = previous?.plugins.first { $0.id == binding.id }
             var (package, manifest): (PluginPackage, PluginManifest)
             if binding.isShared, let found = shared?.package(of: binding) {
@@ -292,4 +292,9 @@ package final class PluginSet: Sendable {
         }
         return families
     }
+}
+
+extension PluginBinding {
+    /// The directory of the package, for a binding in a member's file.
+    package func directory(in folder: String) -> String { path ?? "\(folder)/\(name)" }
 }

@@ -24,6 +24,8 @@ package final class PluginPackage: Sendable {
     package let files: [File]
     /// `sha256:` and the hex digest of the tree.
     package let digest: String
+    /// The version of the Kubernetes volume from which the files were read; nil for any other source.
+    package let volume: ProjectedVolume?
 
     /// Reads the directory at `directory`.
     ///
@@ -43,10 +45,14 @@ package final class PluginPackage: Sendable {
         guard PluginName.isValid(name) else {
             throw PluginError(file: trimmed, message: "\"\(name)\" is not a plugin name; \(PluginName.rule)")
         }
-        let descriptor = open(trimmed, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW)
+        let projected = ProjectedVolume.holding(trimmed)
+        volume = projected?.volume
+        let descriptor = open(projected?.path ?? trimmed, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW)
         guard descriptor >= 0 else { throw PluginError(file: trimmed, message: FileReading.reason(errno)) }
         var reader = Reader(root: trimmed)
         try reader.read(directory: descriptor, prefix: "", depth: 0)
+        // Kubernetes deletes the old files after an update, so some may be missing.
+        guard volume?.current == volume else { throw PluginError(file: trimmed, message: "changed while it was read") }
         files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         digest = Self.digest(files)
     }
@@ -60,6 +66,7 @@ package final class PluginPackage: Sendable {
         }
         self.name = name
         directory = name
+        volume = nil
         var reader = Reader(root: name)
         for file in files { try reader.add(path: file.path, bytes: file.bytes) }
         self.files = reader.files.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }

@@ -23,7 +23,7 @@ package struct TOMLReader {
         }
     }
 
-    func error(_ key: String, _ message: String) -> ConfigurationError {
+    package func error(_ key: String, _ message: String) -> ConfigurationError {
         ConfigurationError(
             location: table[key]?.location ?? table.keyLocation(key) ?? table.location,
             message: "\(name(key)): \(message)")
@@ -41,7 +41,7 @@ package struct TOMLReader {
         return text
     }
 
-    func requiredString(_ key: String) throws(ConfigurationError) -> String {
+    package func requiredString(_ key: String) throws(ConfigurationError) -> String {
         guard let text = try string(key) else {
             throw ConfigurationError(location: table.location, message: "\(name(key)) is missing")
         }
@@ -80,7 +80,7 @@ package struct TOMLReader {
         return array
     }
 
-    func strings(_ key: String) throws(ConfigurationError) -> [(text: String, location: TOMLLocation)]? {
+    package func strings(_ key: String) throws(ConfigurationError) -> [(text: String, location: TOMLLocation)]? {
         guard let array = try array(key) else { return nil }
         var result: [(text: String, location: TOMLLocation)] = []
         for item in array {

@@ -3,11 +3,11 @@ import MoonraftRPC
 import MoonraftWire
 import SwiftProtobuf
 
-/// `auth enable | disable | status`.
+/// `auth enable | disable | status | apply`.
 struct AuthCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "auth", abstract: "Enables or disables authentication.",
-        subcommands: [Disable.self, Enable.self, Status.self])
+        subcommands: [AuthApplyCommand.self, Disable.self, Enable.self, Status.self])
 
     struct Enable: ClientCommand {
         static let configuration = CommandConfiguration(

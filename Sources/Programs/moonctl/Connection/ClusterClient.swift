@@ -110,14 +110,18 @@ final class ClusterClient {
         firstIndex = connectedIndex + 1
     }
 
-    /// Leaves a member that rejects all calls because it is being repaired. Returns whether that was the error.
+    /// Leaves a member that rejects all calls because it is being repaired or has no data yet. Returns whether that was
+    /// the error.
     @discardableResult
     func moveOn(ifTurnedAwayWith error: RPCStatus) -> Bool {
-        guard error.code == .unavailable, error.message.contains("is repairing its database") else { return false }
+        guard error.code == .unavailable, Self.turnedAway.contains(where: error.message.contains) else { return false }
         connectFailure = "\(connected?.text ?? ""): \(error.message)"
         moveOn()
         return true
     }
+
+    static let awaitsMigration = "waits for a migration"
+    private static let turnedAway = ["is repairing its database", awaitsMigration]
 
     // MARK: Authentication
 

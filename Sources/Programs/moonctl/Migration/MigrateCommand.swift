@@ -130,11 +130,13 @@ struct MigrateCommand: ClientCommand {
             let target = ImportTarget(to.client, source: 0)
             try target.ask()
             if target.currentSource != 0 { return "has data up to revision \(target.last.main), and waits for more" }
+            let response: Etcdserverpb_RangeResponse = try await to.client.call(.range, everything)
+            return response.header.revision == 1 && response.count == 0 ? "empty" : "not empty, so it would be rejected"
         } catch {
+            let reason = to.client.connectFailure ?? error.message
+            if reason.contains(ClusterClient.awaitsMigration) { return "empty, and waits for a migration" }
             throw CommandError(.error, error.clientText)
         }
-        let response: Etcdserverpb_RangeResponse = try await to.call(.range, everything)
-        return response.header.revision == 1 && response.count == 0 ? "empty" : "not empty, so it would be rejected"
     }
 
     private var everything: Etcdserverpb_RangeRequest {

@@ -138,3 +138,13 @@ extension RPCStatus {
     static let noLeader = RPCStatus(.noLeader as NodeError)
     static let tooManyRequests = RPCStatus(.tooManyRequests as NodeError)
 }
+
+extension RPCStatus {
+    init(_ hold: ClientHold) {
+        switch hold {
+        case .forming: self.init(.unavailable, "moonraft: the new cluster waits for a majority of its members")
+        case .claimed: self.init(.unavailable, "moonraft: another cluster counts this member as its own; see the log")
+        case .migration: self.init(.unavailable, "moonraft: the cluster waits for a migration from etcd")
+        }
+    }
+}

@@ -112,6 +112,7 @@ final class HTTPEndpoints {
             return respondToHealthCheck(responder, reason: readLocally())
         }
         if context.isRepairing { return respondToHealthCheck(responder, reason: "REPAIRING") }
+        if let hold = status.clientHold { return respondToHealthCheck(responder, reason: RPCStatus(hold).message) }
         if status.isDamaged.load(ordering: .relaxed) && !excluded.contains("CORRUPT") {
             return respondToHealthCheck(responder, reason: "DATABASE DAMAGED")
         }
@@ -142,6 +143,7 @@ final class HTTPEndpoints {
 
     /// Calls `body` with nil if a linearizable read is possible, otherwise with an error message.
     private func confirmRead(_ body: @escaping (String?) -> Void) {
+        if let hold = context.status.clientHold { return body(RPCStatus(hold).message) }
         if context.isReadable(serializable: false) { return body(nil) }
         if context.isRepairing { return body(RPCStatus.repairing.message) }
         context.whenReadIndexIsApplied { body($0.map { RPCStatus($0).message }) }

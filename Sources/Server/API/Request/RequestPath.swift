@@ -71,6 +71,7 @@ final class RequestPath {
         if context.node.store.isSealed, method?.isServedWhileImporting != true {
             return RPCStatus(ApplyError.importing)
         }
+        if let hold = context.status.clientHold, method?.isServedWhileImporting != true { return RPCStatus(hold) }
         // The leader watch holds streams for a moment before it rejects them.
         let hasLeader = context.status.hasLeader
         if !hasLeader && context.requiresLeader(call) && (isUnary || !leaderWatch.canHold) { return .noLeader }

@@ -1,0 +1,131 @@
+// The leader's decisions about a managed membership, as a pure function of what it knows.
+//
+// The members' configurations change one after the other, so no single one is obeyed. A member is added only if a
+// majority of the voters wants it. A member is removed for a smaller size only if a majority and all voters that stay
+// agree. Two leaders with different configurations therefore do not undo each other's work.
+
+import MoonraftRaftCore
+import MoonraftStateMachine
+
+/// Finds the next step from the present members to the wanted ones.
+struct MembershipPlan {
+    /// A member as the leader sees it.
+    struct Observed {
+        var member: Member
+        /// Whether it has responded within an election timeout.
+        var isReachable = true
+        /// Whether it has recent entries and an intact database.
+        var isCaughtUp = true
+        /// Whether it has announced that it will stop. Its configuration may be outdated for good.
+        var isStopping = false
+        var wanted = WantedMembers.Summary()
+
+        var id: NodeID { member.id }
+        var isHealthy: Bool { isReachable && isCaughtUp }
+    }
+
+    enum Step: Equatable {
+        case add(JoinRequest)
+        case promote(NodeID)
+        case remove(NodeID, Reason)
+        /// The leader is the last member that must go, and its successor removes it.
+        case handOver(to: NodeID)
+    }
+
+    enum Reason: Equatable {
+        /// A process without data has its address.
+        case lostData
+        /// It is a learner that does not respond, and others wait for their turn.
+        case stalled
+        case unwanted(size: Int)
+    }
+
+    var wanted: WantedMembers
+    var leader: NodeID
+    var members: [Observed]
+    /// By the position of their URLs in `wanted`.
+    var requests: [Int: JoinRequest] = [:]
+    /// Whether the learner has been silent for so long that others should not wait for it.
+    var isLearnerStalled = false
+
+    /// Nil if there is nothing to do, or nothing that is safe.
+    var nextStep: Step? {
+        guard isQuorum(voters, \.isReachable) else { return nil }
+        return promotion ?? admission ?? shrinking
+    }
+
+    private var voters: [Observed] { members.filter { !$0.member.isLearner } }
+
+    /// The voters whose configuration counts.
+    private var electorate: [Observed] { voters.filter { $0.isReachable && !$0.isStopping } }
+
+    private func isQuorum(_ group: [Observed], _ counts: (Observed) -> Bool) -> Bool {
+        group.count(where: counts) > group.count / 2
+    }
+
+    private func isWantedByMajority(_ position: Int) -> Bool {
+        position < wanted.size && isQuorum(electorate) { $0.wanted.size > position }
+    }
+
+    private func removal(of gone: Observed, _ reason: Reason) -> Step? {
+        let isSafe = gone.member.isLearner || isQuorum(voters.filter { $0.id != gone.id }, \.isHealthy)
+        return isSafe ? .remove(gone.id, reason) : nil
+    }
+
+    // MARK: Growing
+
+    /// A learner publishes its name after it has installed the leader's snapshot.
+    private var promotion: Step? {
+        members.first { learner in
+            learner.member.isLearner && learner.isHealthy && !learner.isStopping && !learner.member.name.isEmpty
+                && wanted.position(of: learner.member).map(isWantedByMajority) == true
+        }
+        .map { .promote($0.id) }
+    }
+
+    /// One member joins at a time: from the removal of its old identity until its promotion, the others wait.
+    private var admission: Step? {
+        let waiting = requests.sorted { $0.key < $1.key }
+            .filter { position, request in isWantedByMajority(position) && !members.contains { $0.id == request.id } }
+            .map { position, request in
+                (request: request, predecessor: members.first { wanted.position(of: $0.member) == position })
+            }
+        if waiting.isEmpty { return nil }
+        if let learner = members.first(where: \.member.isLearner) {
+            if learner.isReachable { return nil }
+            if waiting.contains(where: { $0.predecessor?.id == learner.id }) { return .remove(learner.id, .lostData) }
+            return isLearnerStalled ? .remove(learner.id, .stalled) : nil
+        }
+        if let new = waiting.first(where: { $0.predecessor == nil }) { return .add(new.request) }
+        // While the old identity responds, the request comes from a second process with its name.
+        return waiting.compactMap(\.predecessor).first { !$0.isReachable }.flatMap { removal(of: $0, .lostData) }
+    }
+
+    // MARK: Shrinking
+
+    private func stays(_ observed: Observed, at size: Int) -> Bool {
+        wanted.position(of: observed.member).map { $0 < size } ?? false
+    }
+
+    private func isAgreed(_ size: Int) -> Bool {
+        let summary = wanted.summary(ofFirst: size)
+        let staying = electorate.filter { stays($0, at: size) }
+        return !staying.isEmpty && staying.allSatisfy { $0.wanted == summary }
+            && isQuorum(electorate) { $0.wanted == summary }
+    }
+
+    /// Learners go first, then voters that are down, then followers from the end of the list.
+    private var shrinking: Step? {
+        let sizes = Set(electorate.map(\.wanted.size)).filter { (1...wanted.size).contains($0) }
+        guard let size = sizes.sorted().first(where: isAgreed) else { return nil }
+        func rank(_ observed: Observed) -> (Int, Int) {
+            let group = observed.member.isLearner ? 0 : !observed.isReachable ? 1 : observed.id != leader ? 2 : 3
+            return (group, -(wanted.position(of: observed.member) ?? .max))
+        }
+        guard let next = members.filter({ !stays($0, at: size) }).min(by: { rank($0) < rank($1) }),
+            let step = removal(of: next, .unwanted(size: size))
+        else { return nil }
+        if next.id != leader { return step }
+        return electorate.first { stays($0, at: size) && $0.isCaughtUp }.map { .handOver(to: $0.id) }
+    }
+}

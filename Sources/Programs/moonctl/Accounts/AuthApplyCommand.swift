@@ -1,0 +1,183 @@
+import ArgumentParser
+import FoundationEssentials
+import MoonraftRPC
+import MoonraftSettings
+import MoonraftWire
+import SwiftProtobuf
+
+/// `auth apply`: makes the users and roles of a cluster those of a file.
+struct AuthApplyCommand: ClientCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "apply", abstract: "Makes users and roles match a file.",
+        discussion: """
+            Without --user, the command logs in as the file's root. It can be repeated, also after a failure.
+
+            EXAMPLES:
+              # Show what would change
+              moonctl auth apply users.toml --dry-run
+              # Also delete the users and roles that the file lacks
+              moonctl auth apply users.toml --prune
+            """)
+    static let isDangerous = true
+    static let argumentCountError: String? = "auth apply command requires a file as its argument"
+
+    /// Several runs may race, and a change that timed out may have happened. Each attempt reads the cluster again.
+    private static let maxAttempts = 3
+
+    @Argument(help: "A TOML file with [[user]] and [[role]] tables.", completion: .file()) var file: String
+    @Flag(help: "Delete users and roles that the file does not declare, except root.") var prune = false
+    @Flag(help: "Only show what would change.") var dryRun = false
+    @OptionGroup(title: "Global options") var global: GlobalFlags
+
+    func run() async throws(CommandError) {
+        let wanted: Accounts
+        do {
+            wanted = try Accounts(
+                TOMLDocument.parse(text: ConfigurationFile.read(file), file: file),
+                directory: file.lastIndex(of: "/").map { String(file[...$0]) } ?? "",
+                environment: ProcessInfo.processInfo.environment)
+        } catch {
+            throw .badArguments("\(error)")
+        }
+        if prune, wanted.users.isEmpty, wanted.roles.isEmpty {
+            throw .badArguments("\(file) declares no user and no role, so --prune would delete all of them")
+        }
+        for _ in 1..<Self.maxAttempts {
+            let session = try await logIn(wanted)
+            do {
+                return try await apply(wanted, session)
+            } catch {
+                if error.code == .badArguments { throw error }
+                session.warn("Warning: \(error.message ?? ""); trying again")
+            }
+        }
+        try await apply(wanted, logIn(wanted))
+    }
+
+    /// If the file has a new password for root, a client certificate may still identify the caller.
+    private func logIn(_ wanted: Accounts) async throws(CommandError) -> Session {
+        let root = wanted.users["root"]?.password.map { GlobalOptions.Credentials.password(user: "root", password: $0) }
+        let session = try Session(self, printing: nil, user: root)
+        do {
+            try await session.authenticate()
+            return session
+        } catch {
+            let plain = try Session(self, printing: nil)
+            guard plain.options.credentials == nil, error.message?.contains(Self.wrongPassword) == true else {
+                throw error
+            }
+            guard (try? await status(plain)) != nil else {
+                throw .badArguments("root has another password than in \(file); give the present one with --user")
+            }
+            return plain
+        }
+    }
+
+    private static let wrongPassword = "authentication failed"
+
+    private func apply(_ wanted: Accounts, _ session: Session) async throws(CommandError) {
+        let caller: String? = if case .password(let user, _) = session.options.credentials { user } else { nil }
+        let present = try await read(session, verifying: wanted)
+        let changes = AccountChange.plan(from: present, to: wanted, prunes: prune, caller: caller)
+        for change in changes {
+            if !dryRun { try await make(change, session) }
+            session.line(dryRun ? "would \(change)" : "\(change)")
+        }
+        if changes.isEmpty { session.line("nothing to change") }
+        guard !dryRun, wanted.isEnabled ?? present.isEnabled == true else { return }
+        // As in etcd, the call succeeds without effect for a user that was created without a password.
+        for case .setPassword(let password, let name) in changes where try await !isValid(password, for: name, session)
+        {
+            throw .badArguments("user \(name) was created without a password; delete it, and apply the file again")
+        }
+    }
+
+    // MARK: Reading
+
+    private func status(_ session: Session) async throws(CommandError) -> Accounts {
+        let users: Etcdserverpb_AuthUserListResponse = try await session.call(
+            .userList, Etcdserverpb_AuthUserListRequest())
+        let status: Etcdserverpb_AuthStatusResponse = try await session.call(
+            .authStatus, Etcdserverpb_AuthStatusRequest())
+        return Accounts(
+            isEnabled: status.enabled, users: Dictionary(users.users.map { ($0, .init()) }) { one, _ in one })
+    }
+
+    /// Only a login shows whether a password is the wanted one, and only while authentication is enabled.
+    private func read(_ session: Session, verifying wanted: Accounts) async throws(CommandError) -> Accounts {
+        var present = try await status(session)
+        let roles: Etcdserverpb_AuthRoleListResponse = try await session.call(
+            .roleList, Etcdserverpb_AuthRoleListRequest())
+        for name in roles.roles {
+            let role: Etcdserverpb_AuthRoleGetResponse = try await session.call(
+                .roleGet, Etcdserverpb_AuthRoleGetRequest.with { $0.role = name })
+            // The role root is reported with a permission that it does not store.
+            present.roles[name] = name == "root" ? wanted.roles[name] ?? [] : role.perm
+        }
+        for (name, user) in wanted.users where present.users[name] != nil {
+            let found: Etcdserverpb_AuthUserGetResponse = try await session.call(
+                .userGet, Etcdserverpb_AuthUserGetRequest.with { $0.name = name })
+            present.users[name]?.roles = Set(found.roles)
+            guard present.isEnabled == true, let password = user.password else { continue }
+            if try await isValid(password, for: name, session) { present.users[name]?.password = password }
+        }
+        return present
+    }
+
+    private func isValid(_ password: String, for name: String, _ session: Session) async throws(CommandError) -> Bool {
+        do throws(RPCStatus) {
+            let login = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (name, password) }
+            let _: Etcdserverpb_AuthenticateResponse = try await session.client.call(.authenticate, login)
+            return true
+        } catch {
+            if error.message.contains(Self.wrongPassword) { return false }
+            throw CommandError(.error, "user \(name): \(error.clientText)")
+        }
+    }
+
+    // MARK: Writing
+
+    private func make(_ change: AccountChange, _ session: Session) async throws(CommandError) {
+        let (method, request) = Self.call(for: change)
+        // All these responses consist of a header.
+        let _: Etcdserverpb_AuthEnableResponse = try await session.call(method, request) { "\(change): \($0)" }
+    }
+
+    private static func call(for change: AccountChange) -> (Method, any SwiftProtobuf.Message) {
+        switch change {
+        case .enable: (.authEnable, Etcdserverpb_AuthEnableRequest())
+        case .disable: (.authDisable, Etcdserverpb_AuthDisableRequest())
+        case .addRole(let name): (.roleAdd, Etcdserverpb_AuthRoleAddRequest.with { $0.name = name })
+        case .deleteRole(let name): (.roleDelete, Etcdserverpb_AuthRoleDeleteRequest.with { $0.role = name })
+        case .grant(let permission, let role):
+            (
+                .roleGrantPermission,
+                Etcdserverpb_AuthRoleGrantPermissionRequest.with { ($0.name, $0.perm) = (role, permission) }
+            )
+        case .revoke(let permission, let role):
+            (
+                .roleRevokePermission,
+                Etcdserverpb_AuthRoleRevokePermissionRequest.with {
+                    ($0.role, $0.key, $0.rangeEnd) = (role, permission.key, permission.rangeEnd)
+                }
+            )
+        case .addUser(let name, let password):
+            (
+                .userAdd,
+                Etcdserverpb_AuthUserAddRequest.with {
+                    ($0.name, $0.password, $0.options.noPassword) = (name, password ?? "", password == nil)
+                }
+            )
+        case .deleteUser(let name): (.userDelete, Etcdserverpb_AuthUserDeleteRequest.with { $0.name = name })
+        case .setPassword(let password, let name):
+            (
+                .userChangePassword,
+                Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.password) = (name, password) }
+            )
+        case .giveRole(let role, let user):
+            (.userGrantRole, Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = (user, role) })
+        case .takeRole(let role, let user):
+            (.userRevokeRole, Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = (user, role) })
+        }
+    }
+}

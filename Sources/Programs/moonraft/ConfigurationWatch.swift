@@ -1,0 +1,54 @@
+import Logging
+import MoonraftNode
+import MoonraftSettings
+
+/// Follows the configuration file of a member with managed membership, because nothing in a pod can send it a signal.
+struct ConfigurationWatch {
+    private static let intervalNanoseconds: UInt64 = 1_000_000_000
+
+    /// The last configuration that passed all checks.
+    private(set) var loaded: LoadedConfiguration
+    private let flags: CommandLineFlags
+    private let logger: Logger
+    /// The text at the last check; nil before the first.
+    private var text: String?
+    private var checkedAt: UInt64 = 0
+
+    init(_ loaded: LoadedConfiguration, flags: CommandLineFlags, logger: Logger) {
+        self.loaded = loaded
+        self.flags = flags
+        self.logger = logger
+    }
+
+    /// Reads the file at most once a second.
+    ///
+    /// - Parameter isMember: a member accepts only another size. A file that is half written could name other members.
+    /// - Returns: whether `loaded` has changed.
+    mutating func update(isMember: Bool) -> Bool {
+        let (now, old) = (monotonicNanoseconds(), loaded.configuration)
+        guard old.cluster.isManaged, let file = loaded.file, now &- checkedAt >= Self.intervalNanoseconds else {
+            return false
+        }
+        checkedAt = now
+        guard let latest = try? ConfigurationFile.read(file), latest != text else { return false }
+        text = latest
+        do {
+            let new = try LoadedConfiguration(flags)
+            let settings = new.configuration
+            guard settings.cluster.isManaged, settings.member == old.member,
+                settings.peers.advertise == old.peers.advertise
+            else { throw ConfigurationError(message: "another identity, or the end of cluster.size, needs a restart") }
+            if isMember, let wanted = old.cluster.wantedMembers,
+                settings.cluster.wantedMembers?.differsOnlyInSize(from: wanted) != true
+            {
+                throw ConfigurationError(message: "only the size can change without a restart")
+            }
+            loaded = new
+        } catch {
+            logger.warning("the file has changed, but the wanted members stay", metadata: ["reason": "\(error)"])
+        }
+        let size = loaded.configuration.cluster.size
+        if size != old.cluster.size { logger.info("the wanted members have changed", metadata: ["size": "\(size)"]) }
+        return loaded.configuration != old
+    }
+}

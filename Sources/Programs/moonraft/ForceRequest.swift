@@ -1,0 +1,90 @@
+import Glibc
+import Logging
+import MoonraftNode
+import MoonraftPeering
+import MoonraftSettings
+import MoonraftStorage
+import NIOPosix
+
+/// Decides whether `force-new-cluster` takes effect. A setting tends to stay, and at every start it would drop the members
+/// that were added since. A marker in the data directory therefore says that the present request is used up.
+struct ForceRequest {
+    private let loaded: LoadedConfiguration
+    private let logger: Logger
+    private var settings: NodeConfiguration { loaded.configuration }
+    private var marker: String { DataDirectory.forcedMarker(in: settings.member.dataDirectory) }
+
+    init(_ loaded: LoadedConfiguration, _ logger: Logger) {
+        self.loaded = loaded
+        self.logger = logger
+    }
+
+    private var isGiven: Bool {
+        settings.cluster.forcesNewCluster || settings.cluster.forcedMember == settings.member.name
+    }
+
+    /// As in etcd, the flag works at every start. A managed member restarts itself with its flags, so there it does not.
+    private var isRepeatable: Bool {
+        if case .flag = loaded.origin(of: "cluster.force-new-cluster") { !settings.cluster.isManaged } else { false }
+    }
+
+    private var isUsedUp: Bool { access(marker, F_OK) == 0 }
+
+    func useUp() throws { try PosixDisk().replaceFile(marker, with: [], syncing: .fileAndDirectory) }
+
+    /// Follows the file of a running member. A request that meets a working cluster must not wait for the next restart.
+    func follow(hasLeader: Bool) {
+        if !isGiven {
+            unlink(marker)
+        } else if hasLeader, !isUsedUp, (try? useUp()) != nil {
+            warnOfQuorum()
+        }
+    }
+
+    private func warnOfQuorum() { logger.warning("force-new-cluster is ignored: the cluster has a leader. Remove it") }
+
+    /// Whether another member of a managed cluster knows a leader. Those members would give up their data.
+    private func clusterHasLeader() throws -> Bool {
+        guard let wanted = settings.cluster.wantedMembers else { return false }
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        defer { try? group.syncShutdownGracefully() }
+        let tls = try PeerTLS(loaded, logger: nil)
+        defer { tls.stop() }
+        // Without an id the request is only a lookup, for which this member's own certificate is enough.
+        var identity = PeerWiring.identity(settings)
+        identity.asksToJoin = true
+        let requester = JoinRequester(PeerConfiguration(settings, tls), loop: group.next())
+        return try withExtendedLifetime(requester) { try $0.ask(wanted.allURLs, as: identity).wait() }.values
+            .contains { if case .member(_, _, true, _) = $0 { true } else { false } }
+    }
+
+    /// Separates the member from its cluster, if the settings ask for it. Call it before the data directory is opened.
+    func carryOut() throws {
+        guard isGiven else { return follow(hasLeader: false) }
+        guard isRepeatable || !isUsedUp else {
+            return logger.warning(
+                "force-new-cluster is ignored: it has been used on this data directory. Remove it; to use it again, start once without it"
+            )
+        }
+        if try clusterHasLeader() {
+            if DataDirectory.hasData(settings.member.dataDirectory, disk: PosixDisk()) { try useUp() }
+            return warnOfQuorum()
+        }
+        let outcome = try ForceNewCluster.run(NodeOptions(settings))
+        if !isRepeatable { try useUp() }
+        guard let done = outcome else {
+            return logger.warning("--force-new-cluster has no effect: the data directory contains no member yet")
+        }
+        if let loss = done.logLoss {
+            logger.error("discarded a damaged part of the log", metadata: ["reason": "\(loss)"])
+        }
+        logger.warning(
+            "this member continues alone; from now on, start it without --force-new-cluster",
+            metadata: [
+                "member": "\(String(done.memberID, radix: 16))",
+                "cluster": "\(String(done.clusterID, radix: 16))",
+                "dropped": "\(done.dropped.map { String($0, radix: 16) }.joined(separator: ","))",
+                "last_entry": "\(done.lastIndex)",
+            ])
+    }
+}

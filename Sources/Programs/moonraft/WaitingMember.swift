@@ -1,0 +1,180 @@
+// A process without a place in a cluster with managed membership: it is new, has lost its data, or was removed. It
+// carries out the rounds of a `Formation`, and opens no port for clients.
+
+import Glibc
+import Logging
+import MoonraftNode
+import MoonraftPeering
+import MoonraftRPC
+import MoonraftRaftCore
+import MoonraftReplica
+import MoonraftSettings
+import MoonraftStorage
+import NIOCore
+import NIOPosix
+import Synchronization
+
+final class WaitingMember: Sendable {
+    /// The pause between two rounds grows from the first value to the second, in nanoseconds.
+    private static let pauses = (first: 100_000_000, last: 900_000_000)
+    /// How often the log repeats why this process waits, in nanoseconds.
+    private static let reminderInterval: UInt64 = 30_000_000_000
+
+    private let logger: Logger
+    /// The body of `/readyz`.
+    private let status = Mutex("asking the other members")
+
+    init(logger: Logger) { self.logger = logger }
+
+    /// Whether a member must wait for its place before it opens its data directory.
+    static func isNeeded(_ settings: NodeConfiguration) -> Bool {
+        let root = settings.member.dataDirectory
+        return settings.cluster.isManaged
+            && (RemovedMember.exists(in: root) || !DataDirectory.hasData(root, disk: PosixDisk()))
+    }
+
+    /// Waits until this process may found the cluster or has been added to it. The data directory is then empty.
+    ///
+    /// - Parameter started: called once the ports are open.
+    /// - Returns: nil if a signal asks the process to stop.
+    func run(_ watch: inout ConfigurationWatch, _ signals: SignalWaiter, started: () -> Void) throws -> FormedPlace? {
+        var identity = PeerWiring.identity(watch.loaded.configuration)
+        let directory = try DataDirectory(root: watch.loaded.configuration.member.dataDirectory, disk: PosixDisk())
+        defer { try? directory.close() }
+        let removed = RemovedMember(in: directory)
+        let formerCluster = try removed.clusterID()
+        (identity.clusterID, identity.asksToJoin) = (formerCluster ?? 0, true)
+        var formation = Formation(
+            JoinRequest(id: Self.randomID(), peerURLs: identity.peerURLs), wanted: WantedMembers([]),
+            formerCluster: formerCluster)
+        // Each configuration gets its own ports and certificates, because a correction of them may end the wait.
+        while true {
+            let (loaded, cluster) = (watch.loaded, watch.loaded.configuration.cluster)
+            formation.wanted = cluster.wantedMembers ?? formation.wanted
+            if cluster.initialState == .existing { formation.forbidFounding() }
+            (identity.memberID, identity.peerInfo.wanted) = (formation.request.id, formation.wanted.summary)
+            let outcome = try withPorts(loaded, identity, directory) { requester in
+                started()
+                return try ask(requester, as: identity, &formation, &watch, signals)
+            }
+            switch outcome {
+            case .reconfigured: continue
+            case .stopped: return nil
+            case .formed(let place):
+                if formerCluster != nil {
+                    let path = try removed.setAside()
+                    logger.info("set the removed member aside", metadata: ["path": "\(path)"])
+                }
+                return place
+            }
+        }
+    }
+
+    private enum Outcome { case formed(FormedPlace), reconfigured, stopped }
+
+    /// Responds to lookups and probes while `body` runs.
+    private func withPorts(
+        _ loaded: LoadedConfiguration, _ identity: PeerIdentity, _ directory: DataDirectory,
+        _ body: (JoinRequester) throws -> Outcome
+    ) throws -> Outcome {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        defer { try? group.syncShutdownGracefully() }
+        let clientTLS = try ClientTLS(loaded, threadCount: 1, logger: logger)
+        defer { clientTLS?.stop() }
+        let probes = try serveProbes(loaded, clientTLS, on: group)
+        defer { try? probes.close() }
+        let peerTLS = try PeerTLS(loaded, logger: logger)
+        defer { peerTLS.stop() }
+        peerTLS.watchFiles(on: group.next())
+        let configuration = PeerConfiguration(loaded.configuration, peerTLS)
+        let transport = try PeerTransport(
+            identity: identity, configuration: configuration, snapshotDirectory: directory.snapshots,
+            inbox: LookupsOnly(clusterID: identity.clusterID, logger: logger), group: group)
+        defer { transport.close() }
+        try Listeners.servePeers(of: loaded, transport)
+        return try body(JoinRequester(configuration, loop: group.next()))
+    }
+
+    private func ask(
+        _ requester: JoinRequester, as identity: PeerIdentity, _ formation: inout Formation,
+        _ watch: inout ConfigurationWatch, _ signals: SignalWaiter
+    ) throws -> Outcome {
+        var identity = identity
+        var pause = Self.pauses.first
+        var reportedAt: UInt64 = 0
+        repeat {
+            identity.memberID = formation.request.id
+            let responses = try requester.ask(formation.targets, as: identity).wait()
+            switch formation.decide(responses, newID: Self.randomID) {
+            case .found:
+                logger.info("founding a new cluster, because all members are empty")
+                return .formed(.founder(clusterID: Self.randomID(), memberID: identity.memberID))
+            case .join(let clusterID, let members):
+                logger.info(
+                    "joining the cluster as a learner", metadata: ["cluster": "\(String(clusterID, radix: 16))"])
+                return .formed(.learner(clusterID: clusterID, memberID: identity.memberID, members: members))
+            case .wait(let obstacle):
+                let (reason, now) = ("\(obstacle)", monotonicNanoseconds())
+                let isNew = status.withLock { exchange(&$0, with: reason) } != reason
+                if isNew || now &- reportedAt > Self.reminderInterval {
+                    logger.log(level: isNew ? .info : .warning, "waiting to join", metadata: ["reason": "\(reason)"])
+                    reportedAt = now
+                }
+                pause = isNew ? Self.pauses.first : min(pause * 5 / 4, Self.pauses.last)
+            }
+            if signals.isAskedToStop(within: pause) { return .stopped }
+        } while !watch.update(isMember: false)
+        return .reconfigured
+    }
+
+    private static func randomID() -> UInt64 { .random(in: 1 ... .max) }
+
+    /// A restart would not help a waiting process, so it is live. Every other page says why it waits.
+    private func serveProbes(
+        _ loaded: LoadedConfiguration, _ tls: ClientTLS?, on group: any EventLoopGroup
+    ) throws -> RPCServer {
+        let server = try RPCServer(group: group) { [self] _ in
+            LoopServices(routes: RouteTable([])) { [self] request, _, responder in
+                let isLive = request.path == "/livez"
+                let body = isLive ? "ok\n" : "waiting to join: \(status.withLock { $0 })\n"
+                responder.respond(
+                    isLive ? 200 : 503, headers: [("Content-Type", "text/plain; charset=utf-8")], body: Array(body.utf8)
+                )
+            }
+        }
+        try Listeners.serve(on: "metrics.listen", loaded.configuration.metrics.listen, of: loaded, server, tls)
+        return server
+    }
+}
+
+/// The transport of a waiting process admits nothing but lookups, so there are no messages or snapshots to handle.
+private final class LookupsOnly: PeerInbox {
+    private let clusterID: UInt64
+    private let logger: Logger
+
+    init(clusterID: UInt64, logger: Logger) {
+        self.clusterID = clusterID
+        self.logger = logger
+    }
+
+    func lookup() -> ClusterDescription {
+        ClusterDescription(clusterID: clusterID, members: [], version: ProductVersion.moonraft)
+    }
+
+    func note(_ level: PeerNoteLevel, _ text: String) {
+        logger.log(level: level == .info ? .info : .warning, "peers: \(text)")
+    }
+
+    func received(_ request: JoinRequest) {}
+    func received(_ messages: [PeerMessage], from: NodeID) {}
+    func receiving(from id: NodeID) {}
+    func introduced(_ hello: PeerHello) {}
+    func peerReachable(_ id: NodeID) {}
+    func peerUnreachable(_ id: NodeID) {}
+    func verifySnapshot(_ message: Message, file: String) -> String? { "this process is not a member" }
+    func snapshotSaved(nanoseconds: UInt64, syncNanoseconds: UInt64) {}
+    func snapshotArrived(_ message: Message, file: String, from: NodeID) {}
+    func receivedHello(_ peer: PeerIdentity) {}
+    func removedFromCluster(_ text: String) {}
+    func report(_ event: NodeLogEvent) {}
+}

@@ -1,0 +1,98 @@
+// The leader's next step towards the wanted members. Member N has the id N + 1 and the position N.
+
+import MoonraftStateMachine
+import Testing
+
+@testable import MoonraftReplica
+
+func wantedMembers(_ size: Int) -> WantedMembers {
+    let all = (0..<6).map { WantedMembers.Entry(name: "p\($0)", peerURLs: ["http://p\($0)"]) }
+    return WantedMembers(Array(all[..<size]), spares: Array(all[size...]))
+}
+
+@Suite struct MembershipPlanTests {
+    /// Healthy voters with the given sizes in their configurations. The first one leads.
+    private func plan(sizes: [Int]) -> MembershipPlan {
+        let members = sizes.enumerated().map { position, size in
+            MembershipPlan.Observed(
+                member: Member(
+                    id: UInt64(position + 1), name: "p\(position)", peerURLs: ["http://p\(position)"], clientURLs: []),
+                wanted: wantedMembers(size).summary)
+        }
+        return MembershipPlan(wanted: wantedMembers(sizes[0]), leader: 1, members: members)
+    }
+
+    private func request(_ position: Int) -> JoinRequest {
+        JoinRequest(id: UInt64(100 + position), peerURLs: ["http://p\(position)"])
+    }
+
+    @Test func aMemberIsAddedOnlyIfAMajorityWantsIt() {
+        var (alone, agreed) = (plan(sizes: [5, 3, 3]), plan(sizes: [5, 5, 3]))
+        (alone.requests[3], agreed.requests[3]) = (request(3), request(3))
+        #expect(alone.nextStep == nil)
+        #expect(agreed.nextStep == .add(request(3)))
+    }
+
+    @Test func aMemberThatRespondsIsNotReplacedByASecondProcessWithItsName() {
+        var plan = plan(sizes: [3, 3, 3])
+        plan.requests[2] = request(2)
+        #expect(plan.nextStep == nil)
+        plan.members[2].isReachable = false
+        #expect(plan.nextStep == .remove(3, .lostData))
+        plan.members[1].isCaughtUp = false
+        #expect(plan.nextStep == nil, "the leader would have the only good copy")
+    }
+
+    @Test func aSilentMemberStaysUntilItsSuccessorAsks() {
+        var plan = plan(sizes: [3, 3, 3])
+        plan.members[2].isReachable = false
+        #expect(plan.nextStep == nil)
+    }
+
+    @Test func aSecondLostMemberWaitsUntilTheFirstVotesAgain() {
+        var plan = plan(sizes: [5, 5, 5, 5, 5])
+        plan.members.remove(at: 4)
+        plan.members[3].isReachable = false
+        plan.requests = [3: request(3), 4: request(4)]
+        #expect(plan.nextStep == .add(request(4)))
+        let learner = Member(id: 104, name: "p4", peerURLs: ["http://p4"], clientURLs: [], isLearner: true)
+        plan.members.append(.init(member: learner, isCaughtUp: false))
+        #expect(plan.nextStep == nil)
+        plan.members[4].isCaughtUp = true
+        #expect(plan.nextStep == .promote(104))
+        plan.members[4].isReachable = false
+        #expect(plan.nextStep == nil)
+        plan.isLearnerStalled = true
+        #expect(plan.nextStep == .remove(104, .stalled))
+    }
+
+    @Test func shrinkingNeedsAMajorityAndAllThatStay() {
+        #expect(plan(sizes: [1, 3, 3]).nextStep == nil)
+        #expect(plan(sizes: [3, 3, 5, 3, 3]).nextStep == nil)
+        #expect(plan(sizes: [3, 3, 0, 3, 3]).nextStep == nil, "one member is not managed yet")
+        #expect(plan(sizes: [3, 3, 3, 5, 5]).nextStep == .remove(5, .unwanted(size: 3)))
+    }
+
+    @Test func theConfigurationOfAStoppingMemberDoesNotCount() {
+        var plan = plan(sizes: [1, 3, 3])
+        (plan.members[1].isStopping, plan.members[2].isReachable) = (true, false)
+        #expect(plan.nextStep == .remove(3, .unwanted(size: 1)))
+    }
+
+    @Test func membersThatAreDownGoFirstAndTheLeaderLast() {
+        var plan = plan(sizes: [2, 2, 2, 2, 2])
+        plan.leader = 5
+        plan.members[2].isReachable = false
+        #expect(plan.nextStep == .remove(3, .unwanted(size: 2)))
+        plan.members.remove(at: 2)
+        #expect(plan.nextStep == .remove(4, .unwanted(size: 2)))
+        plan.members.remove(at: 2)
+        #expect(plan.nextStep == .handOver(to: 1))
+    }
+
+    @Test func shrinkingNeverLeavesMembersWithoutAQuorum() {
+        var plan = plan(sizes: [2, 2, 2])
+        plan.members[1].isReachable = false
+        #expect(plan.nextStep == nil)
+    }
+}
